@@ -130,10 +130,10 @@ def updated(item: Item, updates: Iterable[Update]) -> tuple[Facts, dict[str, int
 
 def with_own(facts: Facts, others: Mapping[str, str]) -> Facts:
     """Return the facts with the clients' own properties replaced by `others`."""
-    meta = {name: value for name, value in facts.meta.items() if name != OTHERS}
-    if others:
-        meta[OTHERS] = json.dumps(others, separators=(",", ":"))
-    return replace(facts, meta=meta)
+    if not (others or OTHERS in facts.meta):
+        return facts
+    text = json.dumps(others, separators=(",", ":")) if others else ""  # the tree would keep a value that is left out
+    return replace(facts, meta={**facts.meta, OTHERS: text})
 
 
 def read_time(text: str) -> int:

@@ -22,7 +22,7 @@ from ralnode_gateway_webdav.destination import destination_of
 from ralnode_gateway_webdav.documents import DavError
 from ralnode_gateway_webdav.locks import Locks
 from ralnode_gateway_webdav.preconditions import check_if, check_preconditions, find
-from ralnode_gateway_webdav.properties import OTHERS, read_time, updated
+from ralnode_gateway_webdav.properties import read_time, updated
 from ralnode_gateway_webdav.read_methods import XML
 from ralnode_gateway_webdav.spelling import path_to_write
 
@@ -56,9 +56,7 @@ class WriteMethods:
             if not is_still_valid(self._node, call.client):
                 raise DavError(403, f"the sign-in of {call.client.name} is no longer valid. Nothing was changed")
             existing, only_if = await self._check_put(call)  # again: the content may have taken hours to come
-            before = existing.facts if existing else Facts()
-            own = {name: value for name, value in before.meta.items() if name == OTHERS}
-            facts = Facts(mtime_ms, before.is_executable, content_type=call.headers.get("content-type", ""), meta=own)
+            facts = Facts(mtime_ms, content_type=call.headers.get("content-type", ""))
             item = await self._node.tree.put(call.path, [staged], facts, only_if)
         except Exception:  # a cancelled write may still be committed, so it keeps its content
             await self._node.tree.forget(staged)

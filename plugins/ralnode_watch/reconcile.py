@@ -7,13 +7,15 @@ The publisher runs it inside the namespace transaction, so nothing can change be
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from ralnode.api import RalnodeError, with_remark
 from ralnode.api.filenames import escape_target
 from ralnode.files.ingest.file_index import NO_VERSION, IndexEntry, Presence
+from ralnode.files.tree.item_rows import checked_facts
 from ralnode.namespace.model import folders
+from ralnode.namespace.model.attributes import Write, facts_after
 from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, decode_facts, entry_of, folders_above, split
 from ralnode.namespace.write.add_rules import NewFile
 from ralnode.namespace.write.batch import WriteBatch
@@ -127,7 +129,7 @@ class Reconciler:
             existing = self._table.shown_at(file.path)
             if existing is not None and has_content(existing, file.content, file.facts):
                 return existing.id
-            return self._batch.put(own[0], file.content, file.facts, keeps=True)
+            return self._overwrite(own[0], file)
         self._clear_way(file.path)
         written = self._batch.put_if_unused(file.path, file.content, file.facts)
         return written or self._put(self._make_room(local, own), file)
@@ -152,7 +154,9 @@ class Reconciler:
         old, new = decode_facts(row.facts), decode_facts(file.facts)
         if old.is_executable == new.is_executable and old.mode == new.mode:
             return row.id
-        return self._batch.put(path, row.content, file.facts, keeps=True)
+        stated = checked_facts(replace(old, mtime_ms=new.mtime_ms, is_executable=new.is_executable, mode=new.mode))
+        facts = facts_after(Write.AMEND, stated, row.content.kind, row, has_mode=True)
+        return self._batch.put(path, row.content, facts, keeps=True)
 
     def _move(self, local: LocalFile, move: Move) -> Dot | None:
         """Move the pool's file as the disk's has moved. Return None if the pool has changed or removed it."""
@@ -176,7 +180,12 @@ class Reconciler:
         self._batch.move(old, new)
         self._copy_settings(move, file.path)
         self._vacated.update(move.vacated)
-        return self._batch.put(new, file.content, file.facts, keeps=True)
+        return self._overwrite(new, file)
+
+    def _overwrite(self, path: str, file: NewFile) -> Dot:
+        """Write a file over its earlier version, which passes on the attributes that a watcher does not read."""
+        facts = facts_after(Write.OVERWRITE, file.facts, file.content.kind, self._table.shown_at(path), has_mode=True)
+        return self._batch.put(path, file.content, facts, keeps=True)
 
     def _copy_settings(self, move: Move, new: str) -> None:
         """Give a renamed folder the settings that it had under its old name."""

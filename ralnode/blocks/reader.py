@@ -29,7 +29,7 @@ from ralnode.dag.listing import list_directory
 from ralnode.dag.path import Resolved, resolve
 from ralnode.dag.unixfs import Kind as NodeKind
 from ralnode.engine.pool_view import PoolView
-from ralnode.namespace.model.modes import mode_of
+from ralnode.namespace.model.attributes import mode_of
 from ralnode.namespace.model.rows import Kind, Row, decode_facts, decode_mtime, folders_above, split
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb

@@ -34,6 +34,7 @@ from ralnode.api import (
 from ralnode.api.filenames import is_equivalent
 from ralnode.api.limits import MIB
 from ralnode.dag import cid
+from ralnode.namespace.model.attributes import Write, carry
 from ralnode.namespace.model.folders import folder_facts, given_facts
 from ralnode.namespace.model.rows import check_path, decode_facts, encode_facts, folders_above, is_within, joined
 
@@ -152,6 +153,8 @@ class MemoryTree:
         self._check(path, only_if, is_folder=False)
         whole = self._keep(b"".join(self._contents[part.cid] for part in parts))
         etag = facts.etag or (whole.md5 if len(parts) < 2 else joined_etag(parts))
+        if (replaced := self._there.get(path)) and not replaced.is_folder:
+            facts = carry(Write.OVERWRITE, facts, replaced.facts)
         return self._name(path, replace(facts, etag=etag), whole.cid, whole.size_bytes)
 
     def _check(self, path: str, only_if: Condition, *, is_folder: bool) -> None:
@@ -188,6 +191,7 @@ class MemoryTree:
                 is_marked=item.is_marked,
             )
             return self._there[path]
+        facts = carry(Write.AMEND, facts, item.facts, has_mode=item.facts.mode is None)
         return self._name(path, replace(facts, etag=facts.etag or item.facts.etag), item.cid, item.size_bytes)
 
     async def make_folder(self, path: str) -> Item:
@@ -238,6 +242,9 @@ class MemoryTree:
         if not source.is_folder:
             self._check(new, only_if, is_folder=False)
             facts = source.facts if facts is None else replace(facts, etag=facts.etag or source.facts.etag)
+            facts = carry(Write.AMEND, facts, source.facts)
+            if there != source:
+                facts = carry(Write.SAVE, facts, there.facts) if there else carry(Write.COPY, facts)
             return self._name(new, facts, source.cid, source.size_bytes)
         if new == source.path or new.startswith(source.path + "/"):
             raise RefusedError(f"{source.path} cannot be copied into itself. Nothing was changed")

@@ -6,8 +6,8 @@ import pytest
 from name_tables import Tables, content
 
 from ralnode.api import Facts
+from ralnode.namespace.model.attributes import with_folder_mode
 from ralnode.namespace.model.folders import given_facts, is_marked
-from ralnode.namespace.model.modes import with_folder_mode
 from ralnode.namespace.model.rows import Content, Kind, decode_facts
 from ralnode.namespace.write.add_rules import AddTarget, NewFile, add
 

@@ -15,13 +15,10 @@ from typing import Final
 
 from ralnode.api import Facts
 from ralnode.namespace.model import folders
+from ralnode.namespace.model.attributes import HOLE_BYTES, POSIX, XATTR
 from ralnode.namespace.model.rows import Kind, Row, decode_facts, encode_facts
 from ralnode_command_mount.messages import Attributes, Entry
 
-HOLE_BYTES: Final = "hole bytes"
-"""The name in `Facts.meta` under which a mount records `Entry.hole_bytes`."""
-_PREFIX: Final = "posix "
-_XATTR: Final = f"{_PREFIX}xattr "
 _SPECIAL_TYPES: Final = (stat.S_IFIFO, stat.S_IFSOCK, stat.S_IFCHR, stat.S_IFBLK)
 _TYPES: Final = {Kind.FILE: stat.S_IFREG, Kind.LINK: stat.S_IFLNK, Kind.FOLDER: stat.S_IFDIR, Kind.DAG: stat.S_IFDIR}
 _MS_NS: Final = 1_000_000
@@ -47,7 +44,7 @@ def entry_of_row(name: str, row: Row | None) -> Entry:
         numbers.get("gid"),
         numbers.get("device", 0),
         facts.target,
-        {name.removeprefix(_XATTR): value for name, value in facts.meta.items() if name.startswith(_XATTR)},
+        {name.removeprefix(XATTR): value for name, value in facts.meta.items() if name.startswith(XATTR)},
     )
     if file_type != stat.S_IFREG:
         return Entry(name, attributes, ctime_ns=row.born * _MS_NS)
@@ -59,7 +56,7 @@ def entry_of_row(name: str, row: Row | None) -> Entry:
 
 def _numbers(meta: Mapping[str, str]) -> dict[str, int]:
     """Return the numeric attributes by their short names. A value that is no 32-bit number is left out."""
-    texts = ((name.removeprefix(_PREFIX), value) for name, value in meta.items() if name.startswith(_PREFIX))
+    texts = ((name.removeprefix(POSIX), value) for name, value in meta.items() if name.startswith(POSIX))
     numbers = ((name, int(value)) for name, value in texts if value.isascii() and value.isdigit())
     return {name: number for name, number in numbers if number < 1 << 32}
 
@@ -78,9 +75,9 @@ def facts_with(attributes: Attributes, others: Facts) -> bytes:
         "device": attributes.device or None,
         "ns": remainder_ns if remainder_ns or not mtime_ms else None,  # a time of 0 ms alone would mean "none"
     }
-    meta = {name: value for name, value in others.meta.items() if not name.startswith(_PREFIX)}
-    meta |= {_PREFIX + name: str(number) for name, number in numbers.items() if number is not None}
-    meta |= {_XATTR + name: value for name, value in attributes.xattrs.items()}
+    meta = {name: value for name, value in others.meta.items() if not name.startswith(POSIX)}
+    meta |= {POSIX + name: str(number) for name, number in numbers.items() if number is not None}
+    meta |= {XATTR + name: value for name, value in attributes.xattrs.items()}
     facts = replace(
         others,
         mtime_ms=mtime_ms,

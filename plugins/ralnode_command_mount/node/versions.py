@@ -9,15 +9,16 @@ from itertools import count
 
 from ralnode.api import Facts, Root
 from ralnode.namespace.model import patches
+from ralnode.namespace.model.attributes import HOLE_BYTES, PATCH, POSIX, surviving
 from ralnode.namespace.model.mount_history import has_user_keep, mark_of
-from ralnode.namespace.model.rows import Content, Kind, Row, conflict_copy_path, decode_facts, encode_facts
+from ralnode.namespace.model.rows import Content, Kind, Row, conflict_copy_path, encode_facts
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write import quota_reservations
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.quota_reservations import NewVersion
 from ralnode_command_mount import messages
 from ralnode_command_mount.messages import LEAF_BYTES, Written
-from ralnode_command_mount.node.attributes import HOLE_BYTES, entry_of_row, facts_with
+from ralnode_command_mount.node.attributes import entry_of_row, facts_with
 from ralnode_command_mount.node.changes import written_at
 from ralnode_command_mount.node.history import History, is_transient, next_mark
 from ralnode_command_mount.node.leaves import Assembly, LostContentError
@@ -70,10 +71,13 @@ class VersionWriter:
             return Written(written_at(batch, path).entry, transient)
         meta |= next_mark(batch, before, request.transient, request.draft).as_meta()
         meta |= {HOLE_BYTES: str(assembly.hole_bytes)} if assembly is not None and assembly.hole_bytes else {}
+        kept = surviving(before, content)
         try:
-            facts = facts_with(attributes, Facts(etag=etag, meta=meta))
+            facts = facts_with(attributes, replace(kept, etag=kept.etag or etag, meta={**kept.meta, **meta}))
         except OSError:  # without its marks, a quota counts this version in full, and the history keeps it
             facts = facts_with(replace(attributes, xattrs=request.attributes.xattrs), Facts(etag=etag))
+            if not all(name.startswith((POSIX, PATCH, HOLE_BYTES)) for name in kept.meta):
+                batch.touched.notes.append(f"{path} lost its metadata from WebDAV or S3, which no longer fits")
         version, key = NewVersion(path, content, facts, is_transient(before, request.transient)), self.reservation_key
         with nullcontext() if key is None else quota_reservations.redeeming(batch, key, version):
             batch.put(path, content, facts, is_separate=True, may_thin=False)
@@ -83,9 +87,7 @@ class VersionWriter:
     def _patch_mark(self, assembly: Assembly | None, content: Content, batch: WriteBatch) -> dict[str, str]:
         """Return the metadata by which a quota counts an edit. Raise LostContentError if its base was erased."""
         request, current = self.request, batch.table.shown_at(self.request.path)
-        if current is not None and current.content.root == content.root:
-            return patches.mark_in(decode_facts(current.facts))
-        if assembly is None or not assembly.is_patch:
+        if assembly is None or not assembly.is_patch or _root_at(batch, request.path) == content.root:
             return {}
         if current is None or current.content.root != request.base:
             current = next(batch.table.rows("r.root = :root AND r.root != x'' LIMIT 1", root=request.base), None)

@@ -25,7 +25,7 @@ from ralnode.files.ingest.spooled_files import SpooledFiles, SpooledPart
 from ralnode.files.write.commit import content_of
 from ralnode.files.write.transaction import WritePath, WriteTransaction
 from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, IngestedFile, Item, Stamp
-from ralnode.namespace.model.modes import inherit_mode, with_folder_mode
+from ralnode.namespace.model.attributes import Write, facts_after, with_folder_mode
 from ralnode.namespace.model.rows import Content, Kind, encode_facts, encode_mtime_facts
 from ralnode.namespace.write.add_rules import AddOutcome, AddTarget, NewFile, add
 from ralnode.namespace.write.batch import WriteBatch
@@ -108,7 +108,7 @@ async def publish(
 
     def write(batch: WriteBatch) -> list[AddOutcome]:
         outcomes = [
-            add(batch, _inherit_mode(batch, added, files), target)
+            add(batch, _inherit_attributes(batch, added, files), target)
             for added, (files, target) in zip(adds, named, strict=True)
         ]
         for added, outcome in zip(adds, outcomes, strict=True):
@@ -208,8 +208,8 @@ class _SpooledPublisher:
                     )
 
 
-def _inherit_mode(batch: WriteBatch, added: Added, files: list[NewFile]) -> list[NewFile]:
-    """Give a single uploaded file without a mode, as from the web page or a pipe, the mode of the file that it
+def _inherit_attributes(batch: WriteBatch, added: Added, files: list[NewFile]) -> list[NewFile]:
+    """Give a single uploaded file without a mode, as from the web page or a pipe, the attributes of the file that it
     replaces.
     """
     if len(added.files) != 1 or (item := added.files[0].item).kind != FILE or item.mode is not None:
@@ -218,7 +218,7 @@ def _inherit_mode(batch: WriteBatch, added: Added, files: list[NewFile]) -> list
     before = batch.table.shown_at(added.target.path)
     if before is None or before.content.kind is not Kind.FILE:
         return files
-    return [replace(file, facts=inherit_mode(file.facts, before)) for file in files]
+    return [replace(file, facts=facts_after(Write.OVERWRITE, file.facts, file.content.kind, before)) for file in files]
 
 
 def _set_folder_modes(batch: WriteBatch, top: str, files: Sequence[IngestedFile]) -> None:

@@ -62,7 +62,7 @@ from ralnode.files.tree.sorted_listings import SortedListings
 from ralnode.files.tree.versions import FileVersions
 from ralnode.files.write.transaction import WritePath
 from ralnode.namespace.model import folders
-from ralnode.namespace.model.modes import inherit_mode, keep_private
+from ralnode.namespace.model.attributes import Write, facts_after, mode_of
 from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts, encode_facts, joined, split
 from ralnode.namespace.query import totals
 from ralnode.namespace.query.queries import ReadTransaction
@@ -232,9 +232,10 @@ class NodeTree:
                 if item.is_folder
                 else encode_facts(given)
             )
-            if item.is_folder or facts.mode is None:
-                changed = inherit_mode(changed, row)
-            batch.put(path, row.content if row is not None else _FOLDER, changed)
+            content = row.content if row is not None else _FOLDER
+            # `is_executable` chooses between the two usual modes.
+            has_mode = not item.is_folder and (facts.mode is not None or mode_of(row) is None)
+            batch.put(path, content, facts_after(Write.AMEND, changed, content.kind, row, has_mode=has_mode))
             return require_item(batch, path)
 
         return await self._namespace.change(work)
@@ -251,7 +252,7 @@ class NodeTree:
             elif not existing.is_folder:
                 raise OccupiedError(f"{path} is a file. Nothing was changed")
             elif folders.is_implied(row := batch.table.shown_at(path)):
-                batch.put(path, _FOLDER, inherit_mode(data, row))
+                batch.put(path, _FOLDER, facts_after(Write.AMEND, data, Kind.FOLDER, row))
             return require_item(batch, path)
 
         return await self._namespace.change(work)
@@ -302,9 +303,11 @@ class NodeTree:
             row = version_rows(ReadTransaction(batch.table), source.path).get(source.version)
             if row is None:
                 raise NotFoundError(f"this version of {source.path} is not kept any more. Nothing was changed")
-            copied = row.facts if data is None else data
-            if facts is None or facts.mode is None:
-                copied = keep_private(inherit_mode(copied, row), Kind.FILE, batch.table.shown_at(new))
+            replaced, has_mode = batch.table.shown_at(new), facts is not None and facts.mode is not None
+            copied = facts_after(Write.AMEND, row.facts if data is None else data, Kind.FILE, row, has_mode=has_mode)
+            if replaced != row:
+                write = Write.SAVE if replaced else Write.COPY
+                copied = facts_after(write, copied, Kind.FILE, replaced, has_mode=has_mode)
             batch.put(new, row.content, copied, is_new=True)
             is_there = batch.table.shown_at(source.path) == row
             return require_item(batch, new), b"" if is_there else row.content.root
@@ -323,10 +326,7 @@ class NodeTree:
 
         def work(batch: WriteBatch) -> Item:
             _make_free(batch, new, only_if, is_folder=source.is_folder, replaces=replaces)
-            replaced = batch.table.shown_at(new)
-            batch.move(old, new, may_shorten=False)
-            if replaced and (row := batch.table.shown_at(new)):  # editors save by moving a new file over the old one
-                batch.put(new, row.content, keep_private(row.facts, row.content.kind, replaced), keeps=True)
+            batch.move(old, new, may_shorten=False, is_save=True)
             return require_item(batch, new)
 
         async with self._writes.syncing(new, moved_from=old):
@@ -378,16 +378,16 @@ class _NewFile(NamedTuple):
     only_if: Condition
 
     def write(self, content: Content, batch: WriteBatch) -> Item:
-        """Write the file's row and return its item. Raise BadNameError, ChangedError or OccupiedError before changing
-        anything.
+        """Write the file's row and return its item. Raise BadNameError, ChangedError, OccupiedError or UsageError
+        before changing anything.
         """
         path = self.path
         batch.check_name(path)
         if self.only_if != ANY:
             check_condition(item_at(ReadTransaction(batch.table), path), path, self.only_if)
         facts, data = self.facts, self.encoded_facts
-        if facts.mode is None and (before := batch.table.shown_at(path)) and before.content.kind is Kind.FILE:
-            data = inherit_mode(data, before)
+        if before := batch.table.shown_at(path):
+            data = facts_after(Write.OVERWRITE, data, Kind.FILE, before, has_mode=facts.mode is not None)
         if facts.mode is not None or data != self.encoded_facts:
             facts = decode_facts(data)
         row = batch.put(path, content, data, is_separate=True, is_new=True)
@@ -432,9 +432,13 @@ def _copy_folder(batch: WriteBatch, old: str, new: str, *, is_deep: bool) -> Non
     require_item(batch, old)
     top, below = batch.table.shown_at(old), batch.shown_below(old) if is_deep else []
     is_whole = top is not None and (is_deep or top.content.kind is Kind.FOLDER)
-    batch.put(new, top.content if top is not None and is_whole else _FOLDER, top.facts if top is not None else b"")
+    batch.put(new, top.content if top is not None and is_whole else _FOLDER, _copied(top) if top is not None else b"")
     for path, row in below:
-        batch.put(new + path[len(old) :], row.content, row.facts)
+        batch.put(new + path[len(old) :], row.content, _copied(row))
+
+
+def _copied(row: Row) -> bytes:
+    return facts_after(Write.COPY, row.facts, row.content.kind, None)
 
 
 # --- streams of content -----------------------------------------------------------------------------------------------

@@ -12,13 +12,12 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import Final, NamedTuple, TypeAlias
 
-from ralnode.api import Facts, Root
+from ralnode.api import Root
+from ralnode.namespace.model.attributes import PATCH
 from ralnode.namespace.model.rows import Content, Row, decode_facts
 from ralnode.namespace.model.table import Table, within
 
-_NAME: Final = "patch of"
-"""The name of the mark in `Facts.meta`. Its space keeps S3 clients from setting it."""
-_ENCODED_NAME: Final = _NAME.encode()
+_ENCODED_NAME: Final = PATCH.encode()
 MAY_BE_PATCH: Final = f"(r.leaves > 1 AND instr(r.facts, x'{_ENCODED_NAME.hex()}'))"
 """Selects the `rows r` whose facts may have the mark."""
 
@@ -41,12 +40,7 @@ def describe(content: Content, new_bytes: int, base: Row | None) -> dict[str, st
     if base is None:
         return {}
     earlier = _patch_of(base.content, base.facts) or _Patch(0, 0, base.content.root)
-    return {_NAME: f"{earlier.family.hex()} {earlier.total_bytes + new_bytes} {new_bytes} {content.root[-8:].hex()}"}
-
-
-def mark_in(facts: Facts) -> dict[str, str]:
-    """Return the mark among these facts as metadata, or nothing."""
-    return {_NAME: facts.meta[_NAME]} if _NAME in facts.meta else {}
+    return {PATCH: f"{earlier.family.hex()} {earlier.total_bytes + new_bytes} {new_bytes} {content.root[-8:].hex()}"}
 
 
 def as_charged(table: Table, path: str, content: Content, facts: bytes) -> Content:
@@ -120,7 +114,7 @@ def _patch_of(content: Content, facts: bytes) -> _Patch | None:
     if _ENCODED_NAME not in facts:
         return None
     try:
-        family, total_bytes, new_bytes, root_end = decode_facts(facts).meta[_NAME].split(" ")
+        family, total_bytes, new_bytes, root_end = decode_facts(facts).meta[PATCH].split(" ")
         patch = _Patch(int(total_bytes), int(new_bytes), bytes.fromhex(family))
     except (KeyError, ValueError):
         return None

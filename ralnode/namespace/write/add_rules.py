@@ -17,6 +17,7 @@ from ralnode.api import NodeInfo, OccupiedError, RefusedError, numbered_paths
 from ralnode.namespace.model import folders
 from ralnode.namespace.model.add_target import AddOutcome as AddOutcome
 from ralnode.namespace.model.add_target import AddTarget as AddTarget
+from ralnode.namespace.model.attributes import Write, facts_after
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import (
     NEVER,
@@ -215,6 +216,10 @@ class _Add:
         if row is None and file.content.kind is Kind.FOLDER and self._table.has_below(name):
             return
         self._count("new" if row is None else "same" if has_content(row, file.content, file.facts) else "changed", file)
+        if row is not None and row.facts != file.facts:
+            kind = file.content.kind
+            has_mode = bool(file.facts) or kind is Kind.FOLDER  # a file that is named by its CID has no facts
+            file = replace(file, facts=facts_after(Write.OVERWRITE, file.facts, kind, row, has_mode=has_mode))
         if row is not None and row.content == file.content and self._has_facts(row, file):
             self._unchanged.add(row.id)
         else:

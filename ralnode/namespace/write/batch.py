@@ -25,10 +25,10 @@ from ralnode.namespace.model import (
     retention,
     spelling,
 )
+from ralnode.namespace.model.attributes import Write, facts_after, with_folder_mode
 from ralnode.namespace.model.conflicts import resolve_one
 from ralnode.namespace.model.depth import check_depth
 from ralnode.namespace.model.encodings import BLANK, HIDDEN, HIDDEN_ROW, LIVE_OR_HELD, RELEASE_HOLD, until_offset_ms
-from ralnode.namespace.model.modes import inherit_mode, keep_private, with_folder_mode
 from ralnode.namespace.model.name_sizes import name_bytes
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import (
@@ -169,7 +169,8 @@ class WriteBatch:
         if row is not None and row.content.kind is not Kind.FOLDER:
             raise OccupiedError(f"{path} is a file. Nothing was changed")
         had_added, dated = self.has_added, replace(facts, mtime_ms=facts.mtime_ms or self.clock)
-        new_facts = inherit_mode(folders.folder_facts(dated, is_marked=True) if is_marked else folders.IMPLIED, row)
+        stated = folders.folder_facts(dated, is_marked=True) if is_marked else folders.IMPLIED
+        new_facts = facts_after(Write.AMEND, stated, Kind.FOLDER, row)
         with self.without_name_charge(are_free=not is_marked):
             self.put(path, Content(Kind.FOLDER), new_facts)
         self.has_added = had_added or is_marked  # clearing the mark is how S3 removes a folder
@@ -337,27 +338,31 @@ class WriteBatch:
             )
             self.rows.changed.update(found)
 
-    def move(self, old: str, new: str, *, may_shorten: bool = True, is_rewrite: bool = False) -> None:
+    def move(
+        self, old: str, new: str, *, may_shorten: bool = True, is_rewrite: bool = False, is_save: bool = False
+    ) -> None:
         """Move a file or folder with its settings, by ending the old rows and writing new ones in one change.
 
         No peer is consulted, so a concurrent write elsewhere stays under the old name. For `may_shorten`, see
-        `carry_settings`. With `is_rewrite`, a file at the new path ends as if it were overwritten there. Raises
-        NotFoundError and RefusedError.
+        `carry_settings`. With `is_rewrite`, a file at the new path ends as if it were overwritten there. With
+        `is_save`, that file passes on its attributes. Raises NotFoundError, RefusedError and UsageError.
         """
         self._is_keeping_depth = new.count("/") <= old.count("/")
         try:
             with self.without_name_charge():  # they are charged together, before anything changes
-                self._move(old, new, may_shorten=may_shorten, is_rewrite=is_rewrite)
+                self._move(old, new, may_shorten=may_shorten, is_rewrite=is_rewrite, is_save=is_save)
         finally:
             self._is_keeping_depth = False
 
-    def _move(self, old: str, new: str, *, may_shorten: bool, is_rewrite: bool) -> None:
+    def _move(self, old: str, new: str, *, may_shorten: bool, is_rewrite: bool, is_save: bool) -> None:
         if new == old or new.startswith(old + "/"):
             raise RefusedError(f"{old} cannot be moved into itself. Nothing was changed")
         top = self.table.shown_at(old)
         has_below = bulk_move.list_below(self.table, old)
         if top is None and not has_below:
             raise NotFoundError(f"there is no file or folder {old!r}. Nothing was changed")
+        if is_save and top is not None and (replaced := self.table.shown_at(new)):
+            top = replace(top, facts=facts_after(Write.SAVE, top.facts, top.content.kind, replaced))
         if self.policies.along(new):
             top_bytes = name_bytes(new, top.facts) if top else 0
             self._charge(new, Content(Kind.FOLDER), top_bytes + bulk_move.listed_name_bytes(self.table, old, new))
@@ -471,7 +476,7 @@ class WriteBatch:
         for path, row in rows:
             if row.content.kind is Kind.DAG and self.table.has_below(path):
                 self.delete(path)  # the imported folder has been expanded into rows since
-            facts = keep_private(row.facts, row.content.kind, self.table.shown_at(path))
+            facts = facts_after(Write.RESTORE, row.facts, row.content.kind, self.table.shown_at(path))
             with self.restoring():
                 self.put(path, row.content, facts, keeps=True)
 

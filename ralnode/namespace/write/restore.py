@@ -12,8 +12,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from ralnode.api import OccupiedError, RefusedError
-from ralnode.namespace.model.modes import mode_of
-from ralnode.namespace.model.rows import DAY_MS, NEVER, Kind, Row, folders_above, is_within, split
+from ralnode.namespace.model.attributes import Write, facts_after
+from ralnode.namespace.model.folders import IMPLIED
+from ralnode.namespace.model.rows import DAY_MS, NEVER, Content, Kind, Row, folders_above, is_within, split
 from ralnode.namespace.model.table import BELOW, Table, within
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
@@ -178,7 +179,7 @@ class _Past:
 
 
 def _bring_back(batch: WriteBatch, rows: Sequence[Row]) -> None:
-    """Restore rows. Deleted folders that return with them get the modes that they had."""
+    """Restore rows. Deleted folders that return with them get the modes, owners and extended attributes that they had."""
     above = {folder: row for row in rows for folder in folders_above(row.path)}
     own = {row.path for row in rows}
     missing = [folder for folder in above if folder not in own and not batch.table.exists(folder)]
@@ -188,8 +189,9 @@ def _bring_back(batch: WriteBatch, rows: Sequence[Row]) -> None:
         parent, name = split(folder)
         found = batch.table.rows(where, parent=parent, name=name, since=above[folder].ended)
         last = max(found, key=lambda row: row.ended, default=None)
-        with batch.restoring():
-            batch.set_folder_mode(folder, mode_of(last))
+        if (facts := facts_after(Write.AMEND, IMPLIED, Kind.FOLDER, last)) != IMPLIED:
+            with batch.restoring():
+                batch.put(folder, Content(Kind.FOLDER), facts, keeps=True)
 
 
 def _files(txn: ReadTransaction, path: str) -> dict[str, Row]:

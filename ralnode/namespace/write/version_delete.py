@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from ralnode.api.policy import QuotaError
+from ralnode.namespace.model.attributes import Write, facts_after
 from ralnode.namespace.model.conflicts import resolve_one
 from ralnode.namespace.model.hide_markers import (
     BOTH,
@@ -23,7 +24,6 @@ from ralnode.namespace.model.hide_markers import (
     original_of,
     with_original,
 )
-from ralnode.namespace.model.modes import keep_private
 from ralnode.namespace.model.quota import admit_blank_deletion
 from ralnode.namespace.model.retention import names_exceed_quota
 from ralnode.namespace.model.rows import NEVER, Content, Dot, Kind, Row
@@ -101,7 +101,7 @@ def delete_versions(batch: WriteBatch, path: str, is_chosen: Callable[[Step], bo
 
 def _make_current(batch: WriteBatch, path: str, row: Row) -> None:
     """Write an old version again. No quota refuses it, since its content already counts; the limit of rows may."""
-    facts = keep_private(row.facts, Kind.FILE, batch.table.shown_at(path))
+    facts = facts_after(Write.RESTORE, row.facts, Kind.FILE, batch.table.shown_at(path))
     with batch.restoring():
         batch.put(path, row.content, with_original(facts, original_of(row), batch.clock), keeps=True, is_new=True)
     batch.has_added = True

@@ -20,7 +20,7 @@ from releases import Pool
 from removed_plugins import ABSENT
 from waits import LIMIT_SECONDS, free_port, until, wait_for
 
-from ralnode.api import RalnodeError, StorageFullError, UnavailableError
+from ralnode.api import Facts, RalnodeError, StorageFullError, UnavailableError
 from ralnode.cli.client import NodeClient
 from ralnode.control.app import control_app
 from ralnode.control.fd_receiver import FdReceiver
@@ -28,6 +28,7 @@ from ralnode.control.server import serve_control
 from ralnode.core.process.logs import logger
 from ralnode.dag.tar import write_tar
 from ralnode.engine.blockmap.block_rows import COPY
+from ralnode.namespace.model.rows import encode_facts
 
 pytestmark = pytest.mark.slow
 MB = 1_000_000
@@ -172,6 +173,24 @@ def test_files_get_the_configured_copies_and_no_write_resets_a_setting(case):
     case.write(1001)
     policy = case.pool.run(case.node.policies.at(case.path))
     assert (policy.copies, policy.priority) == (1, 4)
+
+
+def test_an_overwrite_keeps_the_owner_and_the_attributes_of_other_entrances(case):
+    kept = {"posix gid": "1234", "posix xattr user.tag": "cmVk", "dav properties": "{}"}
+    dropped = {"colour": "red", "=tag a": "b", "patch of": "x", "mount version": "x"}
+    if case.entrance != "mount":  # there the kernel decides who may write, and whether setuid stays
+        kept["posix uid"], dropped["posix bits"] = "1234", str(0o6000)
+
+    def give_attributes(batch):
+        facts = encode_facts(Facts(5, meta=kept | dropped, mode=0o600))
+        batch.put(case.path, batch.table.shown_at(case.path).content, facts)
+
+    case.pool.run(case.node.namespace_db.change(give_attributes))
+    case.write(1001)
+    facts = case.pool.run(case.node.tree.stat(case.path)).facts
+    assert facts.meta.items() >= kept.items()
+    assert not facts.meta.items() & dropped.items()
+    assert facts.mode == 0o600 or case.entrance in ("cli", "watcher")  # these two state the local file's mode
 
 
 def test_a_file_may_be_larger_than_the_node(case):

@@ -1,0 +1,122 @@
+"""The tree applies the table of surviving attributes. files/write/test_entrances.py tests each entrance's overwrite."""
+
+import stat
+from dataclasses import replace
+
+import pytest
+from home_nodes import Home
+
+from ralnode.api import Facts, UsageError
+from ralnode.files.ingest import AddOptions
+from ralnode.namespace.model.attributes import Write, carry
+from ralnode.namespace.model.rows import Content, Kind, decode_facts, encode_facts
+
+OWNED = {"posix uid": "1234", "posix gid": "99", "posix xattr user.tag": "cmVk"}
+KEPT = OWNED | {"dav properties": "{}"}
+SET_ID = {"posix bits": str(stat.S_ISUID | stat.S_ISGID)}
+S3 = {"colour": "red", "=tag a": "b"}
+ALL = KEPT | SET_ID | S3 | {"mount version": "closed"}
+
+
+@pytest.fixture
+async def node(tmp_path):
+    async with Home(tmp_path).node("pi", "100 MB") as node:
+        await put(node, "d/f", b"old")
+        await give(node, "d/f", ALL, 0o664)
+        yield node
+
+
+async def put(node, path, data, **facts):
+    async def source():
+        yield data
+
+    return await node.tree.put(path, [await node.tree.stage(source())], Facts(**facts))
+
+
+async def give(node, path, meta, mode):
+    def work(batch):
+        row = batch.table.shown_at(path)
+        facts = replace(decode_facts(row.facts if row else b""), meta=meta, mode=mode)
+        batch.put(path, row.content if row else Content(Kind.FOLDER), encode_facts(facts))
+
+    await node.namespace_db.change(work)
+
+
+async def stored(node, path):
+    facts = decode_facts((await node.namespace.read(lambda txn: txn.table.shown_at(path))).facts)
+    return {name: value for name, value in facts.meta.items() if name != "folder"}, facts.mode
+
+
+async def test_a_save_by_rename_or_copy_keeps_what_an_overwrite_keeps(node):
+    await node.tree.copy(await put(node, "d/temp", b"new"), "d/f")
+    assert await stored(node, "d/f") == (KEPT, 0o664)
+    await give(node, "d/f", ALL, 0o664)
+    await node.tree.move("d/temp", "d/f")
+    assert await stored(node, "d/f") == (KEPT, 0o664)
+
+
+async def test_a_copy_has_the_owner_of_its_source_but_no_setuid(node):
+    source = await node.tree.stat("d/f")
+    await node.tree.copy(source, "d/copy")
+    await node.tree.copy(await node.tree.stat("d"), "e")
+    assert await stored(node, "d/copy") == await stored(node, "e/f") == (KEPT | S3, 0o664)
+    await node.tree.copy(source, "d/restated", Facts(5))
+    assert await stored(node, "d/restated") == (KEPT, 0o664)
+
+
+async def test_a_move_keeps_everything_and_a_restore_all_but_the_mounts_mark(node):
+    await put(node, "d/h", b"other", mode=0o600)
+    await node.tree.move("d/f", "d/g")
+    await node.tree.rename("d/g", "d/h", replaces=True)
+    assert await stored(node, "d/h") == (ALL, 0o664)
+    await node.tree.remove("d/h")
+    await node.tree.restore("d/h")
+    assert await stored(node, "d/h") == (KEPT | SET_ID | S3, 0o664)
+
+
+async def test_new_metadata_leaves_the_attributes_of_other_entrances(node):
+    await node.tree.copy(await node.tree.set_facts("d/f", Facts(5)), "d/f", Facts(6))
+    assert await stored(node, "d/f") == (KEPT | SET_ID, 0o664)
+    await node.tree.set_facts("d/f", Facts(meta={"dav properties": ""}))
+    assert await stored(node, "d/f") == (OWNED | SET_ID, 0o664)
+
+
+async def test_a_folder_keeps_its_owner_through_dates_marks_copies_and_the_trash(node):
+    await give(node, "d", OWNED | SET_ID, 0o700)
+    await node.tree.set_facts("d", Facts(5))
+    await node.tree.mark_folder("d")
+    await node.tree.mark_folder("d", is_marked=False)
+    await node.tree.copy(await node.tree.stat("d"), "e")
+    await node.tree.remove("e")
+    await node.tree.restore("e")
+    assert await stored(node, "e") == (OWNED | SET_ID, 0o700)
+
+
+async def test_adding_an_unchanged_file_again_leaves_its_owner_and_makes_no_version(node, tmp_path):
+    (tmp_path / "local").write_text("text")
+    (tmp_path / "local").chmod(0o600)
+    await node.publish(await node.ingest.add_path(tmp_path / "local", AddOptions("local")))
+    await give(node, "local", OWNED, 0o600)
+    before = await node.tree.stat("local")
+    await node.publish(await node.ingest.add_path(tmp_path / "local", AddOptions("local")))
+    assert await node.tree.stat("local") == before
+
+
+async def test_a_write_that_leaves_no_room_for_the_kept_attributes_is_refused(node):
+    await give(node, "d/f", {"posix xattr user.long": "x" * 1700}, 0o600)
+    await put(node, "d/temp", b"new", meta={"long": "y" * 500})
+    before = await node.tree.list("d")
+    with pytest.raises(UsageError, match="extended attributes"):
+        await put(node, "d/f", b"new", meta={"long": "y" * 500})
+    with pytest.raises(UsageError, match="extended attributes"):
+        await node.tree.move("d/temp", "d/f")
+    assert await node.tree.list("d") == before
+
+
+def test_a_private_file_is_not_given_to_the_owner_of_the_file_that_it_replaces():
+    assert carry(Write.SAVE, Facts(mode=0o600), Facts(meta={"posix uid": "7"})) == Facts(mode=0o600)
+
+
+def test_a_restore_that_keeps_a_file_private_keeps_its_owner_and_clears_setuid():
+    private = Facts(mode=0o600, meta={"posix uid": "7"})
+    assert carry(Write.RESTORE, Facts(meta=SET_ID), private) == private
