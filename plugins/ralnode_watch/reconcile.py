@@ -156,7 +156,7 @@ class Reconciler:
             return row.id
         stated = checked_facts(replace(old, mtime_ms=new.mtime_ms, is_executable=new.is_executable, mode=new.mode))
         facts = facts_after(Write.AMEND, stated, row.content.kind, row, has_mode=True)
-        return self._batch.put(path, row.content, facts, keeps=True)
+        return self._batch.put(path, row.content, facts, keeps=True, may_amend=True)
 
     def _move(self, local: LocalFile, move: Move) -> Dot | None:
         """Move the pool's file as the disk's has moved. Return None if the pool has changed or removed it."""

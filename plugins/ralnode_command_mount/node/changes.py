@@ -18,6 +18,7 @@ from ralnode.dag.build import make_leaf
 from ralnode.dag.profile import V1_2025
 from ralnode.files.tree.item_rows import version_of
 from ralnode.internal.extension import NodeAccess
+from ralnode.namespace.model.amendments import has_facts
 from ralnode.namespace.model.mount_history import mark_of
 from ralnode.namespace.model.rows import Content, Kind, Row, joined, split
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
@@ -155,7 +156,7 @@ def _put_attributes(
 ) -> bool:
     """Write a row with new attributes and the same content. Return whether they differ from the old ones."""
     others = other_facts(row)
-    if row is not None and row.facts == facts_with(attributes, others):
+    if row is not None and has_facts(row, facts_with(attributes, others)):
         return False
     if mark_of(row) is not None:
         others = replace(others, meta={**others.meta, **next_mark(batch, row, transient).as_meta()})

@@ -252,7 +252,7 @@ class NodeTree:
             elif not existing.is_folder:
                 raise OccupiedError(f"{path} is a file. Nothing was changed")
             elif folders.is_implied(row := batch.table.shown_at(path)):
-                batch.put(path, _FOLDER, facts_after(Write.AMEND, data, Kind.FOLDER, row))
+                batch.put(path, _FOLDER, facts_after(Write.AMEND, data, Kind.FOLDER, row), may_amend=False)
             return require_item(batch, path)
 
         return await self._namespace.change(work)
@@ -308,7 +308,7 @@ class NodeTree:
             if replaced != row:
                 write = Write.SAVE if replaced else Write.COPY
                 copied = facts_after(write, copied, Kind.FILE, replaced, has_mode=has_mode)
-            batch.put(new, row.content, copied, is_new=True)
+            batch.put(new, row.content, copied, is_new=True, may_amend=replaced == row)
             is_there = batch.table.shown_at(source.path) == row
             return require_item(batch, new), b"" if is_there else row.content.root
 

@@ -108,6 +108,14 @@ BLANK: Final = "root = x'', size = 0, dag = 0, leaves = 0, leaf_bytes = 0, inter
 EVICT: Final = f"{BLANK}, beside = 1"
 FLAG_CONFLICT_COPY: Final = "beside = 1"
 
+
+def end_earlier(time_ms: int) -> str:
+    """Return the assignments that move a row's end back to a time. The row keeps its hold, its rewritten flag and, to
+    the second, its expiry. Its birth stays before its end, or its content would count as moved.
+    """
+    return f"born = min(born, {time_ms - 1}), ended = {time_ms}, until = until - (ended - {time_ms}) % 1000"
+
+
 # --- Hidden rows. Every release replicates them like files, and leaves them out of listings. --------------------------
 
 HIDDEN: Final = RESERVED_PREFIX

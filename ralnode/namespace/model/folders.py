@@ -50,7 +50,12 @@ def given_facts(stored: Facts) -> Facts:
 
 def is_implied(row: Row | None) -> bool:
     """Tell whether a folder exists only because something was put into it. `row` is its row, or None if it has none."""
-    return row is None or (row.content.kind is Kind.FOLDER and row.facts.startswith(_IMPLIED_FIELDS, 1))
+    return row is None or (row.content.kind is Kind.FOLDER and are_implied(row.facts))
+
+
+def are_implied(facts: bytes) -> bool:
+    """Tell whether these are the facts of an implied folder, with any mode."""
+    return facts.startswith(_IMPLIED_FIELDS, 1)
 
 
 def is_marked(row: Row | None) -> bool:

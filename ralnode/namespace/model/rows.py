@@ -45,6 +45,8 @@ AHEAD_MS_MAX: Final = KEEP_MS - STALE_MS
 
 FACTS_BYTES_MAX: Final = 2048
 ORIGIN_BYTES_MAX: Final = 8192
+AMENDMENT: Final = "amendment of"
+"""The name of the pair that amendments.py adds to facts. It describes one row, so `decode_facts` leaves it out."""
 
 
 class Kind(IntEnum):
@@ -139,6 +141,7 @@ def _facts_of(values: list[Any]) -> Facts:
         {
             _plain(name, "a name"): _plain(value, "a value")
             for name, value in (fields.array(pair, "a pair", 2) for pair in fields.array(meta, "the pairs"))
+            if name != AMENDMENT or type(value) is not str  # every release refuses a value that is no text
         },
         # 636bb0d accepts anything here, and all releases must accept the same rows.
         values[6] & 0o777 if len(values) > 6 and type(values[6]) is int else None,
@@ -177,6 +180,12 @@ class Row(EncodedState):
         """Return a key that is equal for twins: concurrent versions of a path that are shown as one file."""
         link_facts = self.facts if self.content.kind is Kind.LINK else b""
         return self.content.kind, self.content.root, link_facts, self.is_conflict_copy
+
+    def has_content(self, content: Content, facts: bytes) -> bool:
+        """Tell whether this row has this content, or this symbolic link's target. Dates and permissions do not count."""
+        if (self.content.kind, self.content.root) != (content.kind, content.root):
+            return False
+        return content.kind is not Kind.LINK or decode_facts(self.facts).target == decode_facts(facts).target
 
 
 def join(one: Row, other: Row) -> Row:

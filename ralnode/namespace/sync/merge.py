@@ -36,6 +36,7 @@ from ralnode.namespace.model.policy import path_in
 from ralnode.namespace.model.quota import NamespaceQuota
 from ralnode.namespace.model.rows import (
     AHEAD_MS_MAX,
+    AMENDMENT,
     DAY_MS,
     FACTS_BYTES_MAX,
     KINDS,
@@ -56,6 +57,7 @@ from ralnode.namespace.model.rows import (
 )
 from ralnode.namespace.model.table import COLUMNS, Table, within
 from ralnode.namespace.sync.delta_spool import DeltaSpool
+from ralnode.namespace.sync.outdated_amendments import OutdatedAmendments
 from ralnode.namespace.write.add_wins import AddWinsResolver
 from ralnode.namespace.write.batch import WriteBatch
 
@@ -391,6 +393,7 @@ class _Merge:
             batch, {writer: counter for writer, _, counter, _ in delta.writers}, (row for row, _ in delta.rows(ADDED))
         )
         self._pending = _PendingWrites()
+        self._amendments = OutdatedAmendments(batch, self._vector, (row for row, _ in delta.rows(AMENDMENT)))
         self._policy_paths: set[str] = set()
 
     def run(self, quota: NamespaceQuota | None) -> None:
@@ -413,6 +416,7 @@ class _Merge:
             [(counter, gone, writer_id, counter, gone) for writer_id, (_, _, counter, gone) in writers],
         )
         batch.rows.expire(batch.rows.expired)
+        self._amendments.settle()
         self._table.set_value("clock", self._latest)
         batch.touched.add_roots(resolve_noted(self._table))
         if self._policy_paths:

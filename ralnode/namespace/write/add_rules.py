@@ -17,6 +17,7 @@ from ralnode.api import NodeInfo, OccupiedError, RefusedError, numbered_paths
 from ralnode.namespace.model import folders
 from ralnode.namespace.model.add_target import AddOutcome as AddOutcome
 from ralnode.namespace.model.add_target import AddTarget as AddTarget
+from ralnode.namespace.model.amendments import has_facts
 from ralnode.namespace.model.attributes import Write, facts_after
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import (
@@ -228,7 +229,7 @@ class _Add:
     def _has_facts(self, row: Row, file: NewFile) -> bool:
         """Tell whether a row needs no update. Earlier releases stored no mode: only a private one is worth a new row."""
         # a marked folder holds tags and CORS rules, and its mode is set separately
-        if row.facts == file.facts or folders.is_marked(row):
+        if has_facts(row, file.facts) or folders.is_marked(row):
             return True
         facts = decode_facts(file.facts)
         is_untouched = file.is_known or self._target.newcomers.get(file.path, NEVER) <= row.born

@@ -16,6 +16,7 @@ from hashlib import blake2b
 from typing import Final
 
 from ralnode.api import Facts
+from ralnode.namespace.model.amendments import origins_of
 from ralnode.namespace.model.encodings import ADDED, HIDDEN, LATE, REMOVED
 from ralnode.namespace.model.rows import (
     DAY_MS,
@@ -124,7 +125,8 @@ class AddWinsResolver:
         added, removed, late = (self._notes(kind, since_ms) for kind in (ADDED, REMOVED, LATE))
         after_expiry = late + [note for note in added if self._follows_expired_removals(note.row)]
         for row, ended in self._ended:
-            added_ms = _latest(added if ended else after_expiry, row.id)
+            dots = {row.id, *origins_of(row)}  # a change of attributes does not undo an add
+            added_ms = max(_latest(added if ended else after_expiry, dot) for dot in dots)
             is_wanted = added_ms and added_ms >= max(ended, _latest(removed, row.id))
             if is_wanted and not row.path.startswith(HIDDEN) and not self._has_successor(row, added_ms):
                 self._batch.rows.insert_live(row.path, row.content, row.facts)

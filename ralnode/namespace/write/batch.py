@@ -16,6 +16,7 @@ from ralnode.api import NO_FACTS, BadNameError, Facts, NotFoundError, OccupiedEr
 from ralnode.api.policy import PolicyChange, check_policy_change
 from ralnode.api.quantities import format_size
 from ralnode.namespace.model import (
+    amendments,
     encodings,
     folders,
     hide_markers,
@@ -108,6 +109,7 @@ class WriteBatch:
         is_separate: bool = False,
         is_new: bool = False,
         may_thin: bool = True,
+        may_amend: bool | None = None,
     ) -> Dot:
         """Write a new version at a path, replacing only what is shown there. Return the dot of the row that is now
         shown.
@@ -117,6 +119,8 @@ class WriteBatch:
           of them.
         - `is_new`: a row is written even if an equal one is there.
         - `may_thin`: today's earlier rewrites of the file become intermediate versions, unless `keeps` is set.
+        - `may_amend`: if the content is there already, the row only changes attributes, and yields to a concurrent edit
+          or removal. This is the default without `keeps` and `is_new`, whose callers ask for the content itself.
 
         Raises BadNameError, QuotaError and OccupiedError before it changes anything. OccupiedError means that a folder
         is at the path, or a file is where a folder is needed.
@@ -125,7 +129,7 @@ class WriteBatch:
             return written
         before, count = self.table.shown_at(path), self.table.live_count(path)
         takes_vacant = self.check_free(path, content.kind, before)
-        if before is not None and (before.content, before.facts) == (content, facts) and not is_new:
+        if before is not None and before.content == content and amendments.has_facts(before, facts) and not is_new:
             return before.id
         self._admit(path, content, facts)
         if takes_vacant:
@@ -136,9 +140,12 @@ class WriteBatch:
             # Content that ends under one name and begins under another at the same time counts as moved.
             self.rows.clock += 1
         is_plain = count == 0 if before is None else count == 1 and before.path == path
-        if before is not None:
-            replaced = [before] if is_plain else twins_of(self.table, before)
+        replaced = [] if before is None else [before] if is_plain else twins_of(self.table, before)
+        if replaced:
             self._replace(replaced, content, is_rewrite=not keeps, may_thin=may_thin)
+        may_amend = not (keeps or is_new) if may_amend is None else may_amend
+        if may_amend and (origins := amendments.origins_for(self.table, path, content, facts, replaced)):
+            facts = amendments.marked(facts, content.kind, self.rows.next_dot, origins)
         written = self.rows.insert_live(path, content, facts)
         if not is_plain and self.table.live_count(path) > 1:
             self.touched.add_roots(resolve_one(self.table, path))
@@ -172,7 +179,7 @@ class WriteBatch:
         stated = folders.folder_facts(dated, is_marked=True) if is_marked else folders.IMPLIED
         new_facts = facts_after(Write.AMEND, stated, Kind.FOLDER, row)
         with self.without_name_charge(are_free=not is_marked):
-            self.put(path, Content(Kind.FOLDER), new_facts)
+            self.put(path, Content(Kind.FOLDER), new_facts, may_amend=folders.is_marked(row))
         self.has_added = had_added or is_marked  # clearing the mark is how S3 removes a folder
 
     def set_folder_mode(self, path: str, mode: int | None) -> None:
@@ -180,7 +187,7 @@ class WriteBatch:
         row = self.table.shown_at(path)
         before = row.facts if row else folders.IMPLIED
         if (row is None or row.content.kind is Kind.FOLDER) and (facts := with_folder_mode(before, mode)) != before:
-            self.put(path, Content(Kind.FOLDER), facts, keeps=True)
+            self.put(path, Content(Kind.FOLDER), facts, keeps=True, may_amend=True)
 
     def put_new(self, path: str, content: Content, facts: bytes = b"") -> None:
         """Write a row without checking what is there. The caller must know that the path is unused and no ancestor is a
@@ -370,7 +377,7 @@ class WriteBatch:
         self.unlink(old)  # holds stay, since the file is not deleted
         is_bulk = has_below and bulk_move.can_move_in_bulk(self.table, self.policies, old, new)
         if top is not None:
-            self.put(new, top.content, top.facts, keeps=not is_rewrite, may_thin=False)
+            self.put(new, top.content, top.facts, keeps=not is_rewrite, may_thin=False, may_amend=False)
         if is_bulk:
             path, row = next(bulk_move.rows_to_move(self.table, old, new))
             self._check_folders_above(path)

@@ -1,8 +1,8 @@
 """Repairs the rows that this machine wrote while its clock was wrong. `NamespaceStore` calls it once the time is
 confirmed.
 
-Rows from the future get earlier dates, since no peer would accept them. No other local change rewrites the time of a
-birth or an end. Rows from the past keep their dates, but the files that were deleted then get a new stay in the trash.
+Rows from the future get earlier dates, since no peer would accept them. Rows from the past keep their dates,
+but the files that were deleted then get a new stay in the trash.
 """
 
 from __future__ import annotations

@@ -53,9 +53,7 @@ def drop_former(batch: WriteBatch, path: str, until_ms: int) -> int:
     count = _drop(batch, f"{where} AND {_FORMER} AND +r.ended <= :until", {**values, "until": until_ms})
     if count:
         _drop(batch, _ORPHANED_MARKER, {})
-        writer_id, number = batch.rows.next_key()
-        # A peer that has not seen this number gets the list of the remaining rows, and drops the others.
-        batch.table.db.execute("UPDATE writers SET gone = ? WHERE id = ?", (number, writer_id))
+        batch.rows.announce_drops()
         batch.table.usage_bounds.clear()
     return count
 

@@ -39,7 +39,5 @@ def free_path(table: Table, path: str, content: Content, facts: bytes) -> str:
 
 
 def has_content(row: Row | None, content: Content, facts: bytes) -> bool:
-    """Tell whether a row has this content, or this symbolic link's target. Dates and permissions do not count."""
-    if row is None or (row.content.kind, row.content.root) != (content.kind, content.root):
-        return False
-    return content.kind is not Kind.LINK or decode_facts(row.facts).target == decode_facts(facts).target
+    """Tell whether there is a row, and it has this content."""
+    return row is not None and row.has_content(content, facts)

@@ -99,6 +99,11 @@ class RowWriter:
         self._number += 1
         return self._me, self._number
 
+    @property
+    def next_dot(self) -> Dot:
+        """Return the dot that the next new row will get."""
+        return Dot(self._writer, self._number + 1)
+
     def insert_live(self, path: str, content: Content, facts: bytes) -> Dot:
         """Insert a live row with a new dot, shown under its own name, and return that dot."""
         self.insert(self.next_key(), path, content, facts, (self.clock, NEVER, NEVER, 0), split(path)[1])
@@ -199,6 +204,12 @@ class RowWriter:
         """Delete rows and their records in `changes`, leaving no tombstone."""
         self.table.db.executemany("DELETE FROM changes WHERE row_writer = ? AND row_number = ?", rows)
         self.table.db.executemany("DELETE FROM rows WHERE writer = ? AND number = ?", rows)
+
+    def announce_drops(self) -> None:
+        """Make peers drop the rows that this change has dropped, as they do after an expiry."""
+        writer_id, number = self.next_key()
+        # A peer that has not seen this number gets the list of the remaining rows, and drops the others.
+        self.table.db.execute("UPDATE writers SET gone = ? WHERE id = ?", (number, writer_id))
 
     def touch(self, path: str, root: Root) -> int:
         """Note a path's top-level name and a content as affected. Return the id of that name in `entries`."""

@@ -8,6 +8,7 @@ from home_nodes import Home
 
 from ralnode.api import Facts, UsageError
 from ralnode.files.ingest import AddOptions
+from ralnode.namespace.model.amendments import origins_of
 from ralnode.namespace.model.attributes import Write, carry
 from ralnode.namespace.model.rows import Content, Kind, decode_facts, encode_facts
 
@@ -111,6 +112,17 @@ async def test_a_write_that_leaves_no_room_for_the_kept_attributes_is_refused(no
     with pytest.raises(UsageError, match="extended attributes"):
         await node.tree.move("d/temp", "d/f")
     assert await node.tree.list("d") == before
+
+
+async def test_properties_and_tags_are_amendments_but_an_upload_of_the_same_content_is_not(node):
+    async def is_amendment(item):
+        return bool(origins_of(await node.namespace.read(lambda txn: txn.table.shown_at(item.path))))
+
+    assert await is_amendment(await node.tree.set_facts("d", Facts(5)))
+    assert await is_amendment(item := await node.tree.set_facts("d/f", Facts(5)))
+    assert await is_amendment(await node.tree.copy(item, "d/f", Facts(6)))
+    assert not await is_amendment(await node.tree.copy(item, "d/f"))  # by now this is an old version
+    assert not await is_amendment(await put(node, "d/f", b"old"))
 
 
 def test_a_private_file_is_not_given_to_the_owner_of_the_file_that_it_replaces():
