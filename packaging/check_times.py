@@ -1,4 +1,7 @@
-"""Lists the test files and functions that took longest in a run of packaging/check, by their names in tests/tiers.toml."""
+"""Lists the test files and functions that took longest in a run of packaging/check, by their names in tests/tiers.toml.
+
+The failed tests come last, so that the end of a long log names them.
+"""
 
 import argparse
 import sys
@@ -9,6 +12,7 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 LATEST = Path(__file__).parents[1] / "build/check/latest"
+MESSAGE_CHARS_MAX = 600
 
 
 @dataclass(frozen=True)
@@ -19,6 +23,8 @@ class Case:
     function: str
     seconds: float
     cpu_seconds: float
+    failure: str | None
+    """The message of the failure or error, or None if the case has passed or was skipped."""
 
 
 def read_cases(report: Path) -> Iterator[Case]:
@@ -29,7 +35,8 @@ def read_cases(report: Path) -> Iterator[Case]:
         file = "/".join(parts[: len(parts) - len(classes)]) + ".py"
         function = "::".join([file, *classes, element.get("name", "").partition("[")[0]])
         cpu_seconds = sum(float(each.attrib["value"]) for each in element.iterfind("*/property[@name='cpu_seconds']"))
-        yield Case(file, function, float(element.get("time", 0)), cpu_seconds)
+        failure = next((each.get("message", "") for each in element if each.tag in ("failure", "error")), None)
+        yield Case(file, function, float(element.get("time", 0)), cpu_seconds, failure)
 
 
 def format_row(name: str, cases: list[Case]) -> str:
@@ -61,6 +68,9 @@ def main() -> None:
         sys.exit(f"{arguments.folder} holds no JUnit report; `sh packaging/check` writes one")
     for report in reports:
         print_longest(report, arguments.count, "cpu_seconds" if arguments.cpu else "seconds")
+    for case in (case for report in reports for case in read_cases(report)):
+        if case.failure is not None:
+            print(f"failed: {case.function}: {' '.join(case.failure.split())[:MESSAGE_CHARS_MAX]}")
 
 
 if __name__ == "__main__":

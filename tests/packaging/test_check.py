@@ -113,12 +113,12 @@ def test_ci_runs_a_command_that_the_readme_names():
     assert command in (ROOT / "README.md").read_text()
 
 
-def test_the_times_of_a_report_are_summed_by_file_and_function(tmp_path):
+def test_the_times_of_a_report_are_summed_by_file_and_function_and_its_failures_come_last(tmp_path):
     cpu = '<properties><property name="cpu_seconds" value="0.5"/></properties>'
     (tmp_path / "slow.xml").write_text(
         f'<testsuite><testcase classname="tests.sim.test_a.TestB" name="test_c[1]" time="2">{cpu}</testcase>'
         f'<testcase classname="tests.sim.test_a.TestB" name="test_c[2]" time="3">{cpu}</testcase>'
-        '<testcase classname="tests.sim.test_a" name="test_d" time="1"/></testsuite>'
+        '<testcase classname="tests.sim.test_a" name="test_d" time="1"><error message="no node"/></testcase></testsuite>'
     )
     command = [sys.executable, ROOT / "packaging/check_times.py", tmp_path, "--count", "1"]
     lines = subprocess.run(command, capture_output=True, text=True, check=True).stdout.splitlines()
@@ -126,4 +126,5 @@ def test_the_times_of_a_report_are_summed_by_file_and_function(tmp_path):
         ["6.0", "1.0", "3", "slow.xml"],
         ["6.0", "1.0", "3", "sim/test_a.py"],
         ["5.0", "1.0", "2", "sim/test_a.py::TestB::test_c"],
+        ["failed:", "sim/test_a.py::test_d:", "no", "node"],
     ]
