@@ -13,7 +13,7 @@ import logging
 import os
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import closing, suppress
 from queue import SimpleQueue
 from threading import Thread
 from types import CoroutineType
@@ -50,6 +50,8 @@ class Session:
         self._handlers: Mapping[str, Handler] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._unanswered: dict[Request, asyncio.Task[None]] = {}
+        self._abandoned: set[asyncio.Task[None]] = set()
+        """The changes of names that go on after their programs were killed."""
         self._invalidations: SimpleQueue[bytes] = SimpleQueue()
         self._page_threads = ThreadPoolExecutor(thread_name_prefix="pages")
         """The threads that wait for the kernel's pages. They must not use up those that a new connection needs."""
@@ -75,8 +77,11 @@ class Session:
         for request in await asyncio.to_thread(lambda: [each for each in waiting if callers.is_killed(each.pid)]):
             if (task := self._unanswered.pop(request, None)) is not None:
                 self._send(request, None, errno.EINTR)
-                if abi.OPERATIONS[request.opcode].name in _CANCELLABLE:
+                if (operation := abi.OPERATIONS[request.opcode]).name in _CANCELLABLE:
                     task.cancel()
+                elif operation.name_count:
+                    self._abandoned.add(task)
+                    task.add_done_callback(self._abandoned.discard)
 
     def drop_pages(self, inode_id: int, offset: int = 0, size_bytes: int = 0) -> asyncio.Future[None]:
         """Have the kernel write an inode's changed pages back, and forget its other pages and its attributes. A size of
@@ -155,7 +160,11 @@ class Session:
     async def _send_later(self, request: Request, work: Coroutine[Any, Any, Answer]) -> None:
         code, answer = 0, None
         try:
-            answer = await work
+            with closing(work):
+                # The kernel no longer locks the names of an abandoned change, so a program could open the wrong file.
+                if self._abandoned and abi.OPERATIONS[request.opcode].name_count:
+                    await asyncio.wait(self._abandoned)
+                answer = await work
         except Exception as error:
             code = _errno_of(error)
         if self._unanswered.pop(request, None) is not None:

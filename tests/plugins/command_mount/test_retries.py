@@ -69,6 +69,18 @@ def program(code, path):
             process.kill()
 
 
+def start_waiting(*command):
+    """Start a program, and return once it has waited for one answer of the mount during several looks."""
+    process, looks = subprocess.Popen(command), []
+
+    def is_waiting():
+        looks.append([Path(f"/proc/{process.pid}/{name}").read_text() for name in ("wchan", "status")])
+        return "request_wait" in looks[-1][0] and looks[-5:] == [looks[-1]] * 5
+
+    wait_for(is_waiting)
+    return process
+
+
 def resume(process):
     process.stdin.write(b"\n")
     assert process.stdout.readline()
@@ -144,8 +156,7 @@ def test_an_open_log_takes_lines_while_the_node_is_away_and_a_waiting_program_ca
     ):
         mount.node.kill()
         resume(logger)
-        reader = subprocess.Popen(["cat", mount / "anything"])
-        wait_for(lambda: "request_wait" in Path(f"/proc/{reader.pid}/wchan").read_text())
+        reader = start_waiting("cat", mount / "anything")
         for process, number in ((reader, signal.SIGKILL), (killed, signal.SIGTERM)):
             process.send_signal(number)
             assert process.wait() == -number
@@ -154,6 +165,20 @@ def test_an_open_log_takes_lines_while_the_node_is_away_and_a_waiting_program_ca
         mount.node.start()
         wait_for(lambda: len(mount.node.ask("log", path=folder.name)["versions"]) >= 2)
         assert mount.node.read(folder.name) == {"log": b"lineline", "killed": b"kept"}
+
+
+def test_a_file_that_is_written_after_a_killed_deletion_is_stored(mount):
+    """The file has uncommitted changes, so the deletion gets past its lookup without the node."""
+    (file := mount / "rewritten").write_bytes(b"old")
+    with program("os.write(file, b'x'); pause()", file):
+        mount.node.kill()
+        deletion = start_waiting("rm", file)
+        deletion.kill()
+        deletion.wait()
+        writer = start_waiting("sh", "-c", f"printf new > {file}")
+        mount.node.start()
+        assert writer.wait() == 0
+    assert mount.node.read("rewritten") == b"new"
 
 
 def test_stopping_the_mount_stores_the_pages_of_a_memory_map(mount, folder):
