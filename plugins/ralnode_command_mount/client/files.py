@@ -191,8 +191,7 @@ class FileHandlers:
         inode = self._inodes[request.inode_id]
         if handle == _WRITING:
             async with (edits := inode.editable()).lock:
-                edits.check()
-                if edits.content is not None and not self._editor.is_only_emptied(inode):
+                if not self._editor.is_only_emptied(inode):
                     await self._editor.commit(inode)
                     if edits.open_count > 1:  # this is a finished save, which the other programs must not thin out
                         edits.transient = ()

@@ -68,6 +68,8 @@ class History:
         earlier = _reread(batch, created.origin) if created and created.origin else source
         origin = earlier if earlier.content == source.content else source
         if replaced is None:
+            if created is None and self._names.get(new_path, (0.0, None))[1] == _Vacated(None):
+                self._take(new_path)  # an old backup was deleted, and the new backup may be temporary again
             vacated = self._occupy(batch, new_path, origin)
             replaced, is_save = vacated.moved if vacated else None, vacated is not None
         else:

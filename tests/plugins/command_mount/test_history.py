@@ -177,6 +177,14 @@ def test_the_history_is_bounded_and_stays_at_the_files_name_however_a_program_sa
     assert mount.node.ask("trash", path=name)["deleted"] == []
 
 
+def test_a_backups_name_is_temporary_although_an_old_backup_had_it(mount, name):
+    mount.node.add(name, {"file": b"original", "file~": b"left over"})
+    (mount / name / "file~").unlink()
+    for number in range(5):
+        save_like_vim(mount / name / "file", b"%d" % number)
+    assert {each["size_bytes"] for each in versions(mount.node, f"{name}/file~")} == {len(b"left over")}
+
+
 def overwrite_repeatedly(file):
     with opened(file) as opened_file:
         for _ in range(4):

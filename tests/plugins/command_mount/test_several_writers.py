@@ -6,7 +6,7 @@ import stat
 from pathlib import Path
 
 import pytest
-from mount_clients import contents, versions
+from mount_clients import contents, opened, versions, write_synced
 from mounts import Mount, needs_fuse
 from releases import Pool
 from waits import wait_for
@@ -50,7 +50,8 @@ def test_a_save_stays_in_the_history_although_another_program_has_the_file_open(
     one, _ = mounts
     (one / "shared").write_text("first")
     with (one / "shared").open("r+", buffering=1) as holder:
-        (one / "shared").write_text("good")
+        with opened(one / "shared", "wb") as saver:
+            write_synced(saver, 0, b"good")
         (one / "shared").stat()
         holder.write("overwritten")
     wait_for(lambda: not any(each["is_held"] for each in versions(one.node, "shared")))
