@@ -285,9 +285,10 @@ class Editor:
                 self._committing[inode] = task = asyncio.create_task(self._commit_quietly(inode, state))
                 task.add_done_callback(partial(self._committing.pop, inode))
 
-    async def commit_all(self) -> None:
-        """Make one attempt to commit every file."""
-        await asyncio.gather(*(self._commit_quietly(inode, state) for inode, state in self._to_store().items()))
+    async def commit_all(self, folder: str = "") -> None:
+        """Make one attempt to commit every file, or every file below a folder."""
+        below = (each for each in self._to_store().items() if not folder or each[0].path().startswith(f"{folder}/"))
+        await asyncio.gather(*(self._commit_quietly(inode, state) for inode, state in below))
 
     async def _commit_quietly(self, inode: Inode, state: _Uncommitted) -> None:
         async with inode.editable().lock:

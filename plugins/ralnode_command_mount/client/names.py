@@ -181,6 +181,10 @@ class NameHandlers:
         source, target = await self._existing(parent, name), (new_parent.children or {}).get(new_name)
         if target is not None and target.time_ms:
             raise refusal(errno.EROFS)
+        if (
+            source.children is not None and new_parent is not parent
+        ):  # a quota at the new place must count open files too
+            await self.editor.commit_all(source.path())
         async with AsyncExitStack() as locks:
             for inode in sorted({source, target or source}, key=lambda each: each.id):
                 await locks.enter_async_context(inode.editable().lock)

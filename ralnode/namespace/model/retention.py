@@ -173,17 +173,20 @@ def freeable(
     """Yield the contents that give way to a write to `path` within a folder's quota, each with the bytes that it frees.
 
     A mount's versions that only a hold still keeps come first. They have no rows to evict, since they go by themselves.
-    The `preferred` victims follow, and then the others except `spared`.
+    That may take long, so together they free at most the size of the quota. The `preferred` victims follow, and then the others except `spared`.
     """
     policies, held_paths = Policies(table), sorted({row.path for row in held_within(table, folder)})
     leaving = (row.content for each in held_paths for row in mount_history.kept_only_by_hold(table, policies, each))
     found = [Victim(each.root, each.size_bytes, ()) for each in leaving if count_rows(table, each.root, folder, 2) == 1]
     found += sorted(victims(table, now_ms, path, folder), key=lambda victim: victim.root not in preferred)
     if found:
-        families = patches.Families(table, folder)
-        for victim in found:
-            if victim.root != spared:
-                yield victim._replace(size_bytes=victim.size_bytes - families.remove(victim.root))
+        families, credit_bytes = patches.Families(table, folder), policies.at(folder).quota_bytes
+        for victim in (each for each in found if each.root != spared):
+            size_bytes = victim.size_bytes - families.remove(victim.root)
+            if not victim.rows:
+                size_bytes = min(size_bytes, credit_bytes)
+                credit_bytes -= size_bytes
+            yield victim._replace(size_bytes=size_bytes)
 
 
 def reserved_bytes(table: Table, folder: str) -> int:

@@ -75,6 +75,15 @@ def test_reserved_quota_keeps_other_writers_out_until_its_file_has_gone(mount, f
     wait_for(lambda: os.truncate(folder / "second", 5 * MIB) is None, tolerated=(OSError,))
 
 
+def test_a_quota_counts_the_open_files_of_a_folder_that_is_moved_into_it(mount, folder):
+    mount.node.ask("set", path=f"{folder.name}/small", settings={"quota_bytes": 1000}, create=True)
+    (folder / "album").mkdir()
+    with opened(folder / "album/photo", "wb") as file:
+        file.write(bytes(2000))
+        with fails_with(errno.EDQUOT):
+            (folder / "album").rename(folder / "small/album")
+
+
 def test_a_reservation_ends_with_its_mount(mount, folder):
     configure(mount, folder, quota_bytes=30 * MIB)
     with opened(folder / "first", "wb") as first:

@@ -4,6 +4,7 @@ import pytest
 from name_tables import Tables, content
 
 from ralnode.api import Facts
+from ralnode.api.policy import QuotaError
 from ralnode.engine.cluster.trusted_time import Ages, Skew
 from ralnode.files.tree.item_rows import version_of
 from ralnode.namespace.model import mount_history, retention
@@ -147,3 +148,11 @@ def test_the_last_version_that_has_its_copies_stays_held_and_most_later_ones_do_
     (hold,) = retention.holds(node.table)
     assert hold.released_by({content(39).root}) == []  # that version is about to be thinned out
     assert hold.released_by({content(49).root}) == hold.held
+
+
+def test_open_versions_that_stay_held_may_exceed_a_quota_by_at_most_its_size(node):
+    node.set_policy("top", {"quota_bytes": 300})
+    save(node, 0)
+    with pytest.raises(QuotaError):
+        save(node, *range(1, 12), is_open=True, is_copied=False)
+    assert retention.usage(node.table, "top").used_bytes == 600
