@@ -261,6 +261,8 @@ class Remove:
     root: bytes = b""
     """The file's root. A repeated request leaves a file with another one alone, since that was written after the first."""
     is_repeated: bool = False
+    draft: int = 0
+    """The draft of a new file whose commit has failed. The file is deleted only if that commit has stored it after all."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -374,7 +376,7 @@ class Written(NamedTuple):
 
 def feature_of(request: object) -> str | None:
     """Return the feature without which a node would refuse or misread a request, or None."""
-    if isinstance(request, Reserve | Report):
+    if isinstance(request, Reserve | Report) or (isinstance(request, Remove) and request.draft):
         return RESERVATIONS
     return HOLES if isinstance(request, FindHoles) or (isinstance(request, Commit) and request.holes) else None
 

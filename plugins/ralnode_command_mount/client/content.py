@@ -169,6 +169,10 @@ class EditedContent:
                     raise
             need = self._need(size_bytes, written, has_hole=has_hole)
 
+    def forget_reservation(self) -> None:
+        """Make the next change ask the node again, which may no longer hold the reservation."""
+        self._reserved = _Need(-1, -1)
+
     async def _ask_for(
         self, need: _Need, target: Target, size_bytes: int, written: Collection[int], *, may_wait: bool
     ) -> None:

@@ -208,6 +208,10 @@ class Editor:
 
     # --- commits ------------------------------------------------------------------------------------------------------
 
+    def has_failed(self, inode: Inode) -> bool:
+        """Tell whether an attempt to store a file's uncommitted changes has failed."""
+        return inode in self._uncommitted and self._uncommitted[inode].failure is not None
+
     def is_only_emptied(self, inode: Inode) -> bool:
         """Tell whether the only uncommitted change of a file is that it was opened with O_TRUNC."""
         return inode in self._uncommitted and self._uncommitted[inode].is_only_emptied
@@ -217,6 +221,8 @@ class Editor:
         (edits := inode.editable()).check()
         if (content := edits.content) is None or inode.is_unlinked:
             return
+        if self._uncommitted[inode].is_refused:
+            raise refusal(errno.EIO)
         with self._storing(inode):
             data = await content.prepare_commit(inode.path())
             async with self._inodes.paths:
@@ -237,6 +243,8 @@ class Editor:
         try:
             yield
         except OSError as error:
+            if isinstance(error, NodeRefusal):
+                state.content.forget_reservation()
             may_pass = error.errno in _PASSING_ERRNOS and messages.RESERVATIONS in self._node.features
             if may_pass or not isinstance(error, NodeRefusal):
                 state.failure, state.connection_count = without_traceback(error), self._node.connection_count

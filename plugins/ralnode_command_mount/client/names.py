@@ -150,12 +150,15 @@ class NameHandlers:
         inode = await self._existing(parent, escape_name(name))
         async with (edits := inode.editable()).lock:
             _check_no_new_files(inode)
-            if edits.content is None or not edits.content.is_new:
+            draft = edits.content.leaves.draft if edits.content is not None and edits.content.is_new else 0
+            if not draft or (self.editor.has_failed(inode) and messages.RESERVATIONS in self.node.features):
                 is_fresh = time.monotonic() - edits.created_at < BRIEF_SECONDS
                 async with self.inodes.paths:
                     path, is_folder = parent.path(escape_name(name)), inode.children is not None
                     await self.node.ask(
-                        messages.Remove(path, is_folder, is_fresh, self.editor.transient(inode), inode.entry.root)
+                        messages.Remove(
+                            path, is_folder, is_fresh, self.editor.transient(inode), inode.entry.root, draft=draft
+                        )
                     )
             self._note_unlinked(inode)
         self.folder_times.touch(parent)

@@ -61,11 +61,12 @@ class DraftLeaves:
         for start in range(0, len(indexes), STAGED_LEAVES_MAX):
             await self.wait(_SENDS_MAX - 1)
             leaves = {index: self.dirty.pop(index) for index in indexes[start : start + STAGED_LEAVES_MAX]}
+            lengths = {index: len(leaf) for index, leaf in leaves.items()}
             for index, leaf in leaves.items():  # the node would otherwise store a short leaf twice
                 leaf.extend(bytes(min(LEAF_BYTES, file_bytes - index * LEAF_BYTES) - len(leaf)))
                 self.sent_bytes += len(leaf)
             self.sent |= leaves
-            self._sends.add(task := asyncio.create_task(self._stage(leaves, path)))
+            self._sends.add(task := asyncio.create_task(self._stage(leaves, lengths, path)))
             task.add_done_callback(self._sends.discard)
 
     async def wait(self, unanswered_count_max: int = 0) -> None:
@@ -76,7 +77,8 @@ class DraftLeaves:
         if error is not None:
             raise without_traceback(error)
 
-    async def _stage(self, leaves: dict[int, bytearray], path: str) -> None:
+    async def _stage(self, leaves: dict[int, bytearray], lengths: dict[int, int], path: str) -> None:
+        """Stage padded leaves. If that fails, they become dirty again with the `lengths` that they had."""
         request = messages.Stage(self.draft, path, tuple(map(len, leaves.values())), self.take_superseded())
         try:
             cids = (await self._node.ask(request, list(leaves.values()))).value
@@ -85,7 +87,7 @@ class DraftLeaves:
             self.sent_bytes -= sum(request.sizes)
             for index, leaf in leaves.items():
                 if self.sent.get(index) is leaf:  # the socket may still refer to it, so it must not be resized
-                    self.dirty[index] = self.sent.pop(index).copy()
+                    self.dirty[index] = self.sent.pop(index)[: lengths[index]]
             return
         for (index, leaf), cid in zip(leaves.items(), map(bytes.fromhex, cids), strict=True):
             if self.sent.get(index) is leaf:

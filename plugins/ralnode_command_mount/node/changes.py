@@ -26,7 +26,7 @@ from ralnode.namespace.write.batch import WriteBatch
 from ralnode_command_mount import messages
 from ralnode_command_mount.messages import Attributes, Written
 from ralnode_command_mount.node.attributes import entry_of_row, facts_with, other_facts
-from ralnode_command_mount.node.history import History, is_transient, keep_briefly, next_mark
+from ralnode_command_mount.node.history import History, is_from_draft, is_transient, keep_briefly, next_mark
 
 
 class Changes:
@@ -95,7 +95,9 @@ class Changes:
 
         def work(batch: WriteBatch) -> OSError | None:
             found = _stat(batch, path) if path else None
-            if request.is_repeated and not _has_root(found, request.root):
+            if request.draft and not is_from_draft(found.row if found else None, request.draft):
+                return None
+            if request.is_repeated and not request.draft and not _has_root(found, request.root):
                 return None
             if found is None:
                 return _error(errno.ENOENT)

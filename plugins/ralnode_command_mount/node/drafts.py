@@ -64,6 +64,8 @@ class Drafts:
     def __init__(self, node: NodeAccess, history: History) -> None:
         self.features: tuple[str, ...] = ()
         """The features of the connection, once it has agreed on them."""
+        self.is_connected = True
+        """Whether the mount still waits for answers. Otherwise it may have sent later commits on a new connection."""
         self._node = node
         self._history = history
         self._writes = node.writes
@@ -214,7 +216,9 @@ class Drafts:
             raise OSError(errno.EINVAL, "only a regular file of a permitted size can be committed")
         facts_with(request.attributes, Facts(etag="-" * 32))  # raises now what the change must not raise
         key = draft.reservation_key if self._is_reserving else None
-        version = VersionWriter(request, self._history, self._node.engine.me.name, key)
+        version = VersionWriter(
+            request, self._history, self._node.engine.me.name, key, lambda: self._is_reserving and self.is_connected
+        )
         if request.size_bytes <= LEAF_BYTES:
             return await self._commit_small(version, draft, bytes(data))
         return await self._commit_large(version, draft)

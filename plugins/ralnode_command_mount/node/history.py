@@ -133,6 +133,12 @@ def is_transient(current: Row | None, transient: Sequence[str]) -> bool:
     return current is not None and version_of(current.id) in transient
 
 
+def is_from_draft(row: Row | None, draft: int) -> bool:
+    """Tell whether a commit of this draft has written a row. Its answer may have been lost, or have been an error."""
+    mark = mark_of(row)
+    return mark is not None and mark.draft == draft != 0
+
+
 def next_mark(batch: WriteBatch, current: Row | None, transient: Sequence[str], draft: int = 0) -> Mark:
     """Return the mark for the version that follows the row `current`."""
     continued = mark_of(current) if is_transient(current, transient) else None

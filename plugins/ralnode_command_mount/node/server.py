@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import errno
 import os
-from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
@@ -111,6 +110,7 @@ class MountConnection(FrameProtocol):
             self.transport.abort()
 
     def connection_lost(self, _error: Exception | None) -> None:
+        self._drafts.is_connected = False
         self._cleanup = self._cleanup or asyncio.create_task(self._clean_up(keeps_leaves=False))
 
     async def close(self) -> None:
@@ -124,7 +124,7 @@ class MountConnection(FrameProtocol):
     async def _clean_up(self, *, keeps_leaves: bool) -> None:
         await asyncio.gather(*self._tasks, return_exceptions=True)
         if self._mount_number is not None:
-            self._server.unstored.connection_counts -= Counter([self._mount_number])
+            self._server.unstored.note_disconnected(self._mount_number)
         await self._drafts.close(keeps_leaves=keeps_leaves)
         self._pins.close()
         self._server.connections.discard(self)
@@ -195,7 +195,7 @@ class MountConnection(FrameProtocol):
     async def _take_report(self, report: messages.Report, folder: str) -> None:
         if self._mount_number is None:
             self._mount_number = report.mount
-            self._server.unstored.connection_counts[report.mount] += 1
+            self._server.unstored.note_connected(report.mount)
         # A path that the pool cannot have is reported too, since that may be why its file was lost.
         files = tuple(replace(each, path=joined(folder, each.path)[:PATH_BYTES_MAX]) for each in report.files)
         await self._server.unstored.take_report(replace(report, files=files))

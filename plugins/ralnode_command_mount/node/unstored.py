@@ -7,6 +7,7 @@ gone. The list is a state document of the store, so it outlasts a restart of the
 from __future__ import annotations
 
 import json
+import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
@@ -20,6 +21,8 @@ from ralnode.internal.extension import NodeAccess
 from ralnode_command_mount.messages import UNSTORED_MAX, Report, UnstoredFile
 
 _STATE_KEY: Final = b"unstored files of mounts"
+_RETURN_SECONDS: Final = 15.0
+"""The time that a mount gets to connect again, before its waiting files count as lost."""
 _NAMED_MAX: Final = 3
 """The most files that the status names. `ralnode unstored` lists the others."""
 
@@ -36,8 +39,10 @@ class UnstoredFiles:
     """The reports of all mounts of one node. Paths are those of the pool."""
 
     def __init__(self, node: NodeAccess) -> None:
-        self.connection_counts = Counter[int]()
+        self._connection_counts = Counter[int]()
         """The number of open connections of each mount that has reported."""
+        self._disconnected_at: dict[int, float] = {}
+        """The monotonic time at which each mount with listed files last lost a connection."""
         self._node = node
         self._records: list[_Record] = []
         self._saved: list[_Record] = []
@@ -49,6 +54,17 @@ class UnstoredFiles:
             with suppress(ValueError, TypeError, PeerError):
                 self._records = [from_jsonable(_Record, each) for each in json.loads(data)]
             self._saved = self._records
+            self._disconnected_at = {each.mount: time.monotonic() for each in self._records}
+
+    def note_connected(self, mount: int) -> None:
+        """Count a connection on which a mount has begun to report."""
+        self._connection_counts[mount] += 1
+
+    def note_disconnected(self, mount: int) -> None:
+        """Undo `note_connected`."""
+        self._connection_counts -= Counter([mount])
+        if any(each.mount == mount for each in self._records):
+            self._disconnected_at[mount] = time.monotonic()
 
     async def take_report(self, report: Report) -> None:
         """Replace a mount's waiting files, and add its lost ones. Raise RalnodeError if the list cannot be saved."""
@@ -87,7 +103,8 @@ class UnstoredFiles:
                 yield Problem(kind, len(paths), text, is_lower_bound=len(self._records) >= UNSTORED_MAX)
 
     def _is_waiting(self, record: _Record) -> bool:
-        return not record.file.is_lost and self.connection_counts[record.mount] > 0
+        may_return = time.monotonic() < self._disconnected_at.get(record.mount, float("-inf")) + _RETURN_SECONDS
+        return not record.file.is_lost and (record.mount in self._connection_counts or may_return)
 
     async def _save(self) -> None:
         if (records := self._records) != self._saved:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import stat
+from collections.abc import Callable
 from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from itertools import count
@@ -10,7 +11,7 @@ from itertools import count
 from ralnode.api import Facts, Root
 from ralnode.namespace.model import patches
 from ralnode.namespace.model.attributes import HOLE_BYTES, PATCH, POSIX, surviving
-from ralnode.namespace.model.mount_history import has_user_keep, mark_of
+from ralnode.namespace.model.mount_history import has_user_keep
 from ralnode.namespace.model.rows import Content, Kind, Row, conflict_copy_path, encode_facts
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write import quota_reservations
@@ -20,7 +21,7 @@ from ralnode_command_mount import messages
 from ralnode_command_mount.messages import LEAF_BYTES, Written
 from ralnode_command_mount.node.attributes import entry_of_row, facts_with
 from ralnode_command_mount.node.changes import written_at
-from ralnode_command_mount.node.history import History, is_transient, next_mark
+from ralnode_command_mount.node.history import History, is_from_draft, is_transient, next_mark
 from ralnode_command_mount.node.leaves import Assembly, LostContentError
 
 
@@ -57,6 +58,8 @@ class VersionWriter:
     machine: str
     reservation_key: str | None
     """The key of the draft's reserved quota. It is None for a mount that reserves nothing, which a quota may refuse."""
+    is_latest_attempt: Callable[[], bool]
+    """Tells whether the request may replace what another commit of its draft has stored."""
 
     def write(self, etag: str, assembly: Assembly | None, content: Content, batch: WriteBatch) -> Written:
         """Write the new version, beside the file at its path if that is no longer the base."""
@@ -98,9 +101,7 @@ class VersionWriter:
     def _free_path(self, content: Content, batch: WriteBatch) -> str:
         """Return the requested path, or that of a conflict copy if another writer has changed the file."""
         request = self.request
-        mark = mark_of(batch.table.shown_at(request.path))
-        # An earlier attempt may have been stored although its answer was an error, or was lost.
-        is_own = self.reservation_key is not None and mark is not None and mark.draft == request.draft != 0
+        is_own = self.is_latest_attempt() and is_from_draft(batch.table.shown_at(request.path), request.draft)
         if is_own or _root_at(batch, request.path) in (None, request.base or None, content.root):
             return request.path
         names = (conflict_copy_path(request.path, self.machine, batch.clock, number) for number in count(1))

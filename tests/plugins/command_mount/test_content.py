@@ -135,3 +135,15 @@ async def test_a_waiting_file_keeps_its_name_although_the_kernel_forgets_it(lab)
     assert lab.inodes.top.children == {"note": file}
     await lab.editor.commit(file)
     assert lab.inodes.top.children == {}
+
+
+async def test_failed_attempts_take_no_further_memory_and_end_the_reservation(lab):
+    file = lab.file("image")
+    for index in range(40):
+        await lab.write(file, index * MIB, b"x")
+    lab.node.failing.add("image")
+    with fails_with(errno.EIO):
+        await lab.editor.commit(file)
+    count = lab.node.reservation_count
+    await lab.write(file, 0, b"y")
+    assert (file.edits.content.leaves.held_bytes, lab.node.reservation_count) == (40, count + 1)

@@ -122,7 +122,7 @@ def test_a_retry_does_not_replace_a_later_version(mount, folder):
     assert (found.pop("plan"), list(found.values())) == (b"later", [b"stuck"])
 
 
-def test_a_commit_that_was_stored_although_it_failed_is_no_conflict_for_its_retry(mount, folder):
+def test_a_commit_that_was_stored_although_it_failed_is_found_by_its_retry_and_by_a_deletion(mount, folder):
     with RawMount(mount.node) as raw:
         raw.ask(messages.Hello(folder.name, False, messages.FEATURES))
         for data in (b"one", b"one, two"):
@@ -130,7 +130,9 @@ def test_a_commit_that_was_stored_although_it_failed_is_no_conflict_for_its_retr
                 raw.ask(messages.Commit(5, "log", messages.Attributes(stat.S_IFREG | 0o644, 1), len(data)), data)[0]
                 == 0
             )
-    assert contents(folder) == {"log": b"one, two"}
+        for draft, expected in ((6, {"log": b"one, two"}), (5, {})):
+            assert raw.ask(messages.Remove("log", False, draft=draft))[0] == 0
+            assert contents(folder) == expected
 
 
 def test_an_edit_of_an_erased_file_is_reported_as_lost_until_it_is_dismissed(mount, folder):

@@ -55,7 +55,7 @@ def test_a_shell_hears_of_a_full_quota_and_a_file_that_it_replaces_stays(mount, 
     for command in (
         "head -c 50000 /dev/urandom >> old",
         "truncate -s 1M old",
-        "dd if=/dev/urandom bs=50k count=1 > old",
+        "dd if=/dev/urandom bs=50k count=1 conv=fsync > old",
     ):
         done = subprocess.run(command, shell=True, cwd=folder, capture_output=True, env={"LC_ALL": "C"})
         assert done.returncode and b"quota" in done.stderr
