@@ -28,7 +28,7 @@ class Target(NamedTuple):
 
     path: str
     transient: tuple[str, ...] = ()
-    saved_leaves: Set[int] = frozenset()
+    leaves_changed_in_save: Set[int] = frozenset()
     """The leaves that earlier commits of the same save have changed."""
 
 
@@ -203,7 +203,7 @@ class EditedContent:
 
     def _rewritten_bytes(self, target: Target, written: Collection[int] = ()) -> int:
         overwritten = self._overwritten.union(self._data_of_base(written))
-        return _total_bytes(overwritten & target.saved_leaves, (), self._kept_bytes)
+        return _total_bytes(overwritten & target.leaves_changed_in_save, (), self._kept_bytes)
 
     def _data_of_base(self, indexes: Collection[int]) -> list[int]:
         """Return those of these leaves at which the kept part of the base may have data."""

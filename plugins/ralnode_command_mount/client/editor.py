@@ -37,7 +37,7 @@ _TRANSIENT_SECONDS_MAX: Final = 3600.0
 """A file that stays open leaves one version in the history for each period of this length."""
 _HELD_BYTES_MAX: Final = 64 * LEAF_BYTES
 """The most content of all files that is held in memory. Writes wait or fail beyond that."""
-_PASSING_ERRNOS: Final = (errno.EIO, errno.ENOSPC, errno.EDQUOT, errno.ENFILE)
+_RETRYABLE_ERRNOS: Final = (errno.EIO, errno.ENOSPC, errno.EDQUOT, errno.ENFILE)
 log = logging.getLogger("ralnode.mount")
 
 
@@ -54,7 +54,7 @@ class _Uncommitted:
     failure: OSError | None = None
     is_only_emptied: bool = False
     """Whether the only change is that the file was opened with O_TRUNC."""
-    is_refused: bool = False
+    keeps_old_content: bool = False
     """Whether the file was only emptied, and its new content was refused. The pool then keeps the old content."""
 
 
@@ -97,14 +97,14 @@ class Editor:
             if (state := self._uncommitted.get(inode)) is None:
                 content.leaves.abort()
             else:
-                state.is_refused = state.is_only_emptied
+                state.keeps_old_content = state.is_only_emptied
             raise
         if edits.content is None:
             self.attach(inode, content)
         state, now_ns = self._uncommitted[inode], time.time_ns()
-        if state.is_refused:
+        if state.keeps_old_content:
             state.since = time.monotonic()
-        state.is_only_emptied = state.is_refused = False
+        state.is_only_emptied = state.keeps_old_content = False
         attributes = replace(inode.entry.attributes, mtime_ns=now_ns)
         inode.entry = inode.entry._replace(attributes=attributes, size_bytes=content.size_bytes, ctime_ns=now_ns)
         inode.note_change()
@@ -163,9 +163,14 @@ class Editor:
                 return
             inode = max(held, key=held.__getitem__)
             async with (edits := inode.editable()).lock:
-                if edits.content is not None:
-                    with suppress(*(() if inode is writer else (OSError,))), self._storing(inode):
+                if edits.content is None:
+                    continue
+                try:
+                    with self._storing(inode):
                         await edits.content.release_memory(inode.path())
+                except OSError:
+                    if inode is writer:
+                        raise
 
     async def set_attributes(self, inode: Inode, attributes: Attributes) -> None:
         """Replace an inode's attributes. They are stored at once, or with its content if that is uncommitted."""
@@ -177,13 +182,13 @@ class Editor:
                 )
                 self.note_written(inode, Written.from_wire((await self._node.ask(request)).value))
             edits.has_unstored_time = False
-        elif (state := self._uncommitted.get(inode)) is not None:
-            state.is_only_emptied = state.is_refused
+        elif (state := self._uncommitted.get(inode)) is not None and not state.keeps_old_content:
+            state.is_only_emptied = False
         inode.entry = inode.entry._replace(attributes=attributes, ctime_ns=time.time_ns())
         inode.note_change()
 
     def _target(self, inode: Inode) -> Target:
-        return Target(inode.path(), self.transient(inode), inode.editable().saved_leaves)
+        return Target(inode.path(), self.transient(inode), inode.editable().leaves_changed_in_save)
 
     def transient(self, inode: Inode) -> tuple[str, ...]:
         """Return the versions of a file that its next change may thin out."""
@@ -197,7 +202,7 @@ class Editor:
         """Remember which versions a change has left transient."""
         edits = inode.editable()
         if not edits.transient:
-            edits.transient_since, edits.saved_leaves = time.monotonic(), set()
+            edits.transient_since, edits.leaves_changed_in_save = time.monotonic(), set()
         edits.transient = written.transient
 
     def note_renamed(self, inode: Inode, written: Written) -> None:
@@ -221,7 +226,7 @@ class Editor:
         (edits := inode.editable()).check()
         if (content := edits.content) is None or inode.is_unlinked:
             return
-        if self._uncommitted[inode].is_refused:
+        if self._uncommitted[inode].keeps_old_content:
             raise refusal(errno.EIO)
         with self._storing(inode):
             data = await content.prepare_commit(inode.path())
@@ -233,7 +238,7 @@ class Editor:
             edits.conflict_at = time.monotonic()
         inode.entry = inode.entry._replace(root=written.entry.root, hole_bytes=written.entry.hole_bytes)
         self.note_written(inode, written)
-        edits.saved_leaves.update(content.leaves.staged)
+        edits.leaves_changed_in_save.update(content.leaves.staged)
         self._detach(inode)
 
     @contextmanager
@@ -245,8 +250,8 @@ class Editor:
         except OSError as error:
             if isinstance(error, NodeRefusal):
                 state.content.forget_reservation()
-            may_pass = error.errno in _PASSING_ERRNOS and messages.RESERVATIONS in self._node.features
-            if may_pass or not isinstance(error, NodeRefusal):
+            is_retryable = error.errno in _RETRYABLE_ERRNOS and messages.RESERVATIONS in self._node.features
+            if is_retryable or not isinstance(error, NodeRefusal):
                 state.failure, state.connection_count = without_traceback(error), self._node.connection_count
                 state.due_at = time.monotonic() + state.pause_seconds
                 state.pause_seconds = min(2 * state.pause_seconds, COMMIT_SECONDS)
@@ -257,10 +262,10 @@ class Editor:
             raise refusal(code) from None
 
     async def finish(self, inode: Inode) -> None:
-        """Handle the end of a handle, of whose outcome no program hears. `open_count` still includes that handle."""
+        """Commit or discard the changes when a handle is released, before `open_count` falls. No program sees an error."""
         if (state := self._uncommitted.get(inode)) is None:
             return
-        if inode.is_unlinked or state.is_refused:
+        if inode.is_unlinked or state.keeps_old_content:
             if inode.editable().open_count == 1:
                 self.discard(inode)
         elif state.failure is None:
@@ -283,7 +288,7 @@ class Editor:
     # --- in the background; these methods take the locks that they need -----------------------------------------------
 
     def commit_due(self) -> None:
-        """Begin the commits that are due. While the node is away none is, so that programs can go on writing.
+        """Begin the commits that are due. None begins while the node is away, since it would hold the lock that writes need.
 
         After a restart of the node all are due, since it has forgotten their reservations. The next write renews each.
         """
@@ -300,7 +305,7 @@ class Editor:
 
     async def _commit_quietly(self, inode: Inode, state: _Uncommitted) -> None:
         async with inode.editable().lock:
-            if self._uncommitted.get(inode) is state and not state.is_refused:
+            if self._uncommitted.get(inode) is state and not state.keeps_old_content:
                 with suppress(OSError):  # it is tried again, or reported
                     await self.commit(inode)
 
@@ -318,5 +323,7 @@ class Editor:
 
     def _to_store(self) -> dict[Inode, _Uncommitted]:
         return {
-            inode: state for inode, state in self._uncommitted.items() if not (inode.is_unlinked or state.is_refused)
+            inode: state
+            for inode, state in self._uncommitted.items()
+            if not (inode.is_unlinked or state.keeps_old_content)
         }

@@ -49,10 +49,10 @@ class Edits:
         "content",
         "created_at",
         "has_unstored_time",
+        "leaves_changed_in_save",
         "lock",
         "lost_errno",
         "open_count",
-        "saved_leaves",
         "transient",
         "transient_since",
         "writer_count",
@@ -77,7 +77,7 @@ class Edits:
         self.transient: tuple[str, ...] = ()
         """The versions that the next change may thin out; see node/history.py."""
         self.transient_since = 0.0
-        self.saved_leaves: set[int] = set()
+        self.leaves_changed_in_save: set[int] = set()
         """The leaves that were committed since `transient_since`."""
 
     def check(self) -> None:

@@ -28,7 +28,7 @@ class DraftLeaves:
         self.sent: dict[int, bytearray] = {}
         self.staged: dict[int, StagedLeaf] = {}
         self.sent_bytes = 0
-        """The total of all leaves that were sent and not refused, however often."""
+        """The bytes that were sent and not refused. A leaf counts each time that it is sent."""
         self._node = node
         self._superseded: list[bytes] = []
         self._sends: set[asyncio.Task[None]] = set()

@@ -160,7 +160,7 @@ class Drafts:
             await self._node.namespace.check_write(path)
 
     async def _within_quota(self, path: str, attempt: Callable[[], Awaitable[T]]) -> T:
-        """Make an attempt, and repeat it once if a quota refuses. Earlier versions may only be waiting for their holds."""
+        """Make an attempt. If a quota refuses, wait for the holds on the file's old versions to be released, and repeat it."""
         try:
             return await attempt()
         except QuotaError:

@@ -33,11 +33,11 @@ class _Created(NamedTuple):
 
     born_ms: int
     origin: Row | None
-    """If the file was renamed to this name, the row that it had under its lasting name, or else its previous one."""
+    """The file's row before its recent renames, or None if it was created under this name."""
 
 
 class _Vacated(NamedTuple):
-    """A lasting name whose file has just gone. The name continues to last if it gets another file at once."""
+    """A lasting name whose file has just gone. The name still counts as lasting if it gets another file within a minute."""
 
     moved: Row | None
     """The file's last row there, if the file was renamed and not deleted."""
@@ -159,7 +159,7 @@ def _thin_replaced(batch: WriteBatch, row: Row, *, is_open: bool) -> None:
         return
     if is_open and not (row.is_held and row.content.size_bytes):
         _drop(batch, [row])
-    elif is_open or not mount_history.gets_full_stay(batch.table, row, batch.clock):
+    elif is_open or not mount_history.is_kept_for_full_time(batch.table, row, batch.clock):
         batch.rows.shorten([row], INTERMEDIATE_MS)
         batch.thin_mount_versions(row.path)
 

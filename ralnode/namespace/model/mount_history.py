@@ -70,10 +70,10 @@ def kept_versions(table: Table, path: str, ended_since_ms: int = 0) -> list[Row]
     return list(table.rows(where, parent=parent, name=name, since=ended_since_ms))
 
 
-def gets_full_stay(table: Table, row: Row, now_ms: int) -> bool:
+def is_kept_for_full_time(table: Table, row: Row, now_ms: int) -> bool:
     """Tell whether rule 1 protects a closed version that has just been replaced. An unmarked row is protected too."""
     mark, ages = mark_of(row), table.ages(now_ms)
-    # Release 636bb0d may have moved the date of the trash ahead. A stay of one day would then be over at once.
+    # An earlier release may have set the trash date in the future. A stay of one day would then be over at once.
     if mark is None or ages.has_doubtful_rows or row.born < ages.steady_since_ms or table.value("expired") > now_ms:
         return True
     today_ms = max(row.ended // DAY_MS * DAY_MS, ages.steady_since_ms)

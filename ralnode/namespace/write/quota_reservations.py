@@ -68,7 +68,10 @@ def redeeming(batch: WriteBatch, key: str, version: NewVersion) -> Iterator[None
 
 
 def _shortfall_bytes(batch: WriteBatch, version: NewVersion, added_bytes: int, spare_bytes: int) -> int:
-    """Return how much a quota lacks for a version with `spare_bytes` beside it. With none, raise QuotaError instead."""
+    """Return how much a quota lacks for a version with `spare_bytes` beside it.
+
+    Raise QuotaError if the version does not fit and `spare_bytes` is 0.
+    """
     try:
         _trash_to_evict(batch, version, added_bytes + spare_bytes)
     except QuotaError as error:
