@@ -20,14 +20,13 @@ from ralnode.internal.folder_list import WatchedFolder
 from ralnode.localfs.excludes import IGNORE_FILE, Excludes
 from ralnode.localfs.file_identity import is_coarse
 from ralnode.localfs.model import DIRECTORY, FILE, Item
+from ralnode.localfs.pool_mounts import POOL_MOUNT_TYPES
 from ralnode.localfs.walk import stamp_of
 from ralnode_watch.events import InotifyMonitor
 from ralnode_watch.files import FolderFiles
 from ralnode_watch.model import Candidate, LeftOut, Reason, SavedState
 from ralnode_watch.privacy import WithheldError
 
-_POOL_MOUNTS: Final = ("fuse.ralnode", "fuse.rclone")
-"""The file system types of `ralnode mount`. Watching such a mount could copy the pool into itself."""
 _LITTER: Final = frozenset({
     b".DS_Store", b".Spotlight-V100", b".Trashes", b".fseventsd", b"Thumbs.db", b"desktop.ini", b"$RECYCLE.BIN",
     b"System Volume Information", b"@eaDir", b"#recycle", b"lost+found",
@@ -163,7 +162,7 @@ class Scanner:
         if (
             is_mounted
             and not self.files.is_followed(directory)
-            and self.files.file_system_type(directory) in _POOL_MOUNTS
+            and self.files.file_system_type(directory) in POOL_MOUNT_TYPES
         ):
             raise WithheldError(Reason.SPECIAL, "this mount may be the pool itself; exclude it, or watch it separately")
         if is_mounted and name not in mounts:

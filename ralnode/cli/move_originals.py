@@ -15,9 +15,10 @@ from ralnode.cli.upload_frames import batches
 from ralnode.control.protocol.adds import SkippedFile
 from ralnode.localfs.excludes import is_data_folder
 from ralnode.localfs.model import DIRECTORY, FILE, Item
+from ralnode.localfs.pool_mounts import POOL_MOUNT_TYPES
 from ralnode.localfs.walk import local_item
 
-_GATEWAY_MOUNTS = frozenset({"fuse", "fuse.ralnode", "fuse.rclone", "fuse.s3fs", "fuse.gvfsd-fuse", "fuse.kio-fuse"})
+_GATEWAY_MOUNTS = POOL_MOUNT_TYPES | {"fuse", "fuse.s3fs", "fuse.gvfsd-fuse", "fuse.kio-fuse"}
 """The file system types that may be a mount of the pool or of its gateways. davfs2 calls itself only `fuse`."""
 
 

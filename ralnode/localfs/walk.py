@@ -21,6 +21,7 @@ from ralnode.control.protocol.adds import SkippedFile
 from ralnode.dag.profile import Profile
 from ralnode.localfs.excludes import IGNORE_FILE, Excludes, is_data_folder
 from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, Item, Stamp
+from ralnode.localfs.pool_mounts import pool_mount_points
 from ralnode.localfs.posix_acl import plain_mode
 
 
@@ -114,6 +115,7 @@ def scan(top: Path, *, hidden: bool, selection: Selection | None = None) -> Iter
 class _Scan:
     hidden: bool
     selection: Selection | None
+    pool_mounts: frozenset[bytes] = field(default_factory=pool_mount_points)
 
     def walk(self, item: Item, excludes: Excludes) -> Iterator[Item]:
         names = []
@@ -167,6 +169,9 @@ class _Scan:
             return ("excluded", "excluded") if is_obeyed else ("hidden", "hidden; --hidden adds them too")
         if len(escape_path(path[-1]).encode()) > FILE_NAME_BYTES_MAX:
             return "failed", "its name is too long"
+        # The paths of a scan of `/` begin with two slashes.
+        if self.selection and is_folder and local_path.replace(b"//", b"/") in self.pool_mounts:
+            return "mount", "a mount that may be the pool itself; exclude it, or add it separately"
         if self.selection and is_folder and is_data_folder(local_path):
             return "data folder", "the data folder of a node"
         return None

@@ -26,7 +26,7 @@ class SkippedFile:
     path: str
     """Relative to what was added."""
     kind: str
-    """failed, hidden, excluded, data folder, or link: a link is stored, but not what it points to."""
+    """failed, hidden, excluded, data folder, mount, or link: a link is stored, but not what it points to."""
     reason: str
 
 
