@@ -21,6 +21,7 @@ from ralnode_command_mount.fuse.abi import Request
 from ralnode_command_mount.messages import Attributes, Entry
 
 _DOTS = [Entry(name, Attributes(stat.S_IFDIR, 0)) for name in (".", "..")]
+_AFTER_ALL_NAMES = "\U0010ffff"
 
 
 class _Listing:
@@ -46,7 +47,12 @@ class ListingHandlers:
         self._listings: dict[int, _Listing] = {}
         self._handles = count(1)
 
-    def opendir(self, _request: Request) -> bytes:
+    async def opendir(self, request: Request) -> bytes:
+        """Refuse the mounted folder if it has gone, since some programs take a failed `readdir` for the end of the
+        listing. Any other folder is looked up before it is opened.
+        """
+        if request.inode_id == abi.ROOT_ID and self._node.folder:
+            await self._node.ask(messages.List("", _AFTER_ALL_NAMES))
         return abi.OPEN_OUT.pack(next(self._handles), 0)
 
     def releasedir(self, _request: Request, handle: int) -> None:

@@ -13,6 +13,7 @@ from ralnode.namespace.model.rows import Kind, folders_above, joined
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode_command_mount import messages
 from ralnode_command_mount.node.attributes import entry_of_row
+from ralnode_command_mount.node.mounted_folder import MountedFolder
 from ralnode_command_mount.node.ranges import Ranges
 from ralnode_command_mount.node.snapshots import Snapshots, change_times
 
@@ -25,12 +26,14 @@ class Queries:
     def __init__(self, node: NodeAccess) -> None:
         self.features: tuple[str, ...] = ()
         """The features of the connection, once it has agreed on them."""
+        self._node = node
         self._namespace = node.namespace
         self._ranges = Ranges(node)
         self._snapshots = Snapshots(node.namespace)
+        self._top = MountedFolder(node, "", is_read_only=True)
 
-    async def mounted_folder(self, typed: str) -> str:
-        """Return the stored spelling of the folder that a user wants to mount. It need not exist yet."""
+    async def mounted_folder(self, typed: str, *, is_read_only: bool) -> str:
+        """Select the folder that a user wants to mount, and return its stored spelling. It need not exist yet."""
         folder = await self._namespace.reader.resolve(typed.strip("/"))
         if folder:
             check_not_hidden(folder)
@@ -43,29 +46,41 @@ class Queries:
                 found = await self._namespace.read(partial(ReadTransaction.stat, path=path))
                 if found is not None and not found.is_folder:
                     raise OSError(errno.ENOTDIR, f"{path} is a file, and only a folder can be mounted")
+        self._top = MountedFolder(self._node, folder, is_read_only=is_read_only)
+        await self._top.observe()
         return folder
 
     async def stat(self, request: messages.Stat) -> list[Any] | None:
         if request.time_ms:
             entry = await self._snapshots.stat(request.path, request.time_ms)
             return None if entry is None else entry.to_wire()
+        await self._top.observe()
         found, is_imported = await self._namespace.read(partial(_stat, path=request.path))
         if is_imported and await self._namespace.expander.expand_above(request.path, must_exist=True):
             found = await self._namespace.read(lambda txn: txn.stat(request.path))
         return None if found is None else entry_of_row(found.name, found.row).to_wire(self.features)
 
     async def list_page(self, request: messages.List) -> list[Any]:
+        """Return a page of a folder. Raise OSError if the folder has gone, also between two pages."""
         if request.time_ms:
             entries = await self._snapshots.list_folder(request.path, request.time_ms)
             later = [entry for name, entry in entries.items() if name >= request.start][: _PAGE_ENTRIES + 1]
             following = later.pop().name if len(later) > _PAGE_ENTRIES else None
             return [[entry.to_wire() for entry in later], following]
+        await self._top.observe()
         answer = await self._namespace.read(
             partial(_page, folder=request.path, start=request.start, features=self.features)
         )
-        if not answer[0] and await self._namespace.expander.expand_above(joined(request.path, "-")):
+        is_empty = answer is None or not answer[0]
+        if is_empty and await self._namespace.expander.expand_above(joined(request.path, "-")):
             return await self.list_page(request)
-        return answer
+        if answer is not None:
+            return answer
+        if request.path != self._top.path:
+            # The C library would take ENOENT for the end of the listing.
+            raise OSError(errno.ESTALE, f"{request.path} was renamed or deleted")
+        await self._top.check_is_new()
+        return [[], None]
 
     async def read(self, request: messages.Read) -> list[bytes]:
         if request.offset < 0 or not 0 < request.size_bytes <= messages.LEAF_BYTES:
@@ -86,8 +101,11 @@ def _stat(txn: ReadTransaction, path: str) -> tuple[DirEntry | None, bool]:
     return None, False
 
 
-def _page(txn: ReadTransaction, folder: str, start: str, features: tuple[str, ...]) -> list[Any]:
+def _page(txn: ReadTransaction, folder: str, start: str, features: tuple[str, ...]) -> list[Any] | None:
+    """Return the answer to a `List`, or None if there is no such folder."""
     page = txn.page(folder, start, _PAGE_ENTRIES)
+    if not page and not ((found := txn.stat(folder)) and found.is_folder):
+        return None
     entries = [entry_of_row(each.name, each.row).to_wire(features) for each in page]
     if len(page) < _PAGE_ENTRIES:
         return [entries, None]

@@ -163,7 +163,7 @@ class MountConnection(FrameProtocol):
         if self._hello is None:
             if not isinstance(request, messages.Hello):
                 raise OSError(errno.EPROTO, "a connection must begin with Hello")
-            folder = await self._queries.mounted_folder(request.folder)
+            folder = await self._queries.mounted_folder(request.folder, is_read_only=request.is_read_only)
             features = tuple(each for each in messages.FEATURES if each in request.features)
             self._hello = replace(request, folder=folder, features=features)
             self._drafts.features = self._queries.features = features

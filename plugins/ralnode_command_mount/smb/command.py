@@ -85,6 +85,7 @@ def add(
     lines = [f"{_describe(share)} is shared as //{platform.node()}/{name}, for {user} alone."]
     if not exists:
         lines.append("The pool has no such folder yet. It is made when the first file is stored there.")
+        lines.append("If a folder of that name was renamed or deleted, clients cannot list the share until then.")
     lines.append(f"Samba has passwords of its own. If {user} has none yet: sudo smbpasswd -a {shlex.quote(user)}")
     if not is_served:
         lines.append("Samba is not running. On Debian and Ubuntu: sudo systemctl enable --now smbd")
