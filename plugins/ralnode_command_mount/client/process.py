@@ -61,7 +61,6 @@ class MountOptions:
             "subtype=ralnode",
             "nosuid",
             "nodev",
-            "noatime",
             "ro" if self.is_read_only else "rw",
         ]
         if self.checks_permissions:

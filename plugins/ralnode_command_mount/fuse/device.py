@@ -10,9 +10,12 @@ import subprocess
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
+from typing import Final
 
 from ralnode.api import LocalError, RefusedError, UnavailableError
 from ralnode.cliapi import process
+
+_APPARMOR_PROFILE: Final = Path("/etc/apparmor.d/fusermount3")
 
 
 def fusermount() -> str:
@@ -51,9 +54,18 @@ def mount(folder: Path, options: Sequence[str]) -> int:
             )
         descriptors = socket.recv_fds(ours, 1, 1)[1] if done.returncode == 0 else []
     if not descriptors:
-        raise LocalError(f"cannot mount the pool at {folder}: {done.stderr.strip() or 'fusermount3 does not say why'}")
+        raise LocalError(f"cannot mount the pool at {folder}: {_explain(done.stderr.strip())}")
     os.set_inheritable(descriptors[0], False)
     return descriptors[0]
+
+
+def _explain(refusal: str) -> str:
+    if "mount failed: Permission denied" in refusal and _APPARMOR_PROFILE.exists():
+        return (
+            f"{refusal}. AppArmor lets fusermount3 mount only in some places, also for root. Choose a folder below "
+            "/mnt, /media or your home folder, or allow this one in /etc/apparmor.d/local/fusermount3"
+        )
+    return refusal or "fusermount3 does not say why"
 
 
 def unmount(folder: Path) -> None:

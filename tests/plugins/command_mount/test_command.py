@@ -90,3 +90,15 @@ def test_each_folder_has_a_key_of_its_own():
     names = {key_name(Path(each)) for each in folders}
     assert len(names) == len(folders)
     assert max(map(len, names)) <= 64
+
+
+@pytest.mark.parametrize("has_profile", [True, False])
+def test_a_refusal_names_apparmor_where_that_confines_fusermount(has_profile, tmp_path, monkeypatch):
+    program = tmp_path / "fusermount3"
+    program.write_text("#!/bin/sh\necho 'fusermount3: mount failed: Permission denied' >&2; exit 1\n")
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr(device, "_APPARMOR_PROFILE", program if has_profile else tmp_path / "none")
+    with pytest.raises(LocalError, match="Permission denied") as raised:
+        device.mount(tmp_path, [])
+    assert ("AppArmor" in str(raised.value)) == has_profile
