@@ -9,7 +9,11 @@ from __future__ import annotations
 import os
 import signal
 import stat
+import sys
 import threading
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Final
@@ -19,14 +23,15 @@ import typer
 from ralnode.api import NotFoundError, RefusedError, UnavailableError, UsageError
 from ralnode.cliapi.node import NodeClient, node_client
 from ralnode.cliapi.process import notify_ready
-from ralnode.cliapi.terminal import global_options
+from ralnode.cliapi.terminal import clean, global_options
 from ralnode_command_mount import messages
 from ralnode_command_mount.client.presentation import Presentation
 from ralnode_command_mount.client.process import MountOptions, run_mount
 from ralnode_command_mount.fuse import device
+from ralnode_command_mount.guard import Guard, can_guard
 from ralnode_command_mount.rclone import session as rclone_session
 from ralnode_command_mount.rclone.settings import reason_for_rclone
-from ralnode_command_mount.unit import mount_unit
+from ralnode_command_mount.unit import is_run_by_systemd, mount_unit
 
 _ID_MAX: Final = (1 << 32) - 2
 _ABSENT: Final = "the plugin mount "
@@ -84,21 +89,36 @@ def command(
         arguments = [word for name, value in values.items() if value is not None for word in (name, str(value))]
         arguments += [name for name, is_given in flags.items() if is_given]
         typer.echo(mount_unit(target, arguments, global_options(ctx)), nl=False)
+        _warn_if_occupied(target)
         return
     if (all_users or shared) and os.geteuid() != 0:
         raise UsageError("only root can mount for all users. Nothing was changed. Run it with sudo")
     options = MountOptions(
         target, folder, read_only, presentation, allows_others=os.geteuid() == 0, checks_permissions=not for_backup
     )
-    client = _local_client(ctx)
     device.fusermount()
-    on_ready = partial(_announce, target, is_for_backup=for_backup)
+    with ExitStack() as stack:
+        if is_run_by_systemd() and not for_backup and can_guard(target):
+            signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))  # so that an early stop also ends the guard
+            options = replace(options, guard=stack.enter_context(Guard(target)))
+        _mount(_local_client(ctx), options, partial(_announce, target, is_for_backup=for_backup))
+
+
+def _mount(client: NodeClient, options: MountOptions, on_ready: Callable[[], None]) -> None:
     if reason := reason_for_rclone(os.environ) or _reason_against_node(client):
         rclone_session.run(client, options, reason, on_ready)
         return
-    device.prepare_mount_point(target)  # first, so that the cache and the key of a running mount stay
+    if not options.guard:
+        device.prepare_mount_point(options.mount_point)  # first, so that the cache and the key of a running mount stay
     rclone_session.store_old_cache(client, options)
     run_mount(options, partial(_find_socket, client), on_ready)
+
+
+def _warn_if_occupied(target: Path) -> None:
+    with suppress(OSError):
+        if not target.is_mount() and any(target.iterdir()):
+            warning = f"Warning: {target} is not empty, so this unit would move it aside. Choose an empty folder."
+            typer.echo(clean(warning), err=True)
 
 
 def _number(given: int | None, variable: str, default: int) -> int:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Sequence
 from pathlib import Path
@@ -45,6 +46,15 @@ def mount_unit(target: Path, arguments: Sequence[str], options: GlobalOptions | 
         *(["--config", str(options.config.absolute())] if options.config else []),
     ]
     return _UNIT.format(folder=target, command=" ".join(map(quoted, words)))
+
+
+def is_run_by_systemd() -> bool:
+    """Tell whether this process is the command of a mount's unit, of this release or an earlier one.
+
+    The one-file executable runs as a child of the process that systemd starts. systemd names that process since version 248.
+    """
+    started = os.environ.get("SYSTEMD_EXEC_PID")
+    return "NOTIFY_SOCKET" in os.environ and started in (None, str(os.getpid()), str(os.getppid()))
 
 
 def quoted(word: str) -> str:

@@ -32,6 +32,7 @@ from ralnode_command_mount.client.reader import ContentReader
 from ralnode_command_mount.client.reports import Reports
 from ralnode_command_mount.fuse import abi, device
 from ralnode_command_mount.fuse.session import Handler, Session
+from ralnode_command_mount.guard import Guard
 from ralnode_command_mount.rclone.cache import Cache
 
 _PIN_SECONDS: Final = 3.0
@@ -53,6 +54,19 @@ class MountOptions:
     """Whether the kernel lets users other than the mounting one in, as far as the permissions allow."""
     checks_permissions: bool = True
     """A backup turns this off, to read files whatever their modes and owners. Only its own user gets in then."""
+    guard: Guard | None = None
+    """The guard of the mount point, if systemd runs this mount."""
+
+    def free_mount_point(self) -> None:
+        """Let the guard make way. Call this just before mounting."""
+        if self.guard:
+            self.guard.uncover()
+
+    def unmount(self) -> None:
+        """Unmount, and let the guard cover the mount point at once."""
+        device.unmount(self.mount_point)
+        if self.guard:
+            self.guard.cover()
 
     def kernel_options(self) -> list[str]:
         """Return the options for fusermount3."""
@@ -164,6 +178,7 @@ async def _serve(options: MountOptions, find_socket: Callable[[], Path], on_read
         asyncio.get_running_loop().add_signal_handler(each, is_stopping.set)
     cache = Cache.of_mount(options.mount_point, options.folder, os.environ)
     reports = Reports(node, cache.folder.with_suffix(".lost"))
+    options.free_mount_point()
     session = Session(device.mount(options.mount_point, options.kernel_options()))
     file_system = FileSystem(node, options.presentation, session, reports)
     session.start(file_system.handlers)
@@ -175,7 +190,7 @@ async def _serve(options: MountOptions, find_socket: Callable[[], Path], on_read
         done, _ = await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
     finally:
         if not session.has_ended.is_set():
-            await asyncio.to_thread(device.unmount, options.mount_point)
+            await asyncio.to_thread(options.unmount)
         failed = await file_system.stop()
     for task in done:
         task.result()

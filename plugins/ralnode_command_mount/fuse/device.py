@@ -59,6 +59,20 @@ def mount(folder: Path, options: Sequence[str]) -> int:
     return descriptors[0]
 
 
+def mount_placeholder(folder: Path) -> None:
+    """Leave a mount without a process at a folder. Every access to it fails, also for root. Raise LocalError."""
+    os.close(mount(folder, ["fsname=ralnode", "subtype=ralnode", "nosuid", "nodev", "ro"]))
+
+
+def is_dead_mount(folder: Path) -> bool:
+    """Tell whether a folder has a placeholder, or a mount whose process was killed."""
+    try:
+        os.statvfs(folder)  # unlike `stat`, this is never answered from the kernel's cache
+    except OSError as error:
+        return error.errno == errno.ENOTCONN
+    return False
+
+
 def _explain(refusal: str) -> str:
     if "mount failed: Permission denied" in refusal and _APPARMOR_PROFILE.exists():
         return (

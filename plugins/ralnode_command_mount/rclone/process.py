@@ -20,7 +20,6 @@ from ralnode.api import LocalError, UnavailableError
 from ralnode.api.files import atomic_write
 from ralnode.cliapi import process
 from ralnode_command_mount.client.process import MountOptions
-from ralnode_command_mount.fuse import device
 from ralnode_command_mount.rclone.cache import Cache
 
 T = TypeVar("T")
@@ -110,6 +109,7 @@ class PoolMount:
             umask = 0o022 if presentation.is_readable_by_all else 0o077
         command += [] if umask is None else [f"--umask=0{umask:o}"]
         seconds_max = START_SECONDS_MAX + _RELOAD_SECONDS * len(self.unsaved())
+        self._options.free_mount_point()
         with self.cache.log.open("wb") as output:  # its own session, so Ctrl-C cannot stop its uploads
             self._process = subprocess.Popen(
                 command, stdout=output, stderr=output, start_new_session=True, env=process.environment()
@@ -147,7 +147,7 @@ class PoolMount:
 
     def stop(self) -> None:
         """Unmount and end rclone, without waiting for uploads."""
-        device.unmount(self._folder)
+        self._options.unmount()
         if self._process is not None:
             self._process.terminate()
             try:

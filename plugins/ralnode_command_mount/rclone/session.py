@@ -49,7 +49,8 @@ def run(client: NodeClient, options: MountOptions, reason: str, on_ready: Callab
         raise UnavailableError(f"{reason}, so {error}. Nothing was changed") from None
     warning = f"Warning: {reason}, so this mount uses rclone. It has no permissions, symbolic links or snapshots."
     typer.echo(clean(warning) + ("" if options.is_read_only else f"\n{_CAN_LOSE_CHANGES}"), err=True)
-    device.prepare_mount_point(options.mount_point)
+    if not options.guard:
+        device.prepare_mount_point(options.mount_point)
     with suppress(KeyboardInterrupt), _mounted(client, options, mount) as uploads:
         on_ready()
         _serve(mount, uploads)

@@ -17,6 +17,7 @@ from pathlib import Path
 
 from ralnode.api import ConfigError, LocalError, OccupiedError, RefusedError, UnavailableError
 from ralnode.api.files import atomic_write
+from ralnode_command_mount import guard
 from ralnode_command_mount.fuse import device
 from ralnode_command_mount.smb import configuration, samba
 from ralnode_command_mount.smb.places import Places
@@ -126,6 +127,7 @@ def _check_effect(places: Places, share: Share, before: samba.Sections, after: s
 
 def _make_mount_point(places: Places, mount_point: Path) -> None:
     """Make a folder that only root may enter, so that clients get an error whenever nothing is mounted on it."""
+    guard.release(mount_point)  # a unit that was deleted by hand has left its guard
     for folder, mode in ((places.mounts_dir.parent, 0o755), (places.mounts_dir, 0o755), (mount_point, 0o700)):
         if not folder.exists():
             folder.mkdir(mode)
@@ -141,6 +143,8 @@ def _make_mount_point(places: Places, mount_point: Path) -> None:
 
 
 def _remove_mount_point(mount_point: Path) -> None:
+    with suppress(UnavailableError):  # without fuse3
+        guard.release(mount_point)
     with suppress(OSError):  # a folder that still holds something stays
         mount_point.rmdir()
     with suppress(OSError):
