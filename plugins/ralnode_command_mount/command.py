@@ -11,10 +11,12 @@ import signal
 import stat
 import sys
 import threading
+import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from functools import partial
+from itertools import count
 from pathlib import Path
 from typing import Annotated, Final
 
@@ -31,9 +33,10 @@ from ralnode_command_mount.fuse import device
 from ralnode_command_mount.guard import Guard, can_guard
 from ralnode_command_mount.rclone import session as rclone_session
 from ralnode_command_mount.rclone.settings import reason_for_rclone
-from ralnode_command_mount.unit import is_run_by_systemd, mount_unit
+from ralnode_command_mount.unit import WAIT_VARIABLE, is_run_by_systemd, mount_unit
 
 _ID_MAX: Final = (1 << 32) - 2
+_RETRY_SECONDS: Final = 0.5
 _ABSENT: Final = "the plugin mount "
 """The words with which a node begins to explain why its extension for mounts is not loaded."""
 
@@ -101,6 +104,8 @@ def command(
         if is_run_by_systemd() and not for_backup and can_guard(target):
             signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))  # so that an early stop also ends the guard
             options = replace(options, guard=stack.enter_context(Guard(target)))
+        if os.environ.get(WAIT_VARIABLE):
+            _wait_for_node(node_client(ctx).on(""))
         _mount(_local_client(ctx), options, partial(_announce, target, is_for_backup=for_backup))
 
 
@@ -112,6 +117,20 @@ def _mount(client: NodeClient, options: MountOptions, on_ready: Callable[[], Non
         device.prepare_mount_point(options.mount_point)  # first, so that the cache and the key of a running mount stay
     rclone_session.store_old_cache(client, options)
     run_mount(options, partial(_find_socket, client), on_ready)
+
+
+def _wait_for_node(client: NodeClient) -> None:
+    """Return when the node answers. Giving up would restart the unit, and each start delays other services anew."""
+    for attempt in count():
+        try:
+            with suppress(NotFoundError):  # the answer of an older node
+                client.post(messages.SOCKET_ROUTE, {}, {})
+        except UnavailableError:
+            if not attempt:
+                typer.echo("Waiting for the node. See: systemctl status ralnode", err=True)
+            time.sleep(_RETRY_SECONDS)
+        else:
+            return
 
 
 def _warn_if_occupied(target: Path) -> None:

@@ -1,4 +1,11 @@
-"""Writes the systemd unit that runs a mount at every start."""
+"""Writes the systemd unit that runs a mount at every start.
+
+The mount starts before the services that use it, and delays them only for a limited time. A node's start has no such
+limit, so the unit is not ordered after the node: its process waits instead. Once the mount is up, a transient unit
+supplies that order for the shutdown.
+
+No target serves to name the services. SSH starts after basic.target, and logins are refused until remote-fs.target.
+"""
 
 from __future__ import annotations
 
@@ -11,18 +18,41 @@ from typing import Final
 from ralnode.cli.arguments import GlobalOptions
 from ralnode.cliapi.process import program
 
+WAIT_VARIABLE: Final = "MOUNT_WAITS_FOR_NODE"
+"""The variable with which a unit makes the mount wait for its node. Unlike an option, earlier releases ignore it."""
+_ORDER: Final = """\
+# These services start after the mount, and stop before it. Add your own with `systemctl edit`.
+Before=docker.service containerd.service snap.docker.dockerd.service podman.service podman-restart.service k3s.service
+Before=libvirtd.service libvirt-guests.service virtqemud.service incus.service lxc.service pve-guests.service
+Before=smbd.service smb.service rsync.service cron.service crond.service cronie.service anacron.service atd.service
+Before=jellyfin.service plexmediaserver.service emby-server.service minidlna.service navidrome.service mpd.service
+Before=transmission-daemon.service deluged.service sonarr.service radarr.service motion.service
+# After this time they start without the mount, which keeps trying.
+JobRunningTimeoutSec=80s
+"""
+_START: Final = f"""\
+Type=notify
+# The one-file executable reports from a child process.
+NotifyAccess=all
+# The mount itself waits for the node, so that a slow node counts against the time above.
+Environment={WAIT_VARIABLE}=1
+# This helper ends only with the mount. At shutdown the node waits for it, and so can store the last changes.
+ExecStartPost=-+systemd-run --quiet --collect --no-block "--description=The order of %n and its node" \\
+    -p After=ralnode.service -p Before=%n -p KillSignal=SIGCONT -p TimeoutStopSec=5min \\
+    tail --pid=${{MAINPID}} -f /dev/null
+"""
 _UNIT: Final = """\
 [Unit]
 Description=The ralnode pool at {folder}
-After=ralnode.service
 Wants=ralnode.service
-
+RequiresMountsFor={parent}
+{order}
 [Service]
-Type=notify
+{start}\
 ExecStart={command}
 Restart=on-failure
 RestartSec=10s
-# The command has its own time limit, which is longer while it stores an old rclone cache.
+# Waiting for the node and storing an old rclone cache can take long.
 TimeoutStartSec=infinity
 # The changes to files that are still open are stored first.
 TimeoutStopSec=5min
@@ -45,7 +75,16 @@ def mount_unit(target: Path, arguments: Sequence[str], options: GlobalOptions | 
         *(["--socket", str(options.socket.absolute())] if options.socket else []),
         *(["--config", str(options.config.absolute())] if options.config else []),
     ]
-    return _UNIT.format(folder=target, command=" ".join(map(quoted, words)))
+    command = " ".join(map(quoted, words))
+    return _UNIT.format(folder=target, parent=quoted(str(target.parent)), order=_ORDER, start=_START, command=command)
+
+
+def mended(unit: str) -> str:
+    """Return a unit of 0.3.0 with today's order and with its administrator's changes. Any other unit stays as it is."""
+    old_order = "\nAfter=ralnode.service\n"
+    if WAIT_VARIABLE in unit or old_order not in unit:
+        return unit
+    return unit.replace(old_order, f"\n{_ORDER}", 1).replace("\nType=notify\n", f"\n{_START}", 1)
 
 
 def is_run_by_systemd() -> bool:

@@ -24,10 +24,22 @@ from ralnode.control.protocol.answers import ConfigAnswer, ConfigRow, format_val
 from ralnode.core.config.effective import Config
 from ralnode.core.plugins.host import PluginSet
 from ralnode.core.plugins.selection import choose, effective
-from ralnode_doctor import announcements, clock, disk, peers, ports, problems, reader, service, software, wording
+from ralnode_doctor import (
+    announcements,
+    clock,
+    disk,
+    mounts,
+    peers,
+    ports,
+    problems,
+    reader,
+    service,
+    software,
+    wording,
+)
 from ralnode_doctor.finding import Diagnosis, Target, bad, ok, warning
 
-CHECK_MODULES: Final = (software, disk, service, reader, ports, peers, announcements, clock, problems)
+CHECK_MODULES: Final = (software, disk, service, reader, mounts, ports, peers, announcements, clock, problems)
 """The modules that have a function `check(target)`, in the order of the report."""
 _USING_DATA_FOLDER: Final = (disk, peers, announcements)
 

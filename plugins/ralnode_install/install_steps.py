@@ -104,6 +104,8 @@ def _unit_steps(
     if is_upgrade:
         what = f"restart running nodes ({', '.join(running) or 'none'})"
         yield Step(what, node_units.restart_running, lambda: not running)
+        if any(layout.at("/etc/systemd/system").glob(node_units.SHARES)):
+            yield Step("update and restart the SMB shares", node_units.upgrade_shares)
     for unit in sorted(changed):
         was_interrupted = unit in nodes.moved and units.show(unit, "UnitFileState") == "enabled"
         has_restarted = is_upgrade and units.show(unit, "ActiveState") == "active"

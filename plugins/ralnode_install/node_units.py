@@ -7,6 +7,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
+from ralnode.cli import system
 from ralnode.internal.units import WATCH_UPGRADE, show, systemctl
 from ralnode_install.devices import is_in_fstab
 
@@ -26,10 +27,15 @@ def restart_reader() -> None:
 
 
 def restart_running() -> None:
-    """Restart the running nodes and the shares' mounts. A failure is ignored; each logs the reason itself."""
+    """Restart the running nodes. A failure is ignored; each logs the reason itself."""
     for unit in running():
         systemctl("try-restart", unit, may_fail=True)
-    systemctl("try-restart", SHARES, may_fail=True)  # so that the shares' mounts run the new release too
+
+
+def upgrade_shares() -> None:
+    """Mend the shares' units, and restart their mounts. A failure is ignored; `ralnode doctor` reports its effect."""
+    system.run(["env", "RALNODE_PLUGINS=", *system.program(), "smb", "mend"])
+    systemctl("try-restart", SHARES, may_fail=True)
 
 
 def missing_mount(folder: Path) -> Path | None:

@@ -43,8 +43,8 @@ def describe_host(places):
 
 
 def unit_command(unit, key="ExecStart"):
-    """Return the words of a command in a unit's file, as systemd reads them."""
-    (line,) = (each for each in unit.read_text().split("\n") if each.startswith(f"{key}="))
+    """Return the words of the last such command in a unit's file, as systemd reads them."""
+    *_, line = (each for each in unit.read_text().split("\n") if each.startswith(f"{key}="))
     return [word.replace("%%", "%").replace("$$", "$") for word in shlex.split(line.partition("=")[2].lstrip("-"))]
 
 

@@ -109,10 +109,12 @@ class PoolMount:
             umask = 0o022 if presentation.is_readable_by_all else 0o077
         command += [] if umask is None else [f"--umask=0{umask:o}"]
         seconds_max = START_SECONDS_MAX + _RELOAD_SECONDS * len(self.unsaved())
+        environment = process.environment()
+        environment.pop("NOTIFY_SOCKET", None)  # systemd would take rclone's start and end for those of the unit
         self._options.free_mount_point()
         with self.cache.log.open("wb") as output:  # its own session, so Ctrl-C cannot stop its uploads
             self._process = subprocess.Popen(
-                command, stdout=output, stderr=output, start_new_session=True, env=process.environment()
+                command, stdout=output, stderr=output, start_new_session=True, env=environment
             )
         _wait(lambda: os.path.ismount(self._folder) or not self.is_running, seconds_max)
         if not os.path.ismount(self._folder):

@@ -130,6 +130,19 @@ def remove(
     show(ctx, {"removed": shares}, lambda _: "\n".join(lines) or "This machine has no shares.")
 
 
+@app.command("mend", hidden=True)
+def mend(ctx: typer.Context) -> None:
+    """Bring the shares' units up to date. An upgrade runs this, and then restarts them.
+
+    \b
+    Example:
+      sudo ralnode smb mend
+    """
+    refuse_given(ctx, "--node", "--socket", "--config", because="this mends the shares of this machine")
+    _require_root("mending")
+    sharing.mend_shares(PLACES)
+
+
 def _find(shares: list[Share], typed: str) -> Share:
     """Return the share with a name, or else the only share of a folder."""
     found = [each for each in shares if comparable(each.name) == comparable(typed)]

@@ -23,6 +23,7 @@ from ralnode_command_mount.smb import configuration, samba
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.share import Share, comparable
 from ralnode_command_mount.smb.units import installed_shares, systemctl, unit_text
+from ralnode_command_mount.unit import mended
 
 
 def add_share(places: Places, share: Share, account: pwd.struct_passwd, socket: Path) -> bool:
@@ -78,6 +79,15 @@ def remove_share(places: Places, share: Share) -> None:
         _remove_mount_point(places.mount_point(share))
         (places.units_dir / "multi-user.target.wants" / unit.name).unlink(missing_ok=True)
         unit.unlink(missing_ok=True)
+        if places.has_systemd:
+            systemctl("daemon-reload")
+
+
+def mend_shares(places: Places) -> None:
+    """Bring the units that an earlier release has written up to date. Raise LocalError."""
+    with _exclusive(places):
+        for unit in map(places.unit, installed_shares(places)):
+            _replace(unit, mended(_read(unit)))
         if places.has_systemd:
             systemctl("daemon-reload")
 

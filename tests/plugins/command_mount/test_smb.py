@@ -215,3 +215,14 @@ def test_a_plugin_that_has_the_word_keeps_it(tmp_path, monkeypatch, capsys, is_d
     monkeypatch.setenv("RALNODE_PLUGINS", "")
     assert main(["smb", "--help"]) == 0
     assert "through Samba" in capsys.readouterr().out
+
+
+def test_an_upgrade_mends_the_unit_of_a_share_once_and_keeps_changes(places):
+    unit = places.unit(share := Share("photos", "photos", USER))
+    record = json.dumps({"name": "photos", "folder": "photos", "user": USER})
+    old = "[Unit]\nAfter=ralnode.service\n[Service]\nType=notify\nNice=7\n"
+    unit.write_text(f"# The share of `ralnode smb`: {record}\n{old}")
+    assert main(["smb", "mend"]) == main(["smb", "mend"]) == 0
+    text = unit.read_text()
+    assert [text.count(each) for each in ("\nAfter=", "Before=smbd", "NotifyAccess=all", "Nice=7")] == [0, 1, 1, 1]
+    assert command.installed_shares(places) == [share]
