@@ -31,6 +31,8 @@ NAMES_MISSING: Final = "names missing"
 NAMES_DIFFERED: Final = "names differed"
 NAMES_TOO_LARGE: Final = "names too large"
 CLOCK_WRONG: Final = "clock wrong"
+MOUNT_DOWN: Final = "mount down"
+STRAY_FILES: Final = "stray files"
 SERVICE_FAILING: Final = "service failing"
 UNSTORED: Final = "unstored"
 LONG_AWAY: Final = "away too long"
@@ -49,6 +51,7 @@ RUNNING_KINDS: Final = (
     NAMES_DAMAGED,
     NAMES_TOO_LARGE,
     CLOCK_WRONG,
+    MOUNT_DOWN,
     PEER_TOO_OLD,
 )
 """The kinds that matter only while their node is online. Once it is offline, its replicas are replaced anyway."""
@@ -75,6 +78,8 @@ _TEXTS: Final = {
     NAMES_TOO_LARGE: ("list of files does not fit the capacity", "lists of files do not fit the capacity", "share more of that machine's disk with `ralnode capacity`"),
     NAMES_DIFFERED: ("file differed from another machine's list", "files differed from another machine's list", f"bring back what you miss from `ralnode ls --deleted`, then run {_ACCEPT}"),
     CLOCK_WRONG: ("clock is wrong", "clocks are wrong", "set it right on that machine: timedatectl set-ntp true"),
+    MOUNT_DOWN: ("mount is down", "mounts are down", "on that machine, see `journalctl -u UNIT` and run `sudo systemctl restart UNIT`; disable the unit if you no longer need it"),
+    STRAY_FILES: ("folder has files that were written while a mount was down", "folders have files that were written while a mount was down", "they are not in the pool; move them into the mount, and delete that folder"),
     SERVICE_FAILING: ("service cannot report its problems", "services cannot report their problems", "fix its plugin, or remove it"),
     UNSTORED: ("file is not in the pool yet", "files are not in the pool yet", "connect that laptop to the pool, and keep it on until `ralnode status` shows it as all stored"),
     MOUNT_WAITING: ("file in a mount waits to be stored", "files in a mount wait to be stored", "keep that mount running; `ralnode unstored` on that machine says why"),

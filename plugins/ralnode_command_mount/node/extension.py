@@ -19,6 +19,7 @@ from ralnode.api import NodeCommand
 from ralnode.api.problems import Problem
 from ralnode.internal.extension import NodeAccess, NodeExtension
 from ralnode_command_mount.messages import SOCKET_ROUTE, SOCKET_SUFFIX, VERSION, UnstoredAnswer
+from ralnode_command_mount.node.unit_monitor import UnitMonitor
 from ralnode_command_mount.node.unstored import UnstoredFiles
 
 if TYPE_CHECKING:
@@ -52,12 +53,16 @@ class MountExtension(NodeExtension):
         self.unstored = UnstoredFiles(node)
         self._server: MountServer | None = None
         self._lock = asyncio.Lock()
+        self._units = UnitMonitor()
+
+    async def run(self) -> None:
+        await self._units.run(self.node)
 
     async def start(self, sources: Sequence[Path], *, no_sources: bool) -> None:
         await self.unstored.load()
 
     def problems(self) -> Iterable[Problem]:
-        return self.unstored.problems()
+        return [*self.unstored.problems(), *self._units.problems]
 
     def routes(self) -> Iterable[Route]:
         return [Route(SOCKET_ROUTE, self._listen, methods=["POST"])]

@@ -1,0 +1,66 @@
+"""Reports the enabled mounts of this node that are down, and their stray files.
+
+The monitor asks systemd, because a mount that has never started cannot report itself, and because the node's sandbox
+hides some mounts from it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import time
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from ralnode.api import ConfigError, LocalError
+from ralnode.api.problems import MOUNT_DOWN, STRAY_FILES, Problem
+from ralnode.control.protocol.socket_path import node_socket
+from ralnode.internal.extension import NodeAccess
+from ralnode.internal.mount_units import MountUnit, enabled_mounts
+from ralnode.localfs.walk import text_of
+from ralnode_command_mount.guard import stray_folders
+
+_POLL_SECONDS: Final = 10.0
+GRACE_SECONDS: Final = 30.0
+"""The time for which a mount may be down while its node runs. It covers a start, and one restart by systemd."""
+
+
+class UnitMonitor:
+    """The state of the mounts' units. `problems` is the result of the latest look at them."""
+
+    def __init__(self) -> None:
+        self.problems: list[Problem] = []
+        self._down_since: dict[str, float] = {}
+
+    async def run(self, node: NodeAccess) -> None:
+        """Look at the units until cancelled. While systemd does not answer, the last result stays."""
+        try:
+            socket = node_socket(None, os.environ, node.data.path)
+        except ConfigError:  # the node was started by hand, with --socket
+            return
+        has_warned = False
+        while True:
+            await asyncio.sleep(_POLL_SECONDS)
+            try:
+                self.update(*await asyncio.to_thread(_survey, socket), time.monotonic())
+            except (LocalError, OSError) as error:
+                if not has_warned:
+                    node.log_event("warning", f"a mount that is down may go unreported: {error}")
+                has_warned = True
+
+    def update(self, units: Sequence[MountUnit], strays: Sequence[Path], now_seconds: float) -> None:
+        """Work out the problems from the enabled units, and from the folders with stray files."""
+        down = [unit for unit in units if not unit.is_up]
+        self._down_since = {unit.name: self._down_since.get(unit.name, now_seconds) for unit in down}
+        overdue = [unit for unit in down if now_seconds - self._down_since[unit.name] >= GRACE_SECONDS]
+        names = {
+            MOUNT_DOWN: [f"{unit.name} at {unit.mount_point}" for unit in overdue],
+            STRAY_FILES: [text_of(str(folder)) for folder in strays],
+        }
+        self.problems = [Problem(kind, len(found), ", ".join(found)) for kind, found in names.items() if found]
+
+
+def _survey(socket: Path) -> tuple[list[MountUnit], list[Path]]:
+    units = [unit for unit in enabled_mounts() if unit.socket == socket]
+    return units, [folder for unit in units for folder in stray_folders(unit.mount_point)]
