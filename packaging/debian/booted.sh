@@ -56,6 +56,13 @@ boot() { # NAME; the pid of its systemd in $booted. A name that was booted befor
     must "machine $1 boots" until_true "$patience" up "$booted"
     on "$booted" ip link set lo up
 }
+fetch_packages() ( # NAME PACKAGES: a machine has no network, so they are fetched into its tree before it boots
+    overlay_of "$place/$1"
+    trap 'umount "$root"' EXIT
+    mount --bind /dev "$root/dev"
+    trap 'umount "$root/dev" "$root"' EXIT
+    chroot "$root" sh -c "apt-get update -qq && apt-get install -qq -y --download-only --no-install-recommends $2"
+) </dev/null >/dev/null
 cable() { # PID ADDRESS PID ADDRESS: a wire between two machines
     ip link add ral-one netns "$1" type veth peer name ral-two netns "$3"
     plug "$1" ral-one "$2"

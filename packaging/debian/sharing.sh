@@ -1,13 +1,7 @@
 # Sourced by systemd-test: a folder is shared through Debian's Samba, on a machine of its own.
 [ -c /dev/fuse ] || { echo "skipped: SMB shares, which need /dev/fuse" >&2; return 0; }
 samba_packages='samba samba-vfs-modules fuse3 smbclient'
-( # the machine has no network, so the packages are fetched into its tree before it boots
-    overlay_of "$place/six"
-    trap 'umount "$root"' EXIT
-    mount --bind /dev "$root/dev"
-    trap 'umount "$root/dev" "$root"' EXIT
-    chroot "$root" sh -c "apt-get update -qq && apt-get install -qq -y --download-only --no-install-recommends $samba_packages"
-) </dev/null >/dev/null || { echo "skipped: SMB shares, since Samba could not be fetched" >&2; return 0; }
+fetch_packages six "$samba_packages" || { echo "skipped: SMB shares, since Samba could not be fetched" >&2; return 0; }
 boot six; here=$booted
 smb() { on "$here" smbclient //127.0.0.1/photos --user "$1%secret" -c "$2"; } # USER COMMANDS
 fetched() { smb anna 'get holiday/film /root/fetched' && on "$here" sh -c 'cmp /root/film /root/fetched && rm /root/fetched'; }
@@ -32,6 +26,9 @@ for who in anna otto; do on "$here" sh -c "printf 'secret\nsecret\n' | smbpasswd
 on "$here" sh -c 'head -c 3000000 /dev/urandom >/root/film'
 must "... and its user stores a file" smb anna 'mkdir holiday; put /root/film holiday/film'
 must "... which is in the pool" on "$here" sh -c 'ralnode cat photos/holiday/film | cmp - /root/film'
+on "$here" ralnode mv photos renamed >/dev/null
+must "a share whose folder was renamed does not look empty" says NT_STATUS smb anna ls
+on "$here" ralnode mv renamed photos >/dev/null
 must "another account is refused" says NT_STATUS_ACCESS_DENIED smb otto ls
 must "... also at the mount point" not as_user otto test -r /mnt/ralnode-smb/photos
 must "a folder with an odd name is shared" share_add "$odd_folder" --name odd
@@ -49,10 +46,13 @@ must "... and is listed as mounted" says '"is_mounted": true' as_user otto ralno
 
 on "$here" systemctl stop ralnode-smb-photos
 must "without the mount a client gets an error" says NT_STATUS smb anna 'put /root/film lost'
+on "$here" umount /mnt/ralnode-smb/photos # the placeholder
 must "... and nothing is written below it" test -z "$(on "$here" ls -A /mnt/ralnode-smb/photos)"
+as_unit_of_0_3_0 "$here" ralnode-smb-photos
 on "$here" systemctl start ralnode-smb-photos
 before=$(shown "$here" MainPID ralnode-smb-photos)
 must "an upgrade of the package" on "$here" /var/lib/dpkg/info/ralnode.postinst configure 0.1.0
+must "... mends the unit" says smbd.service shown "$here" Before ralnode-smb-photos
 must "... restarts the mount" test "$(shown "$here" MainPID ralnode-smb-photos)" -gt "$before"
 on "$here" systemctl kill -s KILL --kill-who=main ralnode-smb-photos
 must "kill -9 of the mount is healed by systemd" until_true 60 fetched
@@ -62,7 +62,11 @@ must "... and leaves Samba as it was" no_shares
 if [ -x dist/ralnode ]; then
     must "the trial file takes the node over" on "$here" /root/trial install --now
     must "... and shares the folder again" share_add photos
-    must "... with the file" until_true 60 fetched
+    as_unit_of_0_3_0 "$here" ralnode-smb-photos
+    on "$here" sh -c 'echo "0.0.9 2026-01-01T00:00:00Z" >/opt/ralnode/_internal/share/build'
+    must "an upgrade by \`install\`" on "$here" /root/trial install
+    must "... mends the unit" says smbd.service shown "$here" Before ralnode-smb-photos
+    must "... and the share has the file" until_true 60 fetched
     must "\`ralnode uninstall\` names the share" says ralnode-smb-photos on "$here" ralnode uninstall
     must "... and leaves Samba as it was" no_shares
 fi
