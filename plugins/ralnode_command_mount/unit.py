@@ -4,7 +4,8 @@ The mount starts before the services that use it, and delays them only for a lim
 limit, so the unit is not ordered after the node: its process waits instead. Once the mount is up, a transient unit
 supplies that order for the shutdown.
 
-No target serves to name the services. SSH starts after basic.target, and logins are refused until remote-fs.target.
+The unit lists the services by name, because ordering it before a target would delay SSH: sshd starts after basic.target,
+and logins are refused until remote-fs.target.
 """
 
 from __future__ import annotations
