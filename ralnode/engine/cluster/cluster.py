@@ -61,6 +61,10 @@ class Cluster:
         """The outdated nodes that count as dead, with their real state according to gossip."""
         self._pulling: dict[NodeId, bytes] = {}
         """The peers from which a namespace pull is under way, with their vector digests when it began."""
+        self.empty_digests: dict[NodeId, bytes] = {}
+        """For each peer, the latest of its vector digests that is known to stand for an empty namespace. Such digests
+        differ from each other, because they include the trash date.
+        """
         self._hurried: set[NodeId] = set()
         """The peers whose pull was started by an urgent have request, without an anti-entropy exchange before it."""
         self.disagreeing_since: float | None = None
@@ -316,7 +320,7 @@ class Cluster:
         effects = self._records_changed(result.merged, now)
         self._state.peer_digests[peer] = result.body.names
         if result.body.names == self._state.content_set.vector_digest:
-            self._state.failed_delta_pulls.clear(peer)
+            self._note_merged(peer, result.body.names)
         if self._state.me.laptop:  # the peer may have its changes now
             self._state.record_schedule.record_soon(now, 1.0)
         effects += self._activate_laptops(result.body, now)
@@ -366,8 +370,14 @@ class Cluster:
             if state.membership.is_live(event.peer):
                 state.failed_delta_pulls.failed(event.peer, event.reason, now.seconds)
             return []
-        state.failed_delta_pulls.clear(event.peer)
+        self._note_merged(event.peer, digest)
         return self._pull(event.peer) if state.peer_digests.get(event.peer) != digest else []
+
+    def _note_merged(self, peer: NodeId, digest: bytes) -> None:
+        """Record that this node has every change that a peer had when it sent this digest."""
+        self._state.failed_delta_pulls.clear(peer)
+        if not self._state.content_set.version_vector:
+            self.empty_digests[peer] = digest
 
     def _clock_compared(self, peer: NodeId, body: SyncBody, now: Instant) -> list[Effect]:
         """Compare clocks with a peer, and log a wrong clock once. Maintain the node records only while this node's

@@ -74,3 +74,13 @@ async def test_after_a_start_that_failed_the_table_is_checked_first(home: Home, 
     (home.path / "a" / salvage.UNCHECKED_FILE).touch()
     async with home.node("a") as a:
         assert a.namespace_db.is_checked.is_set() and not (home.path / "a" / salvage.UNCHECKED_FILE).exists()
+
+
+async def test_an_empty_pool_awaits_no_names_after_the_date_of_its_trash_has_moved(tmp_path: Path) -> None:
+    """The date is part of the digest, so the digest that a peer sent before then differs until their next exchange."""
+    home = Home(tmp_path)
+    async with home.node("a") as a, home.node("b", **{"node.known_peers": f"127.0.0.1:{a.transport.port}"}) as b:
+        await until(lambda: know_each_other(a, b) and b.status().health is Health.HEALTHY)
+        now_ms = b.status().unix_ms
+        await b.namespace_db.run_expiry_task(lambda store: store.expire_trash(now_ms, now_ms))
+        assert "list of files" not in b.status().sentence
