@@ -702,9 +702,11 @@ class Admission:
             return False
         keys, now = self.engine.table.unused_among(await self.storage.copies()), time.monotonic()
         keys = keys[~self.committer.uncommitted.are_needed(keys)]  # a write must not wait for its own blocks to go
-        if (checksum := int(keys.sum())) != self._unnamed[0]:
+        # The store drops a block from its index before it returns the space, and the engine knows of that interval.
+        is_deleting = self.engine.is_freeing
+        if (checksum := int(keys.sum()) + is_deleting) != self._unnamed[0]:
             self._unnamed = checksum, now
-        return len(keys) > 0 and now < self._unnamed[1] + _FREEING_SECONDS
+        return (len(keys) > 0 or is_deleting) and now < self._unnamed[1] + _FREEING_SECONDS
 
 
 def _stored_bytes(blocks: Sequence[Block]) -> int:
