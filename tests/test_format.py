@@ -15,6 +15,7 @@ from ralnode.api import Block, Facts
 from ralnode.api.limits import MIB
 from ralnode.dag import cid
 from ralnode.dag.profile import Profile
+from ralnode.engine.encoding import dagcbor
 from ralnode.files.ingest import AddOptions
 from ralnode.namespace.model.rows import encode_facts
 from ralnode.namespace.write.batch import WriteBatch
@@ -99,6 +100,17 @@ def test_the_script_saves_what_the_disks_at_hand_have_and_lists_the_rest(tmp_pat
 
     run = recover(out, *disks.folders)
     assert (run.exit_code, run.out, files_in(out)) == (0, "", files)
+
+
+def test_a_file_whose_mode_is_null_stays_readable(tmp_path: Path) -> None:
+    """A version that was brought back through S3 has such facts."""
+    disks = Disks(tmp_path, 1)
+    disks.add("note", [b"text"], SMALL)
+    disks.close()
+    with closing(sqlite3.connect(disks.folders[0] / "names.db")) as db, db:
+        db.execute("UPDATE rows SET facts = ?", (dagcbor.encode([0, False, "", "", "", [], None]),))
+    assert recover(tmp_path / "out", *disks.folders).exit_code == 0
+    assert (tmp_path / "out/note").stat().st_mode & 0o400
 
 
 def test_a_folder_that_came_by_cid_is_saved_without_its_lost_files(tmp_path: Path) -> None:
