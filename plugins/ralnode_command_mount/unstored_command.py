@@ -17,7 +17,7 @@ def command(
         bool, typer.Option("--dismiss", help="List the files, and take them out of the status.")
     ] = False,
 ) -> None:
-    """List the files whose changes a mount has accepted but not stored.
+    """List changes that a mount could not store.
 
     A waiting file is stored by itself once its cause has gone, as long as the mount keeps running.
     A lost change must be made again. The status reports both until they are stored or you dismiss them.

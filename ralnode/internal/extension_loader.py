@@ -19,7 +19,7 @@ from ralnode.core.plugins.finder import OWN_DISTRIBUTION
 from ralnode.core.supervision.background import plugin_errors
 from ralnode.internal.extension import Importer, NodeAccess, NodeExtension
 
-BUNDLED_COMMANDS: Final = {"left_out": "watch", "offsite": "offsite"}
+BUNDLED_COMMANDS: Final = {"left_out": "watch", "offsite": "offsite", "unstored": "mount"}
 """The extension of each bundled control command. No third party may provide these, even while the extension is missing."""
 BUNDLED_ROUTES: Final = {
     "add-from": "import",
