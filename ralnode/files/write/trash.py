@@ -126,7 +126,9 @@ class Trash:
     async def release_holds(self, paths: Collection[str] | None = None) -> None:
         """Release the holds that are no longer needed, of all files or of these, and thin out the versions of mounts."""
         holds = await self.namespace_db.read(lambda txn: retention.holds(txn.table, paths))
-        if rows := await self._releasable(holds):
+        if not holds and paths is None:
+            self._online_hosts = (-1, 0)  # hosts may come and go unseen until the next hold
+        if holds and (rows := await self._releasable(holds)):
             await self.namespace_db.remove(lambda batch: batch.release(rows))
         held = {row.path for hold in holds for row in hold.held if row.is_intermediate}
         checked = held.union(self._unthinned if paths is None else paths)
@@ -151,8 +153,6 @@ class Trash:
         members, online = count(storing), count(storing.intersection(engine.live()))
         if online != self._online_hosts[0]:
             self._online_hosts = online, max(self.clock().unix_ms, engine.content_set.latest_ms)
-        if not holds:
-            return []
         online_since_ms = self._online_hosts[1]
         sources = (engine.content_set.get(row.content.root) for hold in holds for row in hold.versions)
         wanted = {source.root: max(1, min(source.copies, members)) for source in sources if source}

@@ -310,3 +310,18 @@ def test_snapshots_are_read_only_and_unlisted(mount, name):
     assert (then / "file").read_bytes() == b"then"
     assert not snapshot(mount, datetime.now(UTC) + timedelta(days=1)).exists()
     assert not (mount / ".snapshots" / "yesterday").exists()
+
+
+def test_while_a_machine_is_off_the_last_version_with_its_copies_stays_and_later_ones_are_thinned_out():
+    with Pool() as pool:
+        attic, cellar = (pool.machine(name).start() for name in ("attic", "cellar"))
+        with Mount(attic) as mount, opened(mount / "db", "wb") as file:
+            pool.settle(0)
+            write_synced(file, 0, b"copied")
+            wait_for_copies(attic, "db")
+            cellar.stop()
+            for number in range(40):
+                write_synced(file, 6 + number, b"x")
+            wait_for(lambda: len(versions(attic, "db")) <= 11)
+            oldest = versions(attic, "db")[-1]
+            assert (oldest["size_bytes"], oldest["is_held"]) == (len(b"copied"), True)
