@@ -214,6 +214,47 @@ def small_edit(bench: Bench) -> list[Figure]:
     return figures
 
 
+def log_appends(bench: Bench) -> list[Figure]:
+    """Append lines to a log of 0.7 MB, opening it for each. The room is what `df` shows as used afterwards."""
+    count, figures = bench.scaled(200, 5), []
+
+    def append(path: Path) -> None:
+        path.write_bytes(os.urandom(700_000))
+        for number in range(count):
+            with path.open("a") as file:
+                file.write(f"reading {number}\n")
+
+    with bench.mounts() as mounts:
+        before_bytes = shutil.disk_usage(mounts[OURS].path).used
+        for side, mount in mounts.items():
+            cost = mount.measure(partial(append, mount.path / "log"))
+            figures.append(figure(f"{count} appends to a log: {side}: CPU", cost.cpu_seconds, "s", detail=str(cost)))
+        time.sleep(sized(60, 0))
+        used_mb = (shutil.disk_usage(mounts[OURS].path).used - before_bytes) / 1e6
+    return [*figures, figure(f"{count} appends to a log: room a minute later", used_mb, "MB", 15)]
+
+
+def random_write(bench: Bench) -> list[Figure]:
+    """Write each page of a sparse file once, in random order. Our mount has a quota of 2.5 times that size."""
+    size_mib, figures = bench.scaled(100, 2), []
+    bench.node.do("set", "scattered", "--create", "--quota", f"{size_mib * 2_500_000} B")
+
+    def write(path: Path) -> None:
+        path.parent.mkdir(exist_ok=True)
+        offsets = range(0, size_mib * MIB, PAGE_BYTES)
+        with path.open("wb", buffering=0) as file:
+            file.truncate(size_mib * MIB)
+            for offset in random.sample(offsets, len(offsets)):
+                os.pwrite(file.fileno(), os.urandom(PAGE_BYTES), offset)
+
+    with bench.mounts() as mounts:
+        for side, mount in mounts.items():
+            cost = mount.measure(partial(write, mount.path / "scattered/image"))
+            what, detail = f"random writes to {size_mib} MiB: {side}", f"{cost}; {cost.written_mib:,.0f} MiB written"
+            figures.append(figure(f"{what}: CPU", cost.cpu_seconds, "s", detail=detail))
+    return figures
+
+
 def memory(bench: Bench) -> list[Figure]:
     count = bench.arguments.files or bench.scaled(1_000_000, 1200)
     bench.node.add_many_names("many", count)
@@ -231,6 +272,8 @@ CASES = {
     "write": sequential_write,
     "small": small_files,
     "edit": small_edit,
+    "log": log_appends,
+    "scatter": random_write,
     "memory": memory,
 }
 
