@@ -9,6 +9,7 @@ from ralnode.api import Health, Liveness
 from ralnode.api.laptop import LaptopReport
 from ralnode.api.problems import (
     DISK_FILLED,
+    MOUNT_LOST,
     NAMES_STUCK,
     OFFSITE_OVERDUE,
     READ_ONLY,
@@ -181,3 +182,9 @@ def test_a_laptop_that_is_away_is_reported_only_for_the_files_that_it_took_along
     titles = story.goes(20, Health.AT_RISK, stored=Health.HEALTHY, desk=unstored)
     assert titles == ["ralnode: on desk, 3 files are not in the pool yet"]
     assert story.goes(20, desk=away) == [WELL]
+
+
+def test_a_file_that_a_mount_has_not_stored_is_named(story):
+    lost = {"problems": (Problem(MOUNT_LOST, text="logs/sensor.csv"),)}
+    told = story.goes(11, Health.AT_RISK, stored=Health.HEALTHY, attic=lost)
+    assert told == ["ralnode: on attic, 1 file in a mount has lost changes (logs/sensor.csv)"]
