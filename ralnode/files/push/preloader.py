@@ -73,6 +73,10 @@ class Preloader:
         if self._is_sync and self._sending:
             await asyncio.wait(self._sending)
 
+    def stop(self) -> None:
+        """Preload no further blocks."""
+        self._machine_count = 0
+
     def cancel(self) -> None:
         for task in self._sending:
             task.cancel()

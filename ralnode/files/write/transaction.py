@@ -231,6 +231,7 @@ class WriteTransaction:
         are_discarded = np.isin(own, keys)
         self._keys = array("Q", own[~are_discarded].tobytes())
         self._writes.committer.uncommitted.remove(own[are_discarded])
+        self._preloader.stop()  # a writer that replaces its blocks will probably replace the next ones too
         self._spill.remove(set(keys.tolist()))
         await self._writes.committer.discard(keys)
 
