@@ -27,12 +27,15 @@ class Layout:
     capacities: dict[str, int] = field(default_factory=dict)
     """In bytes, for the nodes that do not have the usual 400 MB."""
     laptops: tuple[str, ...] = ()
+    has_disk_faults: bool = True
+    """Whether the nodes give up on a disk early. A sound disk of a busy machine can be as slow as that limit."""
 
 
 _HOUSEHOLD = Layout(
     ("attic", "nas", "pi", "laptop"),
     capacities={"attic": 80_000_000, "nas": 64_000_000, "pi": 32_000_000, "laptop": 20_000_000},
     laptops=("laptop",),
+    has_disk_faults=False,
 )
 LAYOUTS = {
     "shared": Layout(("a1", "a2", "b", "c")),
@@ -107,7 +110,8 @@ class Node(Machine):
     def launch(self):
         """Start the process without waiting for it."""
         host = "" if self.is_old and self._layout.release == FORMAT_2 else f'host = "{self.host}"'
-        timeout = "" if self.is_old else f'disk_timeout = "{DISK_TIMEOUT_SECONDS}s"'
+        is_impatient = self._layout.has_disk_faults and not self.is_old
+        timeout = f'disk_timeout = "{DISK_TIMEOUT_SECONDS}s"' if is_impatient else ""
         capacity = f"capacity_bytes = {self.capacity_bytes}"
         self.config.write_text(f"[node]\n{host}\n{timeout}\n{capacity}{self._node_table}{self._other_tables}")
         if self.is_laptop and not self.data.exists():
