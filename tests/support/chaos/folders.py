@@ -21,6 +21,8 @@ _VERSIONS = (
 )
 _SIZES = "SELECT parent || '/' || name, root, size FROM rows WHERE parent || name NOT GLOB '.ralnode *'"
 _TICK_SECONDS = 0.05
+_LOG_HEADER_BYTES = 32
+_COPY_ATTEMPTS = 10
 
 
 class _Reading(NamedTuple):
@@ -79,9 +81,7 @@ class DataFolder:
     def _query(self, name, statement):
         """Ask a copy of the database: opening the original would take its locks and might mend it."""
         with tempfile.TemporaryDirectory() as folder:
-            for file in self._database(name):
-                with suppress(FileNotFoundError):
-                    shutil.copyfile(file, Path(folder) / file.name)
+            _copy_database(*self._database(name), Path(folder))
             with suppress(sqlite3.Error, UnicodeDecodeError), closing(sqlite3.connect(Path(folder) / name)) as database:
                 database.text_factory = lambda text: text.decode(errors="replace")
                 database.execute("PRAGMA synchronous = OFF")
@@ -113,6 +113,24 @@ def assemble(root, blocks):
         part, below = assemble(dict(_fields(link))[1], blocks)
         content, cids = content + part, cids | below
     return content, cids
+
+
+def _copy_database(database, log, folder):
+    """Copy a database and its log. The copies belong together only if the log has not begun anew meanwhile."""
+    for _ in range(_COPY_ATTEMPTS):
+        header = _log_header(log)
+        for file in (database, log):
+            (folder / file.name).unlink(missing_ok=True)
+            with suppress(FileNotFoundError):
+                shutil.copyfile(file, folder / file.name)
+        if header == _log_header(log):
+            return
+
+
+def _log_header(log):
+    with suppress(FileNotFoundError), log.open("rb") as file:
+        return file.read(_LOG_HEADER_BYTES)
+    return b""
 
 
 def _read_segment(segment):
