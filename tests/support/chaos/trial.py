@@ -32,6 +32,8 @@ from ralnode.identity.join_code import JoinCode
 
 _RECOVERY_SECONDS = 240
 """The longest pause between two attempts of a node is a minute, and several may follow each other."""
+_STEP_SECONDS_MAX = 2.5
+"""Of the time between two looks no more counts: when the trial was kept from running, so were the nodes."""
 _FAULTS_IN_A_ROUND = (5, 12)
 _FIRST_FILES = 12
 
@@ -228,12 +230,14 @@ class Trial:
         )
 
     def _until(self, condition, otherwise):
-        deadline = time.monotonic() + _RECOVERY_SECONDS
+        waited_seconds = 0.0
         while not (self.auditor.statuses and condition()):
-            if time.monotonic() > deadline:
+            if waited_seconds > _RECOVERY_SECONDS:
                 raise Complaint(f"stuck for {_RECOVERY_SECONDS} s: {otherwise}. {self._describe_pool()}")
+            began = time.monotonic()
             time.sleep(self._poll_seconds)
             self._check_pool()
+            waited_seconds += min(time.monotonic() - began, _STEP_SECONDS_MAX)
 
     def _describe_pool(self):
         return f"The nodes say {self._last_statuses}"

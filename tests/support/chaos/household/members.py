@@ -41,6 +41,7 @@ class Member:
         self.trial, self.name, self.doors, self.nodes = trial, name, doors, nodes
         self.folders, self.habits, self.readable, self._is_told_all = folders, habits, readable, is_told_all
         self.dice, self.numbers = Random(f"{trial.seed}/{name}"), count()
+        self.request_count = 0
         self.turn = threading.Lock()
         """Held during a habit, and by a phase that acts as this member."""
 
@@ -66,6 +67,7 @@ class Member:
 
     def ask(self, door, node, verb, path, *arguments, is_allowed=True):
         """Send a request under the eyes of the referee, and return its result. Raises Refusal."""
+        self.request_count += 1
         size_bytes = len(arguments[0]) if verb == "write" else 0
         request = Request(self.name, door.name, node, verb, path, size_bytes, is_allowed, self._is_told_all)
         return self.trial.referee.ask(request, lambda: getattr(door, verb)(node, path, *arguments))

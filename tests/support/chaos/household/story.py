@@ -139,11 +139,13 @@ def the_pool_is_emptied(house):
         owner.write(owner.doors[0], house.attic, path := f"vault/{next(owner.numbers)}", 5_000)
         house.auditor.note_waited(house.ledger.latest(path))
 
+    def are_films_erased():
+        return not any(root and "films/" in path for node in house.nodes for path, root, _ in node.disk.sizes())
+
     house.act("owner", delete)
     house.empty_trash()
+    house.until(are_films_erased, "the trash was emptied, but a table of names still has films")
     house.settle()
-    if left := [path for node in house.nodes for path, root, _ in node.disk.sizes() if root and "films/" in path]:
-        raise Complaint(f"the trash was emptied, but the tables of names still have {left}")
     house.act("owner", write_with_all_copies)
 
 

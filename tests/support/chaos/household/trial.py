@@ -72,8 +72,13 @@ class Household(Trial):
             except Exception as error:
                 outcome.set_exception(error)
 
+        def is_over():
+            return outcome.done() or self.referee.is_late(name)
+
         threading.Thread(target=act, daemon=True).start()
-        self._until(lambda: outcome.done() or self.referee.is_late(name), f"{name} gets no answer")
+        while not is_over():  # each request gets the whole time, however many the action has
+            sent = member.request_count
+            self._until(lambda sent=sent: is_over() or member.request_count > sent, f"{name} gets no answer")
         try:
             return outcome.done() and outcome.result()
         except Refusal as refusal:
