@@ -48,6 +48,8 @@ def check(tally):
     if tally.complaints:
         pytest.fail("\n".join(tally.complaints), pytrace=False)
     audited = ["green statuses audited", "promises checked", "files read back", *(each.__name__ for each in PHASES)]
+    programs = ("logger", "recorder", "database", "random writer")
+    audited += ["clips deleted for the quota", *(f"times that the {each}'s bytes were stored" for each in programs)]
     assert [each for each in audited if not tally.audit[each]] == []
     asked = [f"write through {door}" for door in ("page", "webdav", "s3", "mount", "watcher")]
     asked += [f"refused for {each}" for each in (Reason.QUOTA, Reason.ROOM, Reason.MACHINE_OFF, Reason.RIGHTS)]

@@ -69,6 +69,14 @@ class Auditor:
         holdings = self._holdings
         return self._content(holdings[name].files.get(path), holdings)[0]
 
+    def blocks(self):
+        """Return the data of the blocks that any disk had when it was last read, by CID."""
+        return {cid: data for each in self._holdings.values() for cid, data in each.blocks.items()}
+
+    def cids_of(self, root):
+        """Return the CIDs of a file's blocks, or none if the disks have never had them all."""
+        return self._content(root, self._holdings)[1]
+
     def check(self, detection_seconds, always_reads=False):
         """Ask every node for its status, and check the green ones. Raises Complaint."""
         waited = [self._waited.pop() for _ in range(len(self._waited))]

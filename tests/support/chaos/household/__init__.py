@@ -4,6 +4,8 @@
 |---|---|---|
 | `story` | The phases of a round: quotas fill, machines go off, the pool fills and empties. | Add a function to `PHASES`. |
 | `members` | The users and programs, who send requests all the time. | Add a member to `move_in`, or a habit to one. |
+| `programs` | The members that hold files open in a mount, and the bytes that the pool owes them. | Add a class to `install`. |
+| `calls` | The process that makes the system calls of one such program. | Add a function to `CALLS`. |
 | `doors` | A client for each entrance. | Add a class with the verbs that the entrance has. |
 | `referee` | Checks the time and the reason of each answer. | Add a row to `LIMIT_SECONDS`, or a reason. |
 | `resources` | Checks that memory and descriptors level off. | Have `Resources.watch` measure another process. |

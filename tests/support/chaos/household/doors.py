@@ -202,10 +202,24 @@ class Mounted:
         done = subprocess.run(command, input=content, capture_output=True, env={"LC_ALL": "C", "PATH": "/usr/bin:/bin"})
         if not done.returncode:
             return done.stdout
-        last_logged = self._mount.read_log().splitlines()[-1]  # the mount does not repeat an equal line
-        errors = {"quota exceeded": Reason.QUOTA, "No space": Reason.ROOM, "Input/output error": Reason.MACHINE_OFF}
-        found = re.search("|".join(errors), text := done.stderr.decode())
-        raise Refusal(errors[found[0]] if found else Reason.OTHER, f"{last_logged} {text}")
+        raise mount_refusal(self._mount, paths[0], done.stderr.decode())
+
+
+def mount_refusal(mount, path, error):
+    """Return the Refusal for the text of a program's error. It has the mount's last words about the path's folder.
+
+    SQLite hides the errno, so those words also give its reason.
+    """
+    folder = re.escape(path.rpartition("/")[0])
+    lines = mount.read_log().splitlines()  # the mount does not repeat an equal line, so an old one may apply
+    reasons = {"quota exceeded": Reason.QUOTA, "No space": Reason.ROOM, "Input/output error": Reason.MACHINE_OFF}
+    found = re.search("|".join(reasons), error)
+    reason = reasons[found[0]] if found else Reason.OTHER
+    subject = f"{folder}/" if reason in (Reason.QUOTA, Reason.ROOM) else f"{folder}/|a file: |the node does not answer"
+    words = next((line for line in reversed(lines) if re.search(subject, line)), "")
+    if words and re.match("SQLITE_(FULL|IOERR|CANTOPEN|CORRUPT)", error):
+        reason = Reason.ROOM if "no room" in words else Reason.MACHINE_OFF
+    return Refusal(reason, f"{words} {error}")
 
 
 class Watched:

@@ -25,6 +25,10 @@ LIMIT_SECONDS = {
     "list": 0,
     "watcher": 2 + 60,  # watching.md: a file is stored two seconds after it stops changing, as a write is
     "mount without its node": 60,  # mount.md, "Limits": a request waits a minute for a node that is away
+    "mount write without its node": 180,  # the same row: a write waits three minutes
+    "edit": 60,  # one system call on a file in a mount, which may wait for room as a write does
+    "transaction": 3 * 60,  # SQLite needs room to create its journal, to fill it, and to change the database
+    "df": 0,
 }
 """The waits that the manual states. Each counts anew when a machine goes or comes, since blocks then move."""
 _WORK_SECONDS = 25
@@ -33,9 +37,11 @@ _STEP_SECONDS_MAX = 2.5
 """Of the time between two looks no more counts: when the referee was kept from running, so were the nodes."""
 OVERHEAD_BYTES = 16_000_000
 """The most of a small node's capacity that is not for files: 4 MiB to exchange blocks, and two databases with their logs."""
-_NAME_BYTES = 600
+NAME_BYTES = 600
 """The most that a quota counts for a name, beside four times the length of its path (folders.md, "Quotas")."""
 _REMEMBERED_LOOKS = 600
+_IN_PLACE = ("edit", "transaction")
+"""The verbs that change a part of a file, and so must read the rest."""
 
 
 @dataclass(eq=False)
@@ -88,6 +94,8 @@ class Referee:
         """The number of copies of each folder for which it was set. A write there needs room for all of them."""
         self.synced = set()
         """Those of these folders that have `sync`."""
+        self.open_bytes = {}
+        """The quota and room that each open file needs beside its stored versions, by path."""
         self.counts = Counter()
         self.longest_seconds = Counter()
         """The longest wait, by row of `LIMIT_SECONDS`."""
@@ -136,12 +144,13 @@ class Referee:
     def _look(self):
         nodes, statuses = self._trial.nodes, self._trial.auditor.statuses
         off = frozenset(node.name for node in nodes if not (node.is_running and statuses[node.name]))
-        tables = {node.name: node.disk.sizes() for node in nodes}
+        reserved = [(path, path, size_bytes) for path, size_bytes in self.open_bytes.copy().items()]
+        tables = {node.name: node.disk.sizes() + reserved for node in nodes}
         quota_bytes = {}
         for name, table in tables.items():
             for folder in list(self.quotas):
                 rows = [row for row in table if is_within(row[0], folder)]
-                quota_bytes[name, folder] = _content_bytes(rows) + sum(_NAME_BYTES + 4 * len(row[0]) for row in rows)
+                quota_bytes[name, folder] = _content_bytes(rows) + sum(NAME_BYTES + 4 * len(row[0]) for row in rows)
         capacities = {node.name: node.capacity_bytes for node in nodes if not node.is_laptop}
         content_bytes = max(
             _content_bytes(tables[node.name]) for node in nodes if node.is_running or off == set(tables)
@@ -165,7 +174,9 @@ class Referee:
     def _row(self, request, look):
         """Return the row of `LIMIT_SECONDS` that holds for a request now, or None if its node cannot answer."""
         if request.node.name in look.off:
-            return "mount without its node" if request.door == "mount" else None
+            if request.door != "mount":
+                return None
+            return "mount write without its node" if request.verb in ("write", *_IN_PLACE) else "mount without its node"
         if request.door == "watcher":
             return "watcher"
         return "sync write" if request.verb == "write" and self._is_synced(request) else request.verb
@@ -207,7 +218,7 @@ class Referee:
         """Return the size of a request and of those that were under way beside it."""
         with self._lock:
             beside = [each for each in self._recent if each.began <= request.ended and each.ended >= request.began]
-        return sum(each.size_bytes + _NAME_BYTES for each in beside if not folder or is_within(each.path, folder))
+        return sum(each.size_bytes + NAME_BYTES for each in beside if not folder or is_within(each.path, folder))
 
     def _doubt_rights(self, request):
         return "it has the right, and the path exists" if request.is_allowed else ""
@@ -232,7 +243,8 @@ class Referee:
         def fits(names):
             return sum(min(rooms[name], size_bytes) for name in names) >= copies * size_bytes
 
-        if rooms.get(request.node.name, 0) >= size_bytes and not self._chosen_copies(request):
+        needs_all_copies = self._chosen_copies(request) or request.verb == "df"
+        if rooms.get(request.node.name, 0) >= size_bytes and not needs_all_copies:
             return f"this machine alone has room for all {size_bytes:,} bytes of the pool"
         if fits(rooms.keys() - off):
             return f"the running machines have room for {copies} copies of all {size_bytes:,} bytes of the pool"
@@ -246,7 +258,8 @@ class Referee:
         off, storing = self._off(request), self._looks[-1].capacities.keys()
         if request.node.name in off:
             return ""
-        if request.verb == "read" and len(off & storing) >= COPIES:  # only files with all their copies are read
+        # A file that is read has all its copies, or else is still on the machine that edits it.
+        if request.verb in ("read", *_IN_PLACE) and len(off & storing) >= COPIES:
             return ""
         if request.verb == "write" and self._is_synced(request) and len(storing - off) < self._chosen_copies(request):
             return ""

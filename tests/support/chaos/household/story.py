@@ -8,12 +8,14 @@ from contextlib import suppress
 
 from chaos.auditor import Complaint
 from chaos.household.doors import Reason, Refusal
+from chaos.household.programs import Logger, Recorder
 from chaos.household.referee import OVERHEAD_BYTES
 
 _FILM_BYTES = (3_000_000, 5_000_000)
 _HALF_FULL_BYTES = 26_000_000
 """So many bytes of films are more than the smallest machine holds, and leave the others much room."""
 _TAXES_QUOTA_BYTES = 1_500_000
+_LOG_VERSIONS = 20
 
 
 def _expect_refusal(reason, what, attempts):
@@ -40,6 +42,32 @@ def _add_films(house, owner, total_bytes):
 def a_machine_is_killed_during_uploads(house):
     house.restart(house.dice.choice((house.nas, house.pi, house.laptop)))
     house.act("owner", lambda owner: list(_add_films(house, owner, _HALF_FULL_BYTES)))
+
+
+def a_node_is_killed_under_an_open_log(house):
+    """The log first gets more versions than may stay. Its last lines are only in the mount when the node goes."""
+    if not house.programs:
+        return
+
+    def log(logger):
+        for _ in range(_LOG_VERSIONS):
+            logger.append_by_reopening()
+        logger.append()
+
+    house.until(house.are_all_on, "the machines do not come back")
+    house.act("logger", log)
+    house.restart(house.laptop)
+    house.act("logger", Logger.append)
+
+
+def the_recorder_meets_its_quota(house):
+    """A clip outgrows the quota, and its accepted part is stored. The recorder then makes room for the next clip."""
+    if not house.programs:
+        return
+    with house.members["recorder"].paused() as recorder:
+        house.act("recorder", lambda _: _expect_refusal(Reason.QUOTA, "an endless clip", recorder.record_endlessly()))
+        house.expect_stored(recorder)
+        house.act("recorder", Recorder.record)
 
 
 def a_quota_refuses_and_moves_with_its_folder(house):
@@ -82,11 +110,18 @@ def the_laptop_gets_more_than_it_can_hand_over(house):
         house.switch_off(house.pi)
         house.expect_health(house.attic, "too few machines")
 
-    def copy(daemon):
-        (door,), size_bytes = daemon.doors, house.laptop.capacity_bytes
-        yield daemon.write(door, house.laptop, f"videos/video{house.round_number}", size_bytes)
+    what = "a large file on the laptop"
+    path, size_bytes = f"videos/video{house.round_number}", house.laptop.capacity_bytes
 
-    house.act("daemon-laptop", lambda daemon: _expect_refusal(Reason.ROOM, "a large file on the laptop", copy(daemon)))
+    def copy(daemon):
+        yield daemon.write(daemon.doors[0], house.laptop, path, size_bytes)
+
+    if not house.programs:
+        house.act("daemon-laptop", lambda daemon: _expect_refusal(Reason.ROOM, what, copy(daemon)))
+        return
+    house.act("downloader", lambda each: _expect_refusal(Reason.ROOM, what, each.download(path, size_bytes)))
+    house.expect_stored(house.members["downloader"])
+    house.act("downloader", lambda each: each.unlink(path))
 
 
 def the_full_machine_returns_to_its_share(house):
@@ -151,6 +186,8 @@ def the_pool_is_emptied(house):
 
 PHASES = (
     a_machine_is_killed_during_uploads,
+    a_node_is_killed_under_an_open_log,
+    the_recorder_meets_its_quota,
     a_quota_refuses_and_moves_with_its_folder,
     repair_fills_the_smallest_machine,
     the_laptop_gets_more_than_it_can_hand_over,

@@ -3,6 +3,7 @@
 import threading
 import time
 import traceback
+from collections import Counter
 from concurrent.futures import Future
 from contextlib import suppress
 from itertools import count
@@ -10,10 +11,10 @@ from random import Random
 
 from mounts import Mount
 
-from chaos.auditor import COPIES, Complaint
+from chaos.auditor import COPIES, Complaint, is_green
 from chaos.clocks import History
 from chaos.faults import KILL
-from chaos.household import members
+from chaos.household import members, programs
 from chaos.household.doors import Refusal
 from chaos.household.referee import LIMIT_SECONDS, Referee
 from chaos.household.resources import Resources
@@ -26,6 +27,8 @@ _KEPT_FOLDERS = ("photos", "home/teen")
 """They get a `keep`, which guarantees their history. Elsewhere, versions may be thinned out when room is short."""
 _HEALTH_LOOKS_MAX = 60
 """Looks are at least a second apart, and further on a busy machine."""
+_STORING_LOOKS_MAX = 30
+"""A file is stored when `close` returns, or else reported within a second. The rest is for a busy machine."""
 _UNPLANNED_BYTES = 50_000
 """Every node keeps the interior nodes of all files, beside its share."""
 
@@ -43,7 +46,12 @@ class Household(Trial):
         self.referee, self._resources = Referee(self, time.monotonic), Resources()
         self._mounts = [Mount(self.attic), Mount(self.laptop)]
         self._history = History(self.nodes, lambda path: any(is_within(path, each) for each in _KEPT_FOLDERS))
+        self._is_killed = False
         self.members = {}
+        self.programs = []
+        """The members that hold files open. There are none on release 0.3.0, which does not keep what it accepts."""
+        self.kill_counts = Counter()
+        """How often each node was killed since the trash was emptied."""
         self.moves = []
         """The old path, the new path and the digest of each file that was to be moved since the pool last settled."""
         self.is_resting = True
@@ -96,6 +104,7 @@ class Household(Trial):
     def switch_off(self, node, seconds=float("inf")):
         """Kill a node, as a power cut would. It stays off for this long, or until `switch_on`."""
         self._until(lambda: self.is_spare(node), f"{node.name} does not come back")
+        self.kill_counts[node.name] += 1
         self._begin(KILL, node, self.dice, seconds, is_held=False)
 
     def switch_on(self, node):
@@ -130,6 +139,32 @@ class Household(Trial):
         if not is_shown():
             self.complain(f"false status: {node.name} should say {health!r}, but says {self._last_statuses[node.name]}")
 
+    def expect_stored(self, program):
+        """Raise Complaint unless the bytes that a closed or synced file has accepted are stored, or it is reported."""
+        looks, faults = count(), {}
+
+        def is_accounted_for():
+            nonlocal faults
+            faults = program.unstored(program.node)
+            if faults and not faults.keys() <= self._reported(program.node):
+                return False
+            self.auditor.counts[f"times that the {program.name}'s bytes were {'reported' if faults else 'stored'}"] += 1
+            faults = {}
+            return True
+
+        def is_overdue():
+            return self.auditor.statuses[program.node.name] and next(looks) > _STORING_LOOKS_MAX
+
+        self._until(lambda: is_accounted_for() or is_overdue(), f"{program.node.name} does not answer")
+        if faults:
+            raise Complaint(f"accepted bytes are neither stored nor reported: {faults}")
+
+    def _reported(self, node):
+        """Return the paths that `ralnode unstored` lists. They count only while the status is not green."""
+        status = self.auditor.statuses[node.name]
+        answer = status and not is_green(status) and node.ask("unstored")
+        return {each["path"] for each in answer["files"]} if answer else set()
+
     def copy_bytes(self, node):
         """Return the size of the blocks that a node's disk has as copies."""
         copies, blocks = node.disk.copies(), node.disk.blocks()
@@ -151,12 +186,18 @@ class Household(Trial):
         """Have the owner empty the whole trash. Until now, no guaranteed version may have left it."""
         self._history.check()
         self._history.forget()
+        self.kill_counts.clear()
         self.act("owner", lambda owner: owner.ask(owner.doors[0], self.attic, "empty_trash", ""))
 
     def settle(self):
         """Let the members rest until the pool has settled, and check what can only be checked at rest."""
         self.is_resting = True
+        self._until(lambda: all(each.is_at_rest for each in self.programs), "a program gets no answer")
+        for program in self.programs:
+            self.expect_stored(program)
         self._settle()
+        for program in self.programs:
+            program.note_settled()
         self._conclude_unanswered()
         self._resources.measure(self.round_number)
         self.auditor.counts["times that the pool has settled"] += 1
@@ -173,6 +214,8 @@ class Household(Trial):
             began, self.round_number = time.monotonic(), self.round_number + 1
             for phase in PHASES:
                 self.note(f"PHASE {phase.__name__}, round {self.round_number}")
+                for program in self.programs:
+                    program.turns_left = programs.TURNS_IN_A_PHASE
                 phase(self)
                 self.auditor.counts[phase.__name__] += 1
             if time.monotonic() + (time.monotonic() - began) / 2 > ends_at:
@@ -187,16 +230,21 @@ class Household(Trial):
         for mount in self._mounts:
             self._resources.watch(f"the mount on {mount.node.name}", mount.start().process)
         self.members = members.move_in(self, self._mounts)
+        if not self.attic.is_old:
+            self.programs = programs.install(self, *self._mounts)
+            self.members |= {each.name: each for each in self.programs}
         for folder in _KEPT_FOLDERS:
             self.attic.client.command("set", {"path": folder, "settings": {"keep_seconds": 30 * 86_400}})
         self.set_copies("vault", _VAULT_COPIES, sync=True)
         self._until(lambda: all(map(self._knows_everybody, self.nodes)), "the users do not reach every node")
-        self.round_number = 1
-        self.settle()
-        self.round_number = 0
+        for program in self.programs:
+            self.act(program.name, type(program).set_up)
         for member in self.members.values():
             if member.habits:
                 threading.Thread(target=self._employ, args=(member,), daemon=True).start()
+        self.round_number = 1
+        self.settle()
+        self.round_number = 0
 
     def finish(self):
         """Read every file through some node, and judge the use of memory and descriptors."""
@@ -215,16 +263,20 @@ class Household(Trial):
         self.complaints += [f"{node.log} has a traceback" for node in self.nodes if "Traceback" in node.read_log()]
 
     def kill(self):
-        self.is_resting = True
+        self.is_resting = self._is_killed = True
         for mount in self._mounts:
             with suppress(AssertionError):  # `finish` reports a traceback in its log
                 mount.__exit__()
+        for program in self.programs:
+            program.kill()
         super().kill()
 
     def result(self):
         longest = self.referee.longest_seconds
         waits = [f"{row}: {longest[row]:.0f} s ({limit} s stated)" for row, limit in LIMIT_SECONDS.items()]
         figures = [f"longest waits: {', '.join(waits)}", *self._resources.figures()]
+        versions = [f"{each.name}: {each.most_versions}" for each in self.programs]
+        figures.append(f"most versions of one file at rest: {', '.join(versions)}")
         return super().result() | {"requests": self.referee.counts, "figures": figures}
 
     def _knows_everybody(self, node):
@@ -235,7 +287,8 @@ class Household(Trial):
         try:
             member.work()
         except Exception:
-            self.complain(traceback.format_exc())
+            if not self._is_killed:
+                self.complain(traceback.format_exc())
 
     def _attend_to_clients(self, _now):
         for complaint in self.referee.check():
@@ -251,7 +304,7 @@ class Household(Trial):
         return super()._is_settled() and self._is_idle() and not self._unsettled()
 
     def _unsettled(self):
-        """Describe each way in which a running node is not at its share."""
+        """Describe each way in which a running node is not at its share, or a program's files are not as they should be."""
         found, total_bytes = [], 0
         for node in self.nodes:
             if not (status := self.auditor.statuses[node.name]):
@@ -263,13 +316,21 @@ class Household(Trial):
                 found.append(f"{node.name} keeps {copy_bytes:,} bytes for a share of {share_bytes:,}")
             if me["used_bytes"] > node.capacity_bytes:
                 found.append(f"{node.name} uses {me['used_bytes']:,} bytes of a capacity of {node.capacity_bytes:,}")
-        sizes = {root: (path, size_bytes) for path, root, size_bytes in self.attic.disk.sizes() if root}
-        wanted_bytes = sum(
-            size * (_VAULT_COPIES if is_within(path, "vault") else COPIES) for path, size in sizes.values()
-        )
+        wanted_bytes = self._wanted_bytes()
         if total_bytes > wanted_bytes + len(self.nodes) * _UNPLANNED_BYTES:
             found.append(f"the nodes keep {total_bytes:,} bytes, while the files and the trash need {wanted_bytes:,}")
-        return found
+        return found + [fault for program in self.programs for fault in program.unsettled()]
+
+    def _wanted_bytes(self):
+        """Return the size of all copies of the files and the trash. A block that versions or holes share counts once."""
+        blocks = self.auditor.blocks()
+        copies = {
+            cid: _VAULT_COPIES if is_within(path, "vault") else COPIES
+            for path, root, _ in self.attic.disk.sizes()
+            if root
+            for cid in self.auditor.cids_of(root)
+        }
+        return sum(len(blocks.get(cid, b"")) * number for cid, number in copies.items())
 
     def _describe_pool(self):
         return ". ".join([*self._unsettled(), super()._describe_pool()])
