@@ -13,7 +13,9 @@ from functools import partial
 from ralnode.api import Demand, PlanNode
 from ralnode.api.measures import host_rooms
 from ralnode.core.clock import clock
+from ralnode.engine.health.pool_status import has_left
 from ralnode.engine.placement.space_offer import unplaceable_bytes
+from ralnode.files.write.destination import Destination
 from ralnode.internal.extension import NodeAccess
 from ralnode.namespace.model import retention
 from ralnode.namespace.model.policy import Policies
@@ -24,10 +26,10 @@ from ralnode_command_mount import messages
 async def measure_space(node: NodeAccess, request: messages.Space) -> tuple[int, int]:
     """Return the used and the free bytes of the pool, or of the quota over a path that leaves the least room."""
     quotas = await node.namespace.read(partial(_quota_space, path=request.path))
-    return min([await _pool_space(node), *quotas], key=lambda space: space[1])
+    return min([await _pool_space(node, request.path), *quotas], key=lambda space: space[1])
 
 
-async def _pool_space(node: NodeAccess) -> tuple[int, int]:
+async def _pool_space(node: NodeAccess, path: str) -> tuple[int, int]:
     victims = await node.namespace.read(lambda txn: retention.victims(txn.table, clock().unix_ms))
     nodes = [_within_disk(node, each) for each in node.writes.admission.recent_offers()]
     if not nodes or node.engine.is_away():
@@ -44,7 +46,24 @@ async def _pool_space(node: NodeAccess) -> tuple[int, int]:
         return unplaceable_bytes(rooms, Demand(size_bytes={**demand.size_bytes, (copies, 0): total_bytes}))
 
     free_bytes = bisect_right(range(1, sum(rooms) + 1), 0, key=lacking_bytes)
-    return max(0, demand.wanted_bytes(1) + added_bytes), free_bytes
+    used_bytes = max(0, demand.wanted_bytes(1) + added_bytes)
+    if await _may_defer_copies(node, nodes, path):
+        own_room_bytes = sum(each.room_bytes for each in nodes if each.id == node.engine.me.id)
+        free_bytes = max(free_bytes, own_room_bytes - used_bytes)
+    return used_bytes, free_bytes
+
+
+async def _may_defer_copies(node: NodeAccess, planned: list[PlanNode], path: str) -> bool:
+    """Tell whether a storing machine is missing from the plan, and a write to a path needs only this machine's room.
+
+    The other machines may then lack the room for second copies. A recorder must not delete its clips because of that.
+    """
+    engine = node.engine
+    storing = {each.id for each in engine.nodes() if each.takes_copies and not has_left(each, engine.liveness(each.id))}
+    if storing <= {each.id for each in planned}:
+        return False
+    (policy,) = await node.writes.destinations.policies_of([path])
+    return not Destination(path, policy).needs_all_copies
 
 
 def _within_disk(node: NodeAccess, planned: PlanNode) -> PlanNode:

@@ -243,7 +243,7 @@ class Referee:
         def fits(names):
             return sum(min(rooms[name], size_bytes) for name in names) >= copies * size_bytes
 
-        needs_all_copies = self._chosen_copies(request) or request.verb == "df"
+        needs_all_copies = self._chosen_copies(request) or (request.verb == "df" and not off & rooms.keys())
         if rooms.get(request.node.name, 0) >= size_bytes and not needs_all_copies:
             return f"this machine alone has room for all {size_bytes:,} bytes of the pool"
         if fits(rooms.keys() - off):
