@@ -19,7 +19,7 @@ VERSION: Final = 1
 """The version of this protocol. It never changes, because a mount of 0.3.0 refuses a node that names another one."""
 RESERVATIONS: Final = "reservations"
 """With this feature, the mount sends `Reserve` before it accepts bytes, and no quota refuses a `Commit`. A draft outlasts
-a failed request, so that the mount can try again, unless the error is ESTALE. The mount also sends `Report`.
+a failed request, so that the mount can try again, unless the error is ESTALE. The mount also sends `Reclaim` and `Report`.
 """
 HOLES: Final = "holes"
 """With this feature, the mount may send `FindHoles` and `Commit.holes`, and entries have `hole_bytes`."""
@@ -305,6 +305,24 @@ class Reserve:
 
 
 @dataclass(frozen=True, slots=True)
+class OpenDraft:
+    """A draft that began on an earlier connection."""
+
+    draft: int
+    path: str
+    staged: tuple[bytes, ...]
+    """The CIDs of its staged leaves."""
+    unstaged_bytes: int
+
+
+@dataclass(frozen=True, slots=True)
+class Reclaim:
+    """Follows `Hello` at once, and takes back the staged leaves and the room that drafts had on an earlier connection."""
+
+    drafts: tuple[OpenDraft, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class Stage:
     """Stores the leaves in the frame's data for a later `Commit`. The answer lists their CIDs once they are durable.
 
@@ -376,10 +394,10 @@ class Written(NamedTuple):
 
 def feature_of(request: object) -> str | None:
     """Return the feature without which a node would refuse or misread a request, or None."""
-    if isinstance(request, Reserve | Report) or (isinstance(request, Remove) and request.draft):
+    if isinstance(request, Reserve | Reclaim | Report) or (isinstance(request, Remove) and request.draft):
         return RESERVATIONS
     return HOLES if isinstance(request, FindHoles) or (isinstance(request, Commit) and request.holes) else None
 
 
 QUERIES: Final = (Hello, Stat, List, Read, FindHoles, Space, SnapshotTimes, Pin, Report)
-CHANGES: Final = (Make, SetAttributes, TouchFolder, Remove, Rename, Reserve, Stage, Commit, Abort)
+CHANGES: Final = (Make, SetAttributes, TouchFolder, Remove, Rename, Reserve, Reclaim, Stage, Commit, Abort)

@@ -21,7 +21,7 @@ from ralnode_command_mount.node.server import MountServer, parse_request
 RECORDING = [json.loads(line) for line in (Path(__file__).parent / "mount_protocol/1.jsonl").read_text().splitlines()]
 REQUESTS = [line["request"] for line in RECORDING if "request" in line]
 ADDITIONS = {
-    "reservations": {"Reserve", "Report", "Remove.draft", "Stage.superseded", "Commit.rewritten_bytes"},
+    "reservations": {"Reserve", "Reclaim", "Report", "Remove.draft", "Stage.superseded", "Commit.rewritten_bytes"},
     "holes": {"FindHoles", "Commit.holes"},
 }
 """The requests and fields that each name in `messages.FEATURES` stands for, as a set of `Request` or `Request.field`."""

@@ -6,8 +6,7 @@ import asyncio
 import errno
 import logging
 import time
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
@@ -94,12 +93,14 @@ class NodeConnection:
         """The features that the latest connection has agreed on. They may change whenever the node restarts."""
         self.connection_count = 0
         """The number of connections that were made so far."""
+        self.list_drafts: Callable[[], tuple[messages.OpenDraft, ...]] = tuple
+        """Returns the drafts that each new connection reclaims."""
         self._find_socket = find_socket
         self._hello = replace(hello, features=messages.FEATURES)
         self._link: _Link | None = None
         self._connecting = asyncio.Lock()
         self._slots = asyncio.Semaphore(_REQUESTS_MAX)
-        self._unawaited: set[asyncio.Task[None]] = set()
+        self._unawaited: set[asyncio.Task[Reply]] = set()
         self._is_closed = False
         self._last_logged = ""
 
@@ -116,6 +117,9 @@ class NodeConnection:
                     _, link = await asyncio.get_running_loop().create_unix_connection(_Link, str(path))
                     try:
                         self.folder, self.features = messages.Welcome.from_wire((await link.request(self._hello)).value)
+                        if messages.RESERVATIONS in self.features and (drafts := self.list_drafts()):
+                            self._start_quietly(link.request(messages.Reclaim(drafts)))
+                            await asyncio.sleep(0)  # it must be sent before any other request
                     except BaseException:
                         link.transport.abort()
                         raise
@@ -157,14 +161,13 @@ class NodeConnection:
 
     def tell(self, message: Any) -> None:
         """Send a request without waiting for its answer. It must be one that the end of the connection makes needless."""
-
-        async def ask_quietly() -> None:
-            with suppress(OSError):
-                await self.ask(message)
-
         if self.is_connected:
-            self._unawaited.add(task := asyncio.create_task(ask_quietly()))
-            task.add_done_callback(self._unawaited.discard)
+            self._start_quietly(self.ask(message))
+
+    def _start_quietly(self, asking: Coroutine[Any, Any, Reply]) -> None:
+        self._unawaited.add(task := asyncio.create_task(asking))
+        task.add_done_callback(self._unawaited.discard)
+        task.add_done_callback(lambda done: done.cancelled() or done.exception())
 
     def close(self) -> None:
         """Fail the requests that wait, and all later ones."""

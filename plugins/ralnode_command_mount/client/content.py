@@ -164,10 +164,17 @@ class EditedContent:
                 await self._ask_for(need, target, size_bytes, written, may_wait=not others)
             except NodeRefusal as refusal:
                 if refusal.errno == errno.EAGAIN:  # the node can make room only with leaves that it has
-                    await self._send(others, target.path)
+                    await self._send(others[:STAGED_LEAVES_MAX], target.path)
                 elif refusal.errno != errno.EDQUOT or not await self._discount_holes():
                     raise
             need = self._need(size_bytes, written, has_hole=has_hole)
+
+    def as_open_draft(self, path: str) -> messages.OpenDraft:
+        """Describe what a new connection must reclaim. The room that was reserved ahead is given up."""
+        leaves = self.leaves
+        self.forget_reservation()
+        staged = tuple(leaf.cid for leaf in leaves.staged.values())
+        return messages.OpenDraft(leaves.draft, path, staged, _total_bytes(leaves.dirty, leaves.sent, self.size_bytes))
 
     def forget_reservation(self) -> None:
         """Make the next change ask the node again, which may no longer hold the reservation."""

@@ -290,7 +290,7 @@ class Editor:
     def commit_due(self) -> None:
         """Begin the commits that are due. None begins while the node is away, since it would hold the lock that writes need.
 
-        After a restart of the node all are due, since it has forgotten their reservations. The next write renews each.
+        After a restart of the node all are due, since it has forgotten their reserved quota. Their versions then take it.
         """
         now, connection_count = time.monotonic(), self._node.connection_count
         for inode, state in self._to_store().items() if self._node.is_connected else ():
@@ -316,6 +316,10 @@ class Editor:
             for inode, state in self._to_store().items()
             if state.failure is not None or time.monotonic() - state.since >= overdue_seconds
         ]
+
+    def open_drafts(self) -> tuple[messages.OpenDraft, ...]:
+        """Return the drafts of all files with uncommitted changes, for a new connection."""
+        return tuple(state.content.as_open_draft(inode.path()) for inode, state in self._uncommitted.items())
 
     def bases(self) -> set[bytes]:
         """Return the roots of the versions on which uncommitted changes rest."""

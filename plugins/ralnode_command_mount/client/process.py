@@ -91,6 +91,7 @@ class FileSystem:
         self._reports = reports
         inodes, reader = Inodes(session.invalidate_entry), ContentReader(node)
         self._editor, self._folder_times = Editor(node, inodes, reader, reports), FolderTimes(node, inodes)
+        node.list_drafts = self._editor.open_drafts
         names = NameHandlers(node, inodes, self._editor, self._folder_times, presentation)
         self._files = FileHandlers(inodes, self._editor, reader, names, presentation, reports, session)
         parts = (

@@ -1,8 +1,8 @@
 """Stores what programs write through a mount. A draft is the open `WriteTransaction` of one file, and a commit makes a
 new version of it.
 
-The mount remembers which leaves it has staged. So it can commit them to a node that has restarted meanwhile, as long as
-that node's cache still has them. A mount of 0.3.0 reserves nothing, and its draft ends at the first error.
+The mount remembers which leaves it has staged. A restart of the node turns them into cache, so the mount reclaims them
+as soon as it has connected again. A mount of 0.3.0 reserves nothing, and its draft ends at the first error.
 """
 
 from __future__ import annotations
@@ -47,6 +47,7 @@ _QUICK_BYTES: Final = 65_536
 
 @dataclass(eq=False)
 class _Draft:
+    options: WriteOptions
     transaction: WriteTransaction | None = None
     """The transaction, from the first request that needs one until the draft ends."""
     reservation_key: str = field(default_factory=secrets.token_hex)
@@ -70,6 +71,8 @@ class Drafts:
         self._history = history
         self._writes = node.writes
         self._drafts: dict[int, _Draft] = {}
+        self._reclaiming = asyncio.Lock()
+        """Held while drafts take their leaves back. Any other write of the mount could evict those leaves."""
 
     @property
     def _is_reserving(self) -> bool:
@@ -79,8 +82,29 @@ class Drafts:
         if number not in self._drafts:
             if len(self._drafts) >= _DRAFTS_MAX:
                 raise OSError(errno.ENFILE, f"more than {_DRAFTS_MAX:,} files are being written through this mount")
-            self._drafts[number] = _Draft()
+            self._drafts[number] = self._new_draft(number)
         return self._drafts[number]
+
+    def _new_draft(self, number: int) -> _Draft:
+        return _Draft(
+            WriteOptions(reserves_in_steps=True, owner=f"{number:x}") if self._is_reserving else WriteOptions()
+        )
+
+    async def reclaim(self, opened: Sequence[messages.OpenDraft]) -> None:
+        """Protect the leaves of these drafts again, and then renew their room as far as it is free."""
+        drafts = [(each, self._draft(each.draft)) for each in opened]
+        async with self._reclaiming:
+            for each, draft in drafts:
+                destination = await self._writes.destinations.resolve(AddTarget(each.path))
+                draft.transaction = draft.transaction or self._writes.begin_unchecked(destination, draft.options)
+                draft.uses.update(await draft.transaction.reclaim(each.staged))
+            for each, draft in drafts:
+                if draft.transaction is not None:
+                    await draft.transaction.reserved_room.reserve(each.unstaged_bytes, 0, may_wait=False)
+
+    async def _wait_for_reclaim(self) -> None:
+        async with self._reclaiming:
+            pass
 
     async def reserve(self, request: messages.Reserve) -> int:
         draft, ahead_bytes = self._draft(request.draft), request.ahead_bytes
@@ -126,6 +150,7 @@ class Drafts:
         draft.request_count += 1
         try:
             async with draft.lock:
+                await self._wait_for_reclaim()
                 if draft.error is not None:
                     raise draft.error
                 try:
@@ -147,9 +172,7 @@ class Drafts:
         if draft.transaction is not None:
             await draft.transaction.retarget(path)
             return draft.transaction
-        draft.transaction = await self._writes.begin(
-            AddTarget(path), None, WriteOptions(reserves_in_steps=self._is_reserving)
-        )
+        draft.transaction = await self._writes.begin(AddTarget(path), None, draft.options)
         if not self._is_reserving:
             draft.transaction.expect_unsized_file(0)
         return draft.transaction
@@ -190,7 +213,7 @@ class Drafts:
             return b"".join([piece async for piece in pieces])
 
     async def commit(self, request: messages.Commit, data: memoryview) -> list[Any]:
-        draft = self._drafts.get(request.draft) or _Draft()
+        draft = self._drafts.get(request.draft) or self._new_draft(request.draft)
         may_be_repeated = False
         try:
             async with self._using(draft):
@@ -294,20 +317,19 @@ class Drafts:
             await self._end(draft, keeps_leaves=False)
 
     async def close(self, *, keeps_leaves: bool) -> None:
-        """End all drafts. With `keeps_leaves`, their blocks stay in the store."""
+        """End all drafts. With `keeps_leaves`, which is for a node that stops, their blocks and spilled parts stay."""
         while self._drafts:
             await self._end(self._drafts.popitem()[1], keeps_leaves=keeps_leaves)
 
     async def _end(self, draft: _Draft, *, keeps_leaves: bool) -> None:
         async with draft.lock:
+            await self._wait_for_reclaim()
             transaction, draft.transaction = draft.transaction, None
             self._node.namespace_db.store.table.reserved_quota.pop(draft.reservation_key, None)
             if transaction is not None:
                 with suppress(RalnodeError):
                     await transaction.__aexit__(None, None, None)
-                if keeps_leaves:
-                    transaction.close()
-                else:
+                if not keeps_leaves:
                     await transaction.abort()
 
 

@@ -184,6 +184,10 @@ class MountConnection(FrameProtocol):
                 return await (self._drafts.read(request) if request.draft else self._queries.read(request))
             case messages.SnapshotTimes():
                 return await self._queries.snapshot_times(folder)
+            case messages.Reclaim():
+                return await self._drafts.reclaim(
+                    [replace(each, path=_within(folder, each.path)) for each in request.drafts]
+                )
             case messages.Report():
                 return await self._take_report(request, folder)
             case messages.Stage():

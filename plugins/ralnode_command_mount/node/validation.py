@@ -21,6 +21,7 @@ from ralnode_command_mount.messages import (
     FindHoles,
     Hello,
     Read,
+    Reclaim,
     Report,
     Reserve,
 )
@@ -50,6 +51,10 @@ def check_values(request: Any) -> None:
     is_valid &= all(map(_is_leaf, getattr(request, "superseded", ())))
     if isinstance(request, FindHoles):
         is_valid &= _is_cid(request.root)
+    elif isinstance(request, Reclaim):
+        for draft in request.drafts:
+            check_values(draft)
+            is_valid &= bool(draft.path) and all(map(_is_leaf, draft.staged))
     elif isinstance(request, Reserve):
         is_valid &= max(request.new_bytes, request.unstaged_bytes) <= request.size_bytes <= FILE_BYTES_MAX
     elif isinstance(request, Report):

@@ -42,6 +42,8 @@ _SPARE_BYTES: Final = 1 * MIB
 """The space that is reserved for the interior nodes of the next part, which take 46 bytes for each leaf."""
 _AGREEMENT_SECONDS: Final = 600.0
 _CLEANUP_SECONDS: Final = 60.0
+_OWNER_SECONDS: Final = 120.0
+"""The time after a start in which the owner of an earlier run's parts may return to them."""
 _ABANDONED_MS: Final = 24 * 3_600_000
 
 
@@ -124,16 +126,26 @@ class Spiller:
         small node no room for a block.
         """
         self._closed = asyncio.Event()
+        self._owners_due_at = time.monotonic() + _OWNER_SECONDS
+        self._finished_owners: set[str] = set()
+        """The owners whose writes have ended before `_owners_due_at`, and who therefore will not return."""
 
-    def open(self, copies: int, priority: int) -> Spill:
-        """Register a hidden folder. Its parts stay until `close`."""
+    def open(self, copies: int, priority: int, owner: str = "") -> Spill:
+        """Register a hidden folder. Its parts stay until `close`.
+
+        `owner` names a write that can outlast this run of the node. It ends the folder's name, and the parts that earlier
+        runs have published for the same owner stay too.
+        """
         spill = Spill(copies, priority)
+        spill.name += f"-{owner}" if owner else ""
         self.spills[spill.name] = spill
         return spill
 
     def close(self, spill: Spill) -> None:
         """Have the parts of a spill erased soon. Idempotent."""
         if self.spills.pop(spill.name, None) is not None and spill.part_count:
+            if time.monotonic() < self._owners_due_at:
+                self._finished_owners.add(_owner_of(spill.name))
             self._closed.set()
 
     def expect(self, spill: Spill, size_bytes: int) -> None:
@@ -236,6 +248,10 @@ class Spiller:
         """
         if _folder_of(part) in self.spills:
             return False
+        if owner := _owner_of(_folder_of(part)):
+            may_return = time.monotonic() < self._owners_due_at and owner not in self._finished_owners
+            if may_return or owner in map(_owner_of, self.spills):
+                return False
         is_old = part.added_unix_ms < self._engine.clocks.ages(clock()).date_before(_ABANDONED_MS)
         return part.author == self._engine.me.id or (is_old and part.author not in self._engine.live())
 
@@ -258,6 +274,10 @@ def _is_leaf(block: Block) -> bool:
 
 def _folder_of(part: Source) -> str:
     return part.name.partition("/")[0]
+
+
+def _owner_of(folder: str) -> str:
+    return folder.removeprefix(HIDDEN).partition("-")[2]
 
 
 def _part_file(name: str, leaves: Sequence[Leaf]) -> tuple[Built, list[Block]]:

@@ -17,7 +17,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterat
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
-from itertools import chain
+from itertools import chain, compress
 from typing import Final, TypeVar
 
 import numpy as np
@@ -87,6 +87,8 @@ class WriteOptions:
     """Whether the writer reserves quota and room before it accepts bytes; see `WriteTransaction.reserve`. Such a
     transaction keeps its blocks after an error, so that the writer can try again. Only `abort` discards them.
     """
+    owner: str = ""
+    """The name under which the writer can `reclaim` its blocks after a restart of the node; see `Spiller.open`."""
     is_resumable: bool = False
     """Whether to keep the blocks after an interruption, for another attempt, until their space is needed."""
     can_link: bool = False
@@ -112,11 +114,11 @@ class WriteTransaction:
         """When the first blocks of this write may have arrived. Under `sync`, older copies are read back."""
         self._writes = writes
         self._options = options
-        self._spill = writes.spiller.open(destination.policy.copies, destination.policy.priority)
+        self._spill = writes.spiller.open(destination.policy.copies, destination.policy.priority, options.owner)
         self._request = SpaceRequest(
             destination, self._spill, can_link=options.can_link, has_reserved_quota=options.reserves_in_steps
         )
-        self._reserved_room = ReservedRoom(writes.admission, self._request, writes.overdraft)
+        self.reserved_room = ReservedRoom(writes.admission, self._request, writes.overdraft)
         self._reservation: Reservation | None = None
         self._writer: GroupWriter | None = None
         self._keys = array("Q")
@@ -223,7 +225,24 @@ class WriteTransaction:
         await admission.check_copies(self.destination, new_bytes)
         while ahead_bytes and not await admission.can_fit_copies(self.destination, new_bytes + ahead_bytes):
             ahead_bytes //= AHEAD_PARTS
-        return await self._reserved_room.reserve(size_bytes, ahead_bytes, may_wait=may_wait)
+        return await self.reserved_room.reserve(size_bytes, ahead_bytes, may_wait=may_wait)
+
+    async def reclaim(self, keys: Sequence[BlockKey]) -> list[BlockKey]:
+        """Stage leaves again that an earlier transaction of the same owner has left as cache. Return those that are
+        still here; the others may be in that transaction's parts.
+        """
+        storage, found, step = self._writes.storage, list[BlockKey](), _RESERVED_GROUP_BYTES // MIB
+        self._spill.part_count += bool(keys)  # this stands for the earlier parts
+        for some in (keys[start : start + step] for start in range(0, len(keys), step)):
+            some = list(compress(some, ~self._writes.engine.table.has(cids.short_keys(some))))
+            stored = zip(some, await storage.get_many(some), strict=True)
+            if blocks := [Block(key, data) for key, data in stored if data is not None]:
+                self._track(cids.short_keys([block.key for block in blocks]))
+                await storage.put(blocks, staged=True)
+                self._writes.admission.count_blocks(self._request, blocks)
+                self._spill.add(leaves_among(blocks))
+                found += [block.key for block in blocks]
+        return found
 
     async def discard(self, keys: Keys) -> None:
         """Free durable blocks of this transaction that its content will not have after all."""
@@ -350,7 +369,7 @@ class WriteTransaction:
 
     async def _with_room(self, blocks: Sequence[Block], put: Put) -> None:
         if self._options.reserves_in_steps:
-            await self._reserved_room.with_room(blocks, put)
+            await self.reserved_room.with_room(blocks, put)
         else:
             await self._writes.admission.with_room(self._request, blocks, put)
 
@@ -388,7 +407,7 @@ class WriteTransaction:
         Raise any error of `change`, StorageFullError or UnavailableError. The transaction is then aborted, unless
         it `reserves_in_steps`.
         """
-        await self._reserved_room.release()
+        await self.reserved_room.release()
         async with self.committing():
             return await self._commit(dags, files, change)
 
@@ -448,7 +467,7 @@ class WriteTransaction:
         with suppress(RalnodeError):  # staged blocks go by themselves after a day
             async for keys in self._close_and_list():
                 await self._writes.committer.discard(keys)
-        await self._reserved_room.release()
+        await self.reserved_room.release()
         self._writes.admission.note_aborted(self._request)
 
     def close(self) -> Keys:
@@ -535,15 +554,20 @@ class WritePath:
         Raise RefusedError for settings that the pool cannot honour, UnavailableError under `sync` with too few
         machines, and any error of `admit`.
         """
-        self._note_write()
-        transaction = WriteTransaction(self, await self.resolve(target), options)
-        self.open[transaction.id] = transaction
+        transaction = self.begin_unchecked(await self.resolve(target), options)
         try:
             if size is not None:
                 await transaction.admit(size)
         except BaseException as error:
             await transaction.__aexit__(None, error, None)
             raise
+        return transaction
+
+    def begin_unchecked(self, destination: Destination, options: WriteOptions) -> WriteTransaction:
+        """Open a transaction, whether or not the policy of its destination can be met now."""
+        self._note_write()
+        transaction = WriteTransaction(self, destination, options)
+        self.open[transaction.id] = transaction
         return transaction
 
     async def resolve(self, target: AddTarget) -> Destination:

@@ -119,7 +119,7 @@ def end_earlier(time_ms: int) -> str:
 # --- Hidden rows. Every release replicates them like files, and leaves them out of listings. --------------------------
 
 HIDDEN: Final = RESERVED_PREFIX
-"""The prefix of all hidden paths, which users cannot write to. Followed by random hex digits, it names the parts of an
+"""The prefix of all hidden paths, which users cannot write to. Followed by hex digits, it names the parts of an
 unfinished write (files/write/spill.py). The other kinds of hidden rows follow."""
 HIDDEN_ROW: Final = f"substr(r.parent || r.name, 1, {len(HIDDEN)}) = '{HIDDEN}'"
 """The SQL condition that selects hidden rows."""

@@ -86,7 +86,12 @@ def test_a_connection_names_its_folder_once_and_never_a_file_or_the_hidden_names
 def test_the_node_refuses_every_change_of_a_read_only_connection(node):
     with RawMount(node) as raw:
         raw.ask(messages.Hello("open", True))
-        requests = [*changes_at("private"), messages.Reserve(1, "private", 0, 0, 0), messages.Abort(1)]
+        requests = [
+            *changes_at("private"),
+            messages.Reserve(1, "private", 0, 0, 0),
+            messages.Reclaim(()),
+            messages.Abort(1),
+        ]
         assert set(map(type, requests)) == set(messages.CHANGES)
         assert {raw.ask(request)[0] for request in requests} == {errno.EROFS}
 

@@ -5,6 +5,7 @@ On a machine that is alone, `sync` with two copies is a fault that begins and en
 
 import errno
 import os
+import random
 import signal
 import stat
 import subprocess
@@ -13,7 +14,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from mount_clients import MIB, RawMount, contents, fails_with, opened
+from mount_clients import MIB, RawMount, contents, fails_with, opened, versions
 from mounts import Mount, needs_fuse
 from releases import Pool
 from waits import wait_for
@@ -181,6 +182,25 @@ def test_a_file_that_is_written_after_a_killed_deletion_is_stored(mount):
         mount.node.start()
         assert writer.wait() == 0
     assert mount.node.read("rewritten") == b"new"
+
+
+def test_a_file_that_is_larger_than_its_node_outlasts_a_restart_of_that_node():
+    """At the restart, some of its leaves are staged on the node, and others have been passed on to the peer."""
+    code = "import random; dice = random.Random(1)\nfor size in (40, 20): os.write(file, dice.randbytes(size << 20)); pause()"
+    with Pool() as pool:
+        small, large = pool.machine("small"), pool.machine("large")
+        small.config.write_text(small.config.read_text().replace("400 MB", "35 MB"))
+        with Mount(small.start()) as mount:
+            large.start()
+            pool.settle(0)
+            small.ask("set", path="films", settings={"copies": 1}, create=True)
+            with program(code, mount / "films/film") as writer:
+                small.stop()
+                writer.stdin.write(b"\n\n")
+                small.start()
+                assert writer.wait() == 0, mount.read_log()
+            wait_for(lambda: versions(small, "films/film")[0]["size_bytes"] == 60 * MIB, explain=mount.read_log)
+            assert small.read("films/film") == random.Random(1).randbytes(60 * MIB)
 
 
 def test_stopping_the_mount_stores_the_pages_of_a_memory_map(mount, folder):
