@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import logging
+import re
 import time
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import replace
@@ -23,6 +24,8 @@ _RETRY_SECONDS: Final = 0.2
 _REQUESTS_MAX: Final = 64
 _LOGGED_ERRNOS: Final = (errno.EIO, errno.ENOSPC, errno.EDQUOT, errno.ENFILE)
 """The errors whose reason a user needs. A program shows only the errno."""
+_NOTHING_DONE: Final = re.compile(r"\. Nothing was (stored|changed)")
+"""The node's sentence for a refused request. It would mislead here, because the file's earlier writes are stored."""
 log = logging.getLogger("ralnode.mount")
 
 
@@ -145,7 +148,8 @@ class NodeConnection:
                     return await link.request(message, data)
                 except NodeRefusal as refusal:
                     if refusal.errno in _LOGGED_ERRNOS:
-                        self._log(f"{getattr(message, 'path', 'a file')}: {refusal.strerror}")
+                        reason = _NOTHING_DONE.sub("", refusal.strerror or "")
+                        self._log(f"{getattr(message, 'path', 'a file')}: {reason}")
                     raise
                 except (OSError, RalnodeError):
                     deadline = (

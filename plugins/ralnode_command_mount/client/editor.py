@@ -54,8 +54,10 @@ class _Uncommitted:
     failure: OSError | None = None
     is_only_emptied: bool = False
     """Whether the only change is that the file was opened with O_TRUNC."""
+    has_had_content: bool = False
+    """Whether any of the changes has left the file with content."""
     keeps_old_content: bool = False
-    """Whether the file was only emptied, and its new content was refused. The pool then keeps the old content."""
+    """Whether the only writer has emptied the file, and its new content was refused. The pool then keeps the old content."""
 
 
 class Editor:
@@ -97,7 +99,7 @@ class Editor:
             if (state := self._uncommitted.get(inode)) is None:
                 content.leaves.abort()
             else:
-                state.keeps_old_content = state.is_only_emptied
+                state.keeps_old_content = not (state.has_had_content or content.is_new) and edits.writer_count == 1
             raise
         if edits.content is None:
             self.attach(inode, content)
@@ -105,6 +107,7 @@ class Editor:
         if state.keeps_old_content:
             state.since = time.monotonic()
         state.is_only_emptied = state.keeps_old_content = False
+        state.has_had_content |= content.size_bytes > 0
         attributes = replace(inode.entry.attributes, mtime_ns=now_ns)
         inode.entry = inode.entry._replace(attributes=attributes, size_bytes=content.size_bytes, ctime_ns=now_ns)
         inode.note_change()
@@ -182,7 +185,7 @@ class Editor:
                 )
                 self.note_written(inode, Written.from_wire((await self._node.ask(request)).value))
             edits.has_unstored_time = False
-        elif (state := self._uncommitted.get(inode)) is not None and not state.keeps_old_content:
+        elif (state := self._uncommitted.get(inode)) is not None:
             state.is_only_emptied = False
         inode.entry = inode.entry._replace(attributes=attributes, ctime_ns=time.time_ns())
         inode.note_change()
@@ -217,9 +220,10 @@ class Editor:
         """Tell whether an attempt to store a file's uncommitted changes has failed."""
         return inode in self._uncommitted and self._uncommitted[inode].failure is not None
 
-    def is_only_emptied(self, inode: Inode) -> bool:
-        """Tell whether the only uncommitted change of a file is that it was opened with O_TRUNC."""
-        return inode in self._uncommitted and self._uncommitted[inode].is_only_emptied
+    def waits_for_last_close(self, inode: Inode) -> bool:
+        """Tell whether a file was only emptied for new content, which may still come through another descriptor."""
+        state = self._uncommitted.get(inode)
+        return state is not None and (state.is_only_emptied or state.keeps_old_content)
 
     async def commit(self, inode: Inode) -> None:
         """Store an inode's uncommitted content, unless it is unlinked. Raise OSError if that fails, or if it was lost."""

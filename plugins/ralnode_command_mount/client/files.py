@@ -191,7 +191,7 @@ class FileHandlers:
         inode = self._inodes[request.inode_id]
         if handle == _WRITING:
             async with (edits := inode.editable()).lock:
-                if not self._editor.is_only_emptied(inode):
+                if not self._editor.waits_for_last_close(inode):
                     await self._editor.commit(inode)
                     if edits.open_count > 1:  # this is a finished save, which the other programs must not thin out
                         edits.transient = ()

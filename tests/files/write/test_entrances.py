@@ -217,6 +217,9 @@ def test_a_full_pool_refuses_and_keeps_trash_that_would_not_help(case, trash_is_
     case.make_trash(MB)
     with pytest.raises(StorageFullError, match=r"no room for .* 3 copies.*trash holds 1.0 MB; `ralnode rm --trash`"):
         case.write(22 * MB)
+    if case.entrance == "mount":  # it stores what fits, and the trash does help that part
+        assert 0 < case.pool.run(case.node.tree.stat(case.path)).size_bytes < 22 * MB
+        return
     case.assert_unchanged()
     assert case.node.engine.content_set.trash_bytes == MB
 
@@ -239,7 +242,10 @@ def test_a_quota_refuses(case, size_bytes):
     case.set(quota_bytes=100_000)
     with pytest.raises(StorageFullError, match=f"does not fit the quota of {case.top}"):
         case.write(size_bytes)
-    case.assert_unchanged()
+    if case.entrance == "mount":  # it stores what it has accepted
+        assert 0 < case.pool.run(case.node.tree.stat(case.path)).size_bytes <= 100_000
+    else:
+        case.assert_unchanged()
 
 
 @pytest.mark.parametrize("case", ["s3_multipart"], indirect=True)

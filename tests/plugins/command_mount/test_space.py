@@ -6,7 +6,18 @@ import os
 import subprocess
 
 import pytest
-from mount_clients import MIB, a_moment_ago, contents, fails_with, opened, patched, snapshot, versions, write_synced
+from mount_clients import (
+    MIB,
+    a_moment_ago,
+    contents,
+    fails_with,
+    opened,
+    patched,
+    snapshot,
+    versions,
+    wait_for_content,
+    write_synced,
+)
 from mounts import Mount, needs_fuse
 from releases import Pool
 from waits import wait_for
@@ -60,7 +71,12 @@ def test_a_shell_hears_of_a_full_quota_and_a_file_that_it_replaces_stays(mount, 
         done = subprocess.run(command, shell=True, cwd=folder, capture_output=True, env={"LC_ALL": "C"})
         assert done.returncode and b"quota" in done.stderr
     assert subprocess.run("printf %050000d 1 > new", shell=True, cwd=folder, capture_output=True).returncode
-    assert (folder / "old").read_bytes() == old
+    with opened(folder / "old") as file:  # as Samba replaces a file
+        file.truncate(0)
+        os.setxattr(file.fileno(), "user.DOSATTRIB", b"x")
+        with fails_with(errno.EDQUOT):
+            file.write(bytes(50_000))
+    wait_for_content(folder / "old", old)
     assert len(versions(mount.node, f"{folder.name}/old")) == 1
 
 
