@@ -13,13 +13,14 @@ from hashlib import blake2b
 from typing import Final, NamedTuple
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
-from ralnode.api.problems import DISK_KINDS, NAMES_STUCK, OFFSITE_OVERDUE, SCANNING, UNSTORED_CHANGE_KINDS
+from ralnode.api.problems import DISK_KINDS, MOUNT_LOST, NAMES_STUCK, OFFSITE_OVERDUE, SCANNING, UNSTORED_CHANGE_KINDS
 from ralnode.api.safety import is_safe
 from ralnode_service_notify.model import Message, NotifyOptions
 
 LIVE: Final = (Liveness.ALIVE, Liveness.SUSPECT)
 _COPIES: Final = "copies"
 _UNREADABLE: Final = "unreadable"
+_LOSSES: Final = "losses-"
 _OFFSITE: Final = "offsite"
 _OFFLINE: Final = "offline-"
 _UNDER_WAY: Final = (Health.UNCOPIED, Health.REPAIRING, Health.CHECKING)
@@ -109,6 +110,8 @@ class Incidents:
         """Tell whether a cause is there, or it is not known yet: after a restart, counts and scans take a while."""
         if key == _UNREADABLE and self._status.stored_health is Health.CHECKING:
             return True
+        if _LOSSES in key and any(each.startswith(key.partition(_LOSSES)[0] + _LOSSES) for each in self._causes):
+            return True
         silent = (node for node in self._status.nodes if _cannot_report(node))
         return key in self._causes or any(key.startswith(_problem_key(node)) for node in silent)
 
@@ -147,7 +150,9 @@ def _causes(before: ClusterStatus, status: ClusterStatus) -> Iterator[tuple[str,
                 has_changed = problem not in was.problems or node.used_bytes > was.used_bytes
                 is_expected = (problem.is_transient and has_changed) or (node.liveness not in LIVE and not node.laptop)
                 cause = Cause(text, is_expected, _STALL_FACTOR if problem.is_transient else 1)
-                yield _problem_key(node) + _key(problem.kind), cause
+                # A loss stands until it is dismissed, so each further one needs a key of its own.
+                suffix = f"{_LOSSES}{problem.count}" if problem.kind == MOUNT_LOST else _key(problem.kind)
+                yield _problem_key(node) + suffix, cause
     health = status.stored_health
     if health is Health.UNAVAILABLE:
         yield _UNREADABLE, Cause("some files cannot be opened", bool(announced) and announced == offline)

@@ -190,11 +190,23 @@ class MountConnection(FrameProtocol):
                 )
             case messages.Report():
                 return await self._take_report(request, folder)
-            case messages.Stage():
-                return await self._drafts.stage(request, data)
-            case messages.Commit():
-                return await self._drafts.commit(request, data)
+            case messages.Stage() | messages.Commit():
+                return await self._store(request, data)
         return await self._handlers[type(request)](request)
+
+    async def _store(self, request: messages.Stage | messages.Commit, data: memoryview) -> Any:
+        """Answer a request with content. A mount of 0.3.0 drops the file's changes if that fails, and reports nothing."""
+        drafts = self._drafts
+        try:
+            return await (
+                drafts.stage(request, data) if isinstance(request, messages.Stage) else drafts.commit(request, data)
+            )
+        except RalnodeError as error:
+            if messages.RESERVATIONS not in drafts.features:
+                lost = messages.UnstoredFile(request.path, str(error)[: messages.REASON_CHARS_MAX], is_lost=True)
+                with suppress(RalnodeError):  # the status shows the loss although the list could not be saved
+                    await self._server.unstored.take_report(messages.Report(0, (lost,)))
+            raise
 
     async def _take_report(self, report: messages.Report, folder: str) -> None:
         if self._mount_number is None:

@@ -95,10 +95,10 @@ class UnstoredFiles:
         await self._save()
 
     def problems(self) -> Iterator[Problem]:
-        """Yield one problem for the lost files and one for the waiting ones, each with their first names."""
+        """Yield one problem for the lost files and one for the waiting ones, each with the latest names."""
         files = self.listed()
         for kind, is_lost in ((MOUNT_LOST, True), (MOUNT_WAITING, False)):
-            if paths := sorted({each.path for each in files if each.is_lost == is_lost}):
+            if paths := list(dict.fromkeys(each.path for each in reversed(files) if each.is_lost == is_lost)):
                 text = ", ".join(paths[:_NAMED_MAX]) + (" and others" if paths[_NAMED_MAX:] else "")
                 yield Problem(kind, len(paths), text, is_lower_bound=len(self._records) >= UNSTORED_MAX)
 

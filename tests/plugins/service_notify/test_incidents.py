@@ -188,3 +188,7 @@ def test_a_file_that_a_mount_has_not_stored_is_named(story):
     lost = {"problems": (Problem(MOUNT_LOST, text="logs/sensor.csv"),)}
     told = story.goes(11, Health.AT_RISK, stored=Health.HEALTHY, attic=lost)
     assert told == ["ralnode: on attic, 1 file in a mount has lost changes (logs/sensor.csv)"]
+    more = {"problems": (Problem(MOUNT_LOST, 2, "notes, logs/sensor.csv"),)}
+    told = story.goes(60, Health.AT_RISK, stored=Health.HEALTHY, attic=more)
+    assert told == ["ralnode: on attic, 2 files in a mount have lost changes (notes, logs/sensor.csv)"]
+    assert story.goes(5) == [WELL]
