@@ -40,7 +40,14 @@ from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.commit import Committer
 from ralnode.files.write.destination import Destination
 from ralnode.files.write.spill import Spill, Spiller, leaves_among
-from ralnode.files.write.stalls import StallClock, describe_stall, needed_machines, offline_advice, peers_backlog_bytes
+from ralnode.files.write.stalls import (
+    StallClock,
+    describe_stall,
+    lacks_storing_peer,
+    needed_machines,
+    offline_advice,
+    peers_backlog_bytes,
+)
 from ralnode.files.write.trash import Trash, bytes_to_free, planned_host_count
 from ralnode.files.write.unfinished import UploadEvictor
 from ralnode.namespace.model.rows import is_within
@@ -61,6 +68,8 @@ _GROWTH_SECONDS: Final = 30.0
 """The time for which a write waits for a machine to return, or for a failed write to be removed. It is shorter than
 `_STALL_SECONDS`, so that time remains to evict idle uploads and trash.
 """
+_START_SECONDS: Final = 15.0
+"""The time after a start in which a node may not have found its peers yet."""
 _LISTED_COPIES_MAX: Final = 200_000
 """A store with more blocks than this is not scanned each time that a write waits for space."""
 _FREEING_SECONDS: Final = 30.0
@@ -118,6 +127,7 @@ class Admission:
         """The groups that wait for space. They are served in order of arrival, so that later groups cannot take
         all the space that is freed.
         """
+        self._started_at = time.monotonic()
         self._queue_moved = asyncio.Event()
         self._stall_clock = StallClock()
         self._offline_refusal_at = float("-inf")
@@ -223,7 +233,11 @@ class Admission:
         return unplaced, bytes_to_free(rooms, block_bytes, copy_bytes, unplaced)
 
     def _may_grow(self) -> bool:
-        """Tell whether room may come soon: a machine was silent for a moment, or a failed write is being removed."""
+        """Tell whether room may come soon: a machine was silent for a moment or has yet to be found, or a failed write
+        is being removed.
+        """
+        if time.monotonic() < self._started_at + _START_SECONDS and lacks_storing_peer(self.engine):
+            return True
         is_aborting = time.monotonic() < max(self._refused.values(), default=0)
         return is_aborting or bool(self.engine.left_out(clock())) or self.spiller.has_leftovers()
 

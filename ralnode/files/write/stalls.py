@@ -93,6 +93,13 @@ def _offline(engine: PoolView) -> list[NodeInfo]:
     ]
 
 
+def lacks_storing_peer(engine: PoolView) -> bool:
+    """Tell whether another storing member of the pool is offline, or not in the active plan."""
+    planned = {node.id for node in engine.active_plan.view.nodes} if engine.active_plan else set()
+    members = (info for info in engine.nodes() if info.takes_copies and not has_left(info, engine.liveness(info.id)))
+    return any(info.id != engine.me.id and info.id not in planned.intersection(engine.live()) for info in members)
+
+
 def needed_machines(engine: PoolView) -> list[NodeInfo]:
     """Return the offline nodes that keep this node from releasing replicas: those that the plan still gives a share,
     or all of them if too few machines are online to confirm a release.

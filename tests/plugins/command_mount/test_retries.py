@@ -192,8 +192,18 @@ def test_a_file_that_is_written_after_a_killed_deletion_is_stored(mount):
 
 
 def test_a_file_that_is_larger_than_its_node_outlasts_a_restart_of_that_node():
-    """At the restart, some of its leaves are staged on the node, and others have been passed on to the peer."""
-    code = "import random; dice = random.Random(1)\nfor size in (40, 20): os.write(file, dice.randbytes(size << 20)); pause()"
+    """At the restart, some of its leaves are staged on the node, and others have been passed on to the peer.
+
+    A node hands nothing over in its first half minute, so on a busy machine a write may be refused before there is room.
+    """
+    code = """
+import contextlib, random
+data = memoryview(random.Random(1).randbytes(60 << 20))
+for end in (40 << 20, 60 << 20):
+    for _ in range(5):
+        with contextlib.suppress(OSError):
+            os.write(file, data[os.lseek(file, 0, os.SEEK_CUR) : end])
+    pause()"""
     with Pool() as pool:
         small, large = pool.machine("small"), pool.machine("large")
         small.config.write_text(small.config.read_text().replace("400 MB", "35 MB"))
