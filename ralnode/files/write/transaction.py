@@ -14,7 +14,7 @@ import asyncio
 import time
 from array import array
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
-from contextlib import ExitStack, asynccontextmanager, suppress
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from itertools import chain, compress
@@ -129,8 +129,6 @@ class WriteTransaction:
         self._limit_bytes = 0
         self._staged_bytes = 0
         self._inherited = NO_KEYS
-        self._protection = ExitStack()
-        """Keeps garbage collection from the blocks of a failed commit that may be tried again."""
         self._placement = Placement(destination.policy.copies, destination.policy.priority)
         self._preloader = Preloader(writes.pusher, self._placement, is_sync=destination.policy.sync)
         if options.is_resumable and (earlier := writes.admission.interrupted.pop(destination.path, None)):
@@ -410,11 +408,6 @@ class WriteTransaction:
         it `reserves_in_steps`.
         """
         await self.reserved_room.release()
-        if (
-            self._options.reserves_in_steps
-        ):  # a commit ends the staging, and under `sync` a failed one erases its content
-            self._protection.close()
-            self._protection.enter_context(self._writes.guard.relying_on(np.unique(np.array(self._keys, np.uint64))))
         async with self.committing():
             return await self._commit(dags, files, change)
 
@@ -482,7 +475,6 @@ class WriteTransaction:
         keys. Idempotent.
         """
         keys, self._keys = np.array(self._keys, np.uint64), array("Q")
-        self._protection.close()
         self._writes.committer.uncommitted.remove(keys)
         if self._spooled_counts is not None:
             self._writes.committer.uncommitted.remove_all(self._spooled_counts)
@@ -529,7 +521,6 @@ class WritePath:
         overdraft: OverdraftStorage | None = None,
     ) -> None:
         self.overdraft = overdraft
-        self.guard = guard
         self.storage = storage
         self.namespace_db = namespace_db
         self.index = index
