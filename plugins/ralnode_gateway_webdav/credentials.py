@@ -14,6 +14,8 @@ from collections.abc import Callable
 from typing import Final
 
 from ralnode.access.attempt_limit import ATTEMPTS_PER_MINUTE, AttemptLimit
+from ralnode.access.smb_passwords import KEYS_OWNER
+from ralnode.access.user_names import normalize_name
 from ralnode.api import NodeApi, ProgramKey
 from ralnode.api.access import User
 from ralnode_gateway_webdav.documents import DavError
@@ -21,6 +23,8 @@ from ralnode_gateway_webdav.documents import DavError
 _REMEMBERED_MAX: Final = 1024
 """The most results that are remembered, which is far more than a household has devices."""
 _BLOCK_SECONDS: Final = 60 / ATTEMPTS_PER_MINUTE
+_SMB_KEYS_SECONDS: Final = 1.0
+"""The time for which the keys of the machines that serve SMB are cached."""
 
 
 class Credentials:
@@ -37,6 +41,10 @@ class Credentials:
         """The time until which a name is refused from an address that exceeded the limit. The right password is
         refused too, because a remembered success would otherwise confirm guesses without limit.
         """
+        self._smb_keys: frozenset[str] = frozenset()
+        self._smb_keys_read_at = float("-inf")
+        self._offered_to: dict[str, frozenset[str]] = {}
+        """The keys for which the node was last given each user's password, by user id."""
 
     async def identify(self, authorization: str, address: str) -> ProgramKey | User | None:
         """Return the key or user that a header proves, or None. Raises DavError after too many wrong passwords."""
@@ -50,7 +58,9 @@ class Credentials:
         key = self._node.program_keys().get(name)
         if key and hmac.compare_digest(password.encode(), key.secret.encode()):
             return key
-        return await self._identify_user(name.lower()[:64], password, address) if self._node.access.users() else None
+        if not self._node.access.users():
+            return None
+        return await self._identify_user(normalize_name(name[:128]), password, address)
 
     async def _identify_user(self, name: str, password: str, address: str) -> User | None:
         user = self._node.access.users().get(name)
@@ -66,7 +76,19 @@ class Credentials:
             result = self._results[attempt] = asyncio.create_task(self._check_password(name, password, address))
             if len(self._results) > _REMEMBERED_MAX:
                 del self._results[next(iter(self._results))]
-        return user if await asyncio.shield(result) else None
+        if not await asyncio.shield(result) or user is None:
+            return None
+        await self._offer_for_smb(user, password, now)
+        return user
+
+    async def _offer_for_smb(self, user: User, password: str, now: float) -> None:
+        """Authenticate once more after SMB was enabled, since the node cannot seal a password that it is not given."""
+        if now - self._smb_keys_read_at >= _SMB_KEYS_SECONDS:
+            self._smb_keys_read_at = now
+            self._smb_keys = frozenset((await self._node.pool_settings(KEYS_OWNER)).values())
+        if self._smb_keys != self._offered_to.get(user.id, frozenset()):
+            self._offered_to[user.id] = self._smb_keys
+            await self._node.access.authenticate(user.name, password)
 
     def _count_attempt(self, address: str, name: str, now: float) -> None:
         """Count a new guess. If it passes the limit, block the name for this address and raise DavError."""

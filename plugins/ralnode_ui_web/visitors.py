@@ -15,7 +15,7 @@ from starlette.datastructures import Headers
 from starlette.requests import HTTPConnection
 from starlette.types import Scope
 
-from ralnode.api import NodeApi
+from ralnode.api import Identity, NodeApi
 from ralnode.api.access import FULL_CONTROL, Grant, Right, User
 from ralnode.api.sockets import unmapped
 from ralnode.internal.reverse_proxy import is_proxied, prefix_of
@@ -115,7 +115,14 @@ class Authenticator:
     goes into the cookie's name.
     """
 
-    def __init__(self, node: NodeApi, accounts: Accounts, options: WebOptions, port: Callable[[], int]) -> None:
+    def __init__(
+        self,
+        node: NodeApi,
+        accounts: Accounts,
+        options: WebOptions,
+        port: Callable[[], int],
+        identity: Identity | None = None,
+    ) -> None:
         self._node = node
         self.accounts = accounts
         self.sessions = Sessions(options.session_idle_seconds, options.session_seconds)
@@ -143,6 +150,10 @@ class Authenticator:
         grant = session.user.grant if session.user else _ROLE_GRANTS[session.role]
         visitor = replace(visitor, name=f"{session.role} at {address}", grant=grant, user=session.user, session=session)
         return replace(visitor, scopes=_ROLE_SCOPES.get(visitor.role, frozenset()))
+
+    async def follow_pool(self) -> None:
+        """End the sessions that were revoked on any machine."""
+        self.sessions.end_revoked(self._node.access.users())
 
     def _with_token(self, visitor: Visitor, secret: str) -> Visitor | None:
         token = self.accounts.token(secret)

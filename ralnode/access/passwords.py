@@ -52,6 +52,11 @@ def is_password(password: str, known: Mapping[str, Any]) -> bool:
     return hmac.compare_digest(_scrypt(password, salt, n, r, p), wanted)
 
 
+def record_digest(stored: str) -> str:
+    """Return a value that identifies one `User.password_hash`. It is of no use for guessing, since it hides the salt."""
+    return hashlib.sha256(stored.encode()).hexdigest()[:32]
+
+
 def parse_record(known: Mapping[str, Any]) -> tuple[int, int, int, bytes, bytes]:
     """Return scrypt's n, r and p, the salt and the hash. Raises ValueError if the record is malformed or its parameters
     are out of range.

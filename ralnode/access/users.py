@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-import re
+import logging
 import secrets
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
@@ -17,8 +17,9 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final, NamedTuple
 
-from ralnode.access import passwords
-from ralnode.api import NotFoundError, Tree, UsageError
+from ralnode.access import passwords, smb_passwords
+from ralnode.access.user_names import NAME_CHARS_MAX, is_user_name, normalize_name
+from ralnode.api import NotFoundError, RalnodeError, Tree, UsageError
 from ralnode.api.access import Grant, Right, User
 from ralnode.api.paths import check_path
 from ralnode.control.protocol.times import parse_time
@@ -35,8 +36,9 @@ from ralnode.namespace.write.batch import WriteBatch
 
 FOLDERS_MAX: Final = 32
 """The most folders that one user may have. Every request is compared with each of them."""
-_NAME: Final = re.compile(r"[a-z0-9][a-z0-9_-]{0,31}")
-"""The form of a name. It has no dot, because a user's keys are called `USER.KEY`."""
+_SEAL_SECONDS: Final = 5.0
+"""The longest time for which a sign-in waits to store an NT hash. A stalled disk must not keep people out."""
+_LOG: Final = logging.getLogger("ralnode.users")
 _ROLE_NAMES: Final = ("admin", "viewer")
 """The names with which people sign in when they use one of the page's two shared passwords."""
 
@@ -83,15 +85,18 @@ class Users:
 
     def named(self, name: str) -> User:
         """Return the user with this name. Raise NotFoundError if there is none."""
-        return rows.require_user(self.all(), name)
+        return rows.require_user(self.all(), normalize_name(name))
 
     def have_ever_existed(self) -> bool:
         """Tell whether the pool has or had a user. The answer holds even while this node's namespace is incomplete."""
         return features.USERS in self._engine.active_features or bool(self.all())
 
     async def authenticate(self, name: str, password: str) -> User | None:
-        """Return the user with this name and password, or None. An unknown name takes as long as a known one."""
-        name = name.strip().lower()
+        """Return the user with this name and password, or None. An unknown name takes as long as a known one.
+
+        A right password is also sealed for the machines that serve SMB and lack it.
+        """
+        name = normalize_name(name)
         async with self._hashing:
             user = self.all().get(name)
             try:
@@ -99,7 +104,23 @@ class Users:
                 is_right = await asyncio.to_thread(passwords.is_password, password, record)
             except (ValueError, RecursionError):  # the stored hash is missing or malformed
                 return None
-        return user if is_right and user and user.is_still_valid(self.all()) else None
+        if not is_right or user is None:
+            return None
+        await self._seal_for_smb(user, password)
+        return user if user.is_still_valid(self.all()) else None
+
+    async def _seal_for_smb(self, user: User, password: str) -> None:
+        """Store the NT hashes that a user lacks. After a failure, the next sign-in tries again."""
+        machines = smb_passwords.trusted_machines(self._engine)
+        try:
+            async with asyncio.timeout(_SEAL_SECONDS):
+                stored = await self._namespace.read(smb_passwords.SmbPasswords.read)
+                if stored.keys_without_hash(user, machines):
+                    await self._namespace.change(
+                        lambda batch: smb_passwords.write_hashes(batch, user, password, machines)
+                    )
+        except (RalnodeError, TimeoutError) as error:
+            _LOG.warning("the password of %s may not work for SMB yet: %s", user.name, str(error) or "timed out")
 
     async def add(self, name: str, password: str, change: RightsChange) -> User:
         """Create a user, and any missing folder that the user may write to.
@@ -116,10 +137,12 @@ class Users:
         user = User(secrets.token_hex(8), name, grant, await self._hash(password))
         await self._require_feature(features.USERS, "adding a user")
         await self._make_folders(change.write)
+        machines = smb_passwords.trusted_machines(self._engine)
 
         def work(batch: WriteBatch) -> None:
             rows.check_new_name(rows.users_in(batch.table), name)
             rows.write_user(batch, user)
+            smb_passwords.write_hashes(batch, user, password, machines)
 
         await self._namespace.change(work)
         return user
@@ -130,14 +153,17 @@ class Users:
         _changed_grant(name, self.named(name).grant, change)  # refuse a bad change before any folder is made
         password_hash = None if password is None else await self._hash(password)
         await self._make_folders(change.write)
+        machines = smb_passwords.trusted_machines(self._engine)
 
         def work(batch: WriteBatch) -> tuple[User, Ended]:
             # A machine that was cut off may have made keys with a right that was already revoked. They must not revive.
             _delete_disallowed(batch)
-            old = rows.require_user(rows.users_in(batch.table), name)
+            old = rows.require_user(rows.users_in(batch.table), normalize_name(name))
             grant = _changed_grant(name, old.grant, change)
             user = replace(old, grant=grant, password_hash=password_hash or old.password_hash)
             rows.write_user(batch, user)
+            if password is not None:
+                smb_passwords.write_hashes(batch, user, password, machines)
             return user, _delete_disallowed(batch)
 
         return await self._namespace.remove(work)  # `remove` works on a full disk too
@@ -146,8 +172,9 @@ class Users:
         """Remove a user with their keys and links, but none of their files. Raise NotFoundError for an unknown name."""
 
         def work(batch: WriteBatch) -> tuple[User, Ended]:
-            user = rows.require_user(rows.users_in(batch.table), name)
+            user = rows.require_user(rows.users_in(batch.table), normalize_name(name))
             rows.delete_user(batch, user)
+            smb_passwords.delete_stale_hashes(batch)
             return user, _delete_disallowed(batch)
 
         return await self._namespace.remove(work)
@@ -194,10 +221,10 @@ class Users:
 
 
 def _checked_name(typed: str) -> str:
-    name = typed.lower()
-    if not _NAME.fullmatch(name):
+    name = normalize_name(typed)
+    if not is_user_name(name):
         raise UsageError(
-            f"{typed[:80]!r} cannot be a user's name: it needs 1 to 32 letters from a to z, digits, hyphens or "
+            f"{typed[:80]!r} cannot be a user's name: it needs 1 to {NAME_CHARS_MAX} letters, digits, hyphens or "
             "underscores, with a letter or digit first. Nothing was changed"
         )
     if name in _ROLE_NAMES:

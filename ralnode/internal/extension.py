@@ -33,6 +33,13 @@ if TYPE_CHECKING:
     from ralnode.namespace.write.add_rules import AddOutcome
 
 
+class FeatureActivation(Protocol):
+    """The part of the node's administration that an extension may use."""
+
+    async def require_feature(self, feature: str, purpose: str) -> None:
+        """Activate a feature for the whole pool. Raise RefusedError, naming `purpose`, if a machine lacks it."""
+
+
 class NodeAccess(Protocol):
     """The parts of an open node that an extension may use, from the event loop."""
 
@@ -59,6 +66,10 @@ class NodeAccess(Protocol):
     @property
     def engine(self) -> PoolView:
         """The read-only view of the pool's state."""
+
+    @property
+    def admin(self) -> FeatureActivation:
+        """The means to activate a feature of the pool."""
 
     @property
     def extensions(self) -> Iterable[NodeExtension]:

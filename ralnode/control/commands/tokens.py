@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import Any
 
 from ralnode.access.keys import SCOPES
+from ralnode.access.user_names import key_prefix
 from ralnode.api import Door, ManagedUi, NotFoundError, ProgramKey, UsageError
 from ralnode.api.access import Right, User
 from ralnode.control.access import ControlAccess
@@ -41,7 +42,7 @@ async def _manage_own_keys(node: ControlAccess, user: User, params: parameters.T
 
     Such keys are called `USER.KEY`, so that a taken name reveals nothing about other users.
     """
-    name = f"{user.name}.{params.name.removeprefix(f'{user.name}.')}"
+    name = key_prefix(user) + params.name.removeprefix(key_prefix(user))
     if params.action == "add":
         answer = await _add(node, None, replace(params, name=name))
     else:

@@ -63,8 +63,9 @@ def owner_allows(users: Mapping[str, User], owner_id: str, grant: Grant) -> bool
 
 def check_new_name(users: Mapping[str, User], name: str) -> None:
     """Raise RefusedError if the name is taken, or the pool has `USERS_MAX` users."""
-    if name in users:
-        raise RefusedError(f"there is a user {name!r} already. Nothing was changed. See: ralnode user set --help")
+    # Samba compares names in upper case, where some different letters become the same.
+    if taken := next((each for each in users if each.upper() == name.upper()), None):
+        raise RefusedError(f"there is a user {taken!r} already. Nothing was changed. See: ralnode user set --help")
     if len(users) >= USERS_MAX:
         raise RefusedError(f"there are {USERS_MAX} users already; remove one first. Nothing was changed")
 
