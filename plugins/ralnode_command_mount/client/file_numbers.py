@@ -1,0 +1,110 @@
+"""Gives a file the same `st_ino` in all mounts that serve SMB from one node, so that Samba's locks hold between them.
+
+Samba keys its locks by device and inode number. It derives the device from `fsname`, which these mounts have in common.
+A file's number is a hash of its name and of its folder's number. A renamed file must keep its number, because it may be
+locked, so the mounts record each rename in a common table. The table lies in /run, since no lock outlasts a reboot.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import hashlib
+import logging
+import secrets
+import sqlite3
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Final
+
+from ralnode.api import LocalError
+from ralnode_command_mount.client.inodes import Inode, Inodes
+from ralnode_command_mount.messages import Entry
+
+NUMBERS_VARIABLE: Final = "MOUNT_FILE_NUMBERS"
+"""The variable with which a share's unit names the table. Unlike an option, earlier releases ignore it."""
+_POOL_NUMBER: Final = 1
+
+log = logging.getLogger("ralnode.mount")
+
+
+class FileNumbers:
+    """The numbers of the pool's paths. Opening the table raises LocalError."""
+
+    def __init__(self, table: Path) -> None:
+        self.fsname = f"ralnode-smb-{table.stem}"
+        try:
+            table.parent.mkdir(0o700, parents=True, exist_ok=True)
+            with table.with_suffix(".lock").open("w") as lock:
+                fcntl.flock(lock, fcntl.LOCK_EX)  # SQLite does not wait when two mounts change the journal mode at once
+                self._table = sqlite3.connect(table)
+                self._table.executescript(
+                    "PRAGMA journal_mode = WAL; PRAGMA synchronous = OFF;"
+                    "CREATE TABLE IF NOT EXISTS numbers (place INTEGER PRIMARY KEY, number INTEGER NOT NULL)"
+                )
+        except (OSError, sqlite3.Error) as error:
+            raise LocalError(f"cannot use {table}: {error}. Nothing was mounted") from None
+
+    def number_of(self, path: str) -> int:
+        """Return the number of a path in the pool, whether or not a file is there."""
+        return self._walk(path)[1]
+
+    def assign(self, numbers: Mapping[str, int]) -> None:
+        """Give paths other numbers. A failure is only logged, because the change in the pool has been made."""
+        rows = [(self._walk(path)[0], number) for path, number in numbers.items()]
+        try:
+            with self._table:
+                self._table.executemany("REPLACE INTO numbers VALUES (?, ?)", rows)
+        except sqlite3.Error as error:
+            log.warning("an SMB lock on %s may not hold: %s", " or ".join(numbers), error)
+
+    def _walk(self, path: str) -> tuple[int, int]:
+        """Return a path's key in the table, and its number."""
+        place = number = _POOL_NUMBER
+        for name in filter(None, path.split("/")):
+            place = _hashed(f"{number}/{name}")
+            row = self._table.execute("SELECT number FROM numbers WHERE place = ?", (place,)).fetchone()
+            number = row[0] if row else place
+        return place, number
+
+
+class NumberedInodes(Inodes):
+    """The inodes of a mount of `folder`, with the common numbers."""
+
+    def __init__(self, invalidate: Callable[[int, bytes], None], numbers: FileNumbers, folder: str) -> None:
+        super().__init__(invalidate)
+        self._numbers = numbers
+        self._folder = folder
+        self.top.ino = numbers.number_of(folder)
+
+    def ino_for(self, parent: Inode, name: str) -> int:
+        path = f"{self._folder}/{parent.path(name)}"
+        return _hashed(f"@{parent.time_ms}/{path}") if parent.time_ms else self._numbers.number_of(path)
+
+    def add(self, parent: Inode, entry: Entry, time_ms: int | None = None) -> Inode:
+        (parent.children or {}).pop(entry.name, None)  # the earlier version's number may have moved to another name
+        return super().add(parent, entry, time_ms)
+
+    def adopt(self, parent: Inode, entry: Entry, asked_at: float) -> Inode:
+        known = (parent.children or {}).get(entry.name)
+        inode = super().adopt(parent, entry, asked_at)
+        if inode is known and not inode.has_local_changes:  # another mount may have moved an equal file here
+            inode.ino = self.ino_for(parent, entry.name)
+        return inode
+
+    def unlink(self, inode: Inode) -> None:
+        if inode.is_current and inode.edits is not None and inode.edits.open_count:
+            self._numbers.assign({f"{self._folder}/{inode.path()}": _unused_number()})
+        super().unlink(inode)
+
+    def move(self, inode: Inode, parent: Inode, name: str) -> None:
+        old, new = f"{self._folder}/{inode.path()}", f"{self._folder}/{parent.path(name)}"
+        self._numbers.assign({old: _unused_number(), new: self._numbers.number_of(old)})
+        super().move(inode, parent, name)
+
+
+def _hashed(text: str) -> int:
+    return int.from_bytes(hashlib.blake2b(text.encode(), digest_size=8).digest()) >> 1
+
+
+def _unused_number() -> int:
+    return secrets.randbits(63)
