@@ -1,0 +1,76 @@
+"""Records the folder of each share that `ralnode smb add` has made, so that a rename can name the share and move it.
+
+The shares themselves belong to root on their machines, which reports them here and is told their current folders. Each
+is a hidden row, so a share also follows a rename that was made while its machine was off.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from ralnode.api import Facts
+from ralnode.files.tree.access import NamespaceAccess
+from ralnode.namespace.model.encodings import SHARES
+from ralnode.namespace.model.rows import Content, Kind, decode_facts, encode_facts, joined
+from ralnode.namespace.model.table import Table
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.write.batch import WriteBatch
+
+
+class Share(NamedTuple):
+    """One share of one node."""
+
+    node: str
+    """The node's id in hex."""
+    name: str
+    folder: str
+    """The shared folder, after all the renames that the share has followed."""
+
+
+def shares_in(table: Table) -> dict[str, Share]:
+    """Return the shares of all nodes by the paths of their rows, skipping rows that lack a field."""
+    metas = {row.path: decode_facts(row.facts).meta for row in ReadTransaction(table).files_in(SHARES).values()}
+    return {
+        path: Share(meta["node"], meta["name"], meta["folder"])
+        for path, meta in metas.items()
+        if meta.keys() >= set(Share._fields)
+    }
+
+
+async def report_shares(
+    namespace: NamespaceAccess, node_id: bytes, added: Mapping[str, str], served: Mapping[str, str]
+) -> dict[str, str]:
+    """Record all the shares of a node, and return the folder that each should serve now, by the share's name.
+
+    `added` has the folder with which each share was added, and `served` the one that it serves now. The latter
+    counts only if the pool has no record of the share. Nothing is written unless `added` differs from the last report.
+    """
+    reported = {_row_path(share): share for share in (Share(node_id.hex(), *each) for each in added.items())}
+
+    def read_own(table: Table) -> dict[str, Share]:
+        return {path: share for path, share in shares_in(table).items() if share.node == node_id.hex()}
+
+    def record(batch: WriteBatch) -> dict[str, Share]:
+        recorded = read_own(batch.table).keys()
+        for path in sorted(recorded - reported.keys()):
+            batch.delete(path)
+        for path in sorted(reported.keys() - recorded):
+            share = reported[path]
+            write_share(batch, path, share._replace(folder=served[share.name]))
+        return read_own(batch.table)
+
+    own = await namespace.read(lambda txn: read_own(txn.table))
+    if own.keys() != reported.keys():
+        own = await namespace.change(record)
+    return {share.name: own[path].folder for path, share in reported.items()}
+
+
+def write_share(batch: WriteBatch, row_path: str, share: Share) -> None:
+    batch.put(row_path, Content(Kind.FOLDER), encode_facts(Facts(meta=share._asdict())))
+
+
+def _row_path(reported: Share) -> str:
+    """Name a row after the share as it was added. A share that root gives another folder thus gets a new row."""
+    return joined(SHARES, hashlib.sha256("\0".join(reported).encode()).hexdigest()[:32])
