@@ -175,7 +175,7 @@ class RecordingTree(ScriptedTree):
     async def history(self, path: str) -> LogAnswer:
         return LogAnswer(path, ())
 
-    async def trash(self, folder: str) -> TrashAnswer:
+    async def trash(self, folder: str, limit: int = 1000, words: str = "") -> TrashAnswer:
         return TrashAnswer(folder, (), 0, 0)
 
     async def policy(self, path: str) -> PolicyAnswer:

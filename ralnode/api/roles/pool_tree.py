@@ -95,8 +95,11 @@ class PoolTree(VersionedTree, Protocol):
         """List the versions of a file, or the changes in a folder, newest first; with `PATH@TIME`, those until then."""
         ...
 
-    async def trash(self, folder: str = "", limit: int = 1000) -> TrashAnswer:
-        """List what was deleted in a folder and can be restored, latest first."""
+    async def trash(self, folder: str = "", limit: int = 1000, words: str = "") -> TrashAnswer:
+        """List what was deleted in a folder and can be restored, latest first.
+
+        `words` select names as in `search`, also inside deleted folders.
+        """
         ...
 
     async def restore(self, path: str, *, trash_later: bool = False) -> BroughtBackAnswer:

@@ -40,8 +40,8 @@ class History:
     def __init__(self, namespace: NamespaceAccess, now: Callable[[], Instant]) -> None:
         self._namespace = namespace
         self._now = now
-        self._listed: tuple[tuple[int, str, int], TrashAnswer] | None = None
-        """The last listing of the trash. Its key is the digest of the namespace, the folder and the limit."""
+        self._listed: tuple[tuple[int, str, int, str], TrashAnswer] | None = None
+        """The last listing of the trash. Its key is the digest of the namespace, the folder, the limit and the words."""
 
     async def history(self, path: str, limit: int = 1000) -> LogAnswer:
         def read(txn: ReadTransaction, name: str, until_ms: int | None = None) -> tuple[VersionLine, ...]:
@@ -62,18 +62,18 @@ class History:
             )
         return LogAnswer(path, versions, until_ms)
 
-    async def trash(self, folder: str = "", limit: int = 1000) -> TrashAnswer:
+    async def trash(self, folder: str = "", limit: int = 1000, words: str = "") -> TrashAnswer:
         folder = await self._namespace.reader.resolve(folder, with_trash=True)
 
         def read(txn: ReadTransaction) -> TrashAnswer:
-            key = (digest_of(txn.table.db), folder, limit)
+            key = (digest_of(txn.table.db), folder, limit, words)
             if self._listed is None or self._listed[0] != key:
                 self._listed = (key, add_up(txn))
             return self._listed[1]
 
         def add_up(txn: ReadTransaction) -> TrashAnswer:
             policies, lines, size_bytes = Policies(txn.table), [], txn.trash_bytes()
-            for each in txn.deleted(folder, limit):
+            for each in txn.deleted(folder, limit, words):
                 until_ms = _kept_until(policies, each.path, each.deleted_ms, each.until_ms)
                 lines.append(
                     DeletedLine(each.path, each.is_folder, each.file_count, each.size_bytes, each.deleted_ms, until_ms)

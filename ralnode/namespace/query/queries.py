@@ -304,9 +304,9 @@ class ReadTransaction:
         found = self.table.rows(f"r.root = :root AND r.root != x'' AND {condition}", root=row.content.root, time=time)
         return next((each.path for each in found if each.path != row.path), "")
 
-    def deleted(self, folder: str, limit: int) -> list[Deleted]:
-        """List up to `limit` deleted files and folders below a folder, newest first."""
-        return list_deleted(self.table, folder, limit)
+    def deleted(self, folder: str, limit: int, words: str = "") -> list[Deleted]:
+        """List up to `limit` deleted files and folders below a folder, newest first. `words` search their names."""
+        return list_deleted(self.table, folder, limit, words)
 
     def trash_bytes(self) -> int:
         """Return the size of the contents that only old versions and deleted files have."""

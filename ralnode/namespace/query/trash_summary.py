@@ -15,8 +15,9 @@ from typing import Final
 from ralnode.namespace.model.encodings import HIDDEN, HOLD_OFFSET
 from ralnode.namespace.model.folders import is_vacant
 from ralnode.namespace.model.retention import ENDED
-from ralnode.namespace.model.rows import NEVER, folders_above, joined
+from ralnode.namespace.model.rows import NEVER, folders_above, joined, split
 from ralnode.namespace.model.table import BELOW, EVERYWHERE, Table, within
+from ralnode.namespace.query.patterns import Pattern
 
 SAME_DELETION_MS: Final = 60_000
 """Removals within this time of each other count as one deletion, because file managers delete a folder file by file."""
@@ -66,27 +67,41 @@ class _Sum:
     is_below: bool = False
 
 
-def list_deleted(table: Table, folder: str, limit: int) -> list[Deleted]:
+def list_deleted(table: Table, folder: str, limit: int, words: str = "") -> list[Deleted]:
     """List the deleted files below a folder, at any depth, newest first. A folder that is gone entirely is one item.
 
+    With `words`, the items are all deleted files and folders whose own name matches, also inside deleted folders.
     Moved files are left out: their old row ended in the change that created the new one.
     """
     lines: dict[str, dict[int, _Sum]] = {}
+    pattern = Pattern(words) if words.strip() else None
     found = table.db.execute(_LAST_ROWS.format(where=BELOW if folder else EVERYWHERE), {"path": folder})
     for parent, rows in groupby(found, itemgetter(0)):
-        above = (each for each in (*folders_above(parent), parent) if len(each) > len(folder))
-        gone = next((each for each in above if is_vacant(table, each, table.shown_at(each))), "")
+        gone = _listed_folders(table, folder, parent, pattern)
         for _, name, ended, size_bytes, until_ms, ends in rows:
-            by_time = lines.setdefault(gone or joined(parent, name), {})
-            for time in (ended, *map(int, ends.split(","))) if ends else (ended,):
-                if time not in by_time:
-                    by_time[time] = _Sum(joined(parent, name))
-            total = by_time[ended]
-            total.file_count += 1
-            total.size_bytes += size_bytes
-            total.until_ms = min(total.until_ms, until_ms)
-            total.is_below |= bool(gone)
+            path = joined(parent, name)
+            has_own_line = pattern.matches(name) if pattern else not gone
+            for listed in (*gone, path) if has_own_line else gone:
+                by_time = lines.setdefault(listed, {})
+                for time in (ended, *map(int, ends.split(","))) if ends else (ended,):
+                    if time not in by_time:
+                        by_time[time] = _Sum(path)
+                total = by_time[ended]
+                total.file_count += 1
+                total.size_bytes += size_bytes
+                total.until_ms = min(total.until_ms, until_ms)
+                total.is_below |= listed != path
     return list(islice(_latest_first(table, lines), limit))
+
+
+def _listed_folders(table: Table, top: str, parent: str, pattern: Pattern | None) -> list[str]:
+    """Return the deleted folders below `top` whose items include the files of `parent`. That is the outermost one, or in
+    a search each one that matches.
+    """
+    above = (each for each in (*folders_above(parent), parent) if len(each) > len(top))
+    wanted = (each for each in above if pattern is None or pattern.matches(split(each)[1]))
+    gone = (each for each in wanted if is_vacant(table, each, table.shown_at(each)))
+    return list(gone if pattern else islice(gone, 1))
 
 
 def _latest_first(table: Table, lines: dict[str, dict[int, _Sum]]) -> Iterator[Deleted]:
