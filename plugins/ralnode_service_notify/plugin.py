@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from ralnode.api import NodeCommand, Provider, Service, hookimpl
 from ralnode_service_notify.model import SERVICE, AddParams, NotifyOptions, TargetParams
 from ralnode_service_notify.service import Notifications
@@ -14,10 +16,11 @@ def provide_service() -> Provider[Service]:
 
 @hookimpl
 def provide_node_commands() -> list[NodeCommand]:
-    # The service itself asks other machines for the list, which needs `from_page`. No answer holds a secret.
+    # The page has a form for admins, and the service itself asks other machines for the list. No answer holds a secret.
+    command = partial(NodeCommand, service=SERVICE, from_peer=True, from_page=True)
     return [
-        NodeCommand("notify_list", Notifications.overview, service=SERVICE, from_peer=True, from_page=True),
-        NodeCommand("notify_add", Notifications.add, AddParams, service=SERVICE, from_peer=True),
-        NodeCommand("notify_remove", Notifications.remove, TargetParams, service=SERVICE, from_peer=True),
-        NodeCommand("notify_test", Notifications.test, TargetParams, service=SERVICE, from_peer=True),
+        command("notify_list", Notifications.overview),
+        command("notify_add", Notifications.add, AddParams),
+        command("notify_remove", Notifications.remove, TargetParams),
+        command("notify_test", Notifications.test, TargetParams),
     ]

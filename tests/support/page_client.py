@@ -246,6 +246,10 @@ class RecordingNode(ScriptedNode):
                 return {"user": params, "notes": []}
             case "link_add":
                 return {"id": "0" * 12, "path": params["path"], "expires_unix_ms": 1, "url": "/s/a", "warning": ""}
+            case "notify_list":
+                return {"targets": [], "delay_seconds": 600}
+            case "notify_add" | "notify_test" | "notify_remove":
+                return {"address": "ntfy://example.org/***"}
             case "link_list":
                 return {"links": []}
             case "link_remove":

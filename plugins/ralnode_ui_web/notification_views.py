@@ -1,0 +1,107 @@
+"""The page on which an admin adds, tests and removes the targets of notifications.
+
+The service `notify` checks and stores the targets. A target is always a URL, never a command. Its secret parts only
+travel towards the node: the service's answers lack them, and a refused form is shown again without them.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any, Final
+from urllib.parse import quote
+
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
+
+from ralnode.api import RalnodeError, UnavailableError, UsageError
+from ralnode.api.quantities import format_duration
+from ralnode_ui_web.guard import Form
+from ralnode_ui_web.replies import Views, go_to, node_of, status_of
+from ralnode_ui_web.text_format import sentence
+
+_MAIL_SCHEMES: Final = {"smtp": "STARTTLS (port 587)", "smtps": "TLS (port 465)", "smtp+plain": "None (port 25)"}
+_PUBLIC_FIELDS: Final = ("kind", "server", "scheme", "user", "to", "heartbeat")
+"""The fields that a refused form shows again."""
+_SERVER: Final = re.compile(r"(?:[\w.-]+|\[[0-9A-Fa-f:.]+\])(?::\d{1,5})?", re.ASCII)
+
+
+class NotificationViews(Views):
+    """The routes under /notifications."""
+
+    def routes(self) -> list[Route]:
+        return [
+            Route("/notifications", self.show, methods=["GET"]),
+            Route("/notifications", self.add, methods=["POST"]),
+            Route("/notifications/test", self.test, methods=["POST"]),
+            Route("/notifications/remove", self.remove, methods=["POST"]),
+        ]
+
+    async def show(self, request: Request, error: RalnodeError | None = None) -> Response:
+        overview = await node_of(request).command("notify_list", {})
+        form: Form = request.state.form if error else Form()
+        return self._replies.page(
+            request, "notifications.html", status_of(error) if error else 200, tab="machines",
+            targets=overview["targets"], delay=format_duration(overview["delay_seconds"]), mail_schemes=_MAIL_SCHEMES,
+            problem=sentence(str(error).partition(" See: ralnode ")[0]) if error else "",
+            typed={name: form.text(name) for name in _PUBLIC_FIELDS},
+        )  # fmt: skip
+
+    async def add(self, request: Request) -> Response:
+        form: Form = request.state.form
+        try:
+            params = {"url": _url_of(form), "heartbeat": form.text("heartbeat") == "yes"}
+            return _report(request, "added", await node_of(request).command("notify_add", params))
+        except RalnodeError as error:
+            return await self.show(request, error)
+
+    async def test(self, request: Request) -> Response:
+        try:
+            target = await node_of(request).command("notify_test", {"id": request.state.form.text("id")})
+        except UnavailableError as error:
+            return await self.show(request, UnavailableError(f"the test of this target failed: {error}"))
+        except RalnodeError as error:
+            return await self.show(request, error)
+        return _report(request, "sent a test to", target)
+
+    async def remove(self, request: Request) -> Response:
+        try:
+            target = await node_of(request).command("notify_remove", {"id": request.state.form.text("id")})
+        except RalnodeError as error:
+            return await self.show(request, error)
+        return _report(request, "removed", target)
+
+
+def _url_of(form: Form) -> str:
+    """Return the URL of the target that a form describes. No field can spill into another part of that URL."""
+    match form.text("kind"):
+        case "ntfy":
+            token, topic = (_encoded(form.text(name).strip()) for name in ("token", "topic"))
+            return f"ntfy://{token + '@' if token else ''}{_server(form)}/{topic}"
+        case "mail" if form.text("scheme") in _MAIL_SCHEMES:
+            user, password = _encoded(form.text("user").strip()), _encoded(form.text("password"))
+            login = f"{user}:{password}@" if user or password else ""
+            recipients = ",".join(_encoded(each.strip()) for each in form.text("to").split(","))
+            return f"{form.text('scheme')}://{login}{_server(form)}?to={recipients}"
+        case "url":
+            return form.text("url").strip()
+    raise UsageError("choose ntfy, mail with its encryption, or a URL. Nothing was changed")
+
+
+def _server(form: Form) -> str:
+    server = form.text("server").strip()
+    if not _SERVER.fullmatch(server):
+        raise UsageError("give only the server's name, such as example.org or example.org:8443. Nothing was changed")
+    return server
+
+
+def _encoded(text: str) -> str:
+    return quote(text, safe="", errors="surrogatepass")
+
+
+def _report(request: Request, verb: str, target: Mapping[str, Any]) -> Response:
+    who, text = request.state.who, f"{verb} the target {target['address']}"
+    node_of(request).note("info", f"{who.name} {text}")
+    who.flash(sentence(text))
+    return go_to("/notifications")
