@@ -46,8 +46,11 @@ class Need(StrEnum):
 
 _ROUTES: Final[Mapping[Need, Mapping[str, tuple[str, ...]]]] = {
     Need.NOTHING: {
-        "GET": ("/healthz", "/readyz", "/safez", "/static/{path}", "/sign-in", "/sign-in/link", "/s/{path}"),
-        "POST": ("/sign-in", "/sign-in/link", "/sign-out", "/s/unlock"),
+        "GET": (
+            "/healthz", "/readyz", "/safez", "/static/{path}", "/sign-in", "/sign-in/link", "/s/{path}",
+            "/sign-in/reset",
+        ),
+        "POST": ("/sign-in", "/sign-in/link", "/sign-out", "/s/unlock", "/sign-in/reset"),
     },
     Need.READ: {
         "GET": (
@@ -88,6 +91,7 @@ _ROUTES: Final[Mapping[Need, Mapping[str, tuple[str, ...]]]] = {
         "POST": (
             "/actions/{action}", "/api/v1/actions/{action}", "/account/password", "/account/tokens",
             "/account/tokens/remove", "/account/users", "/account/users/{name}", "/account/users/{name}/remove",
+            "/account/users/{name}/reset",
         ),
     },
 }  # fmt: skip

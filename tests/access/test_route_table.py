@@ -45,6 +45,9 @@ PAGE = (
     (ADMINS, "GET", "/machines/add /actions/{action} /account/users /account/users/{name}"),
     (ADMINS, "POST", "/actions/{action} /api/v1/actions/{action} /account/password /account/tokens"),
     (ADMINS, "POST", "/account/tokens/remove /account/users /account/users/{name} /account/users/{name}/remove"),
+    (EVERYBODY, "GET", "/sign-in/reset"),
+    (EVERYBODY, "POST", "/sign-in/reset"),
+    (ADMINS, "POST", "/account/users/{name}/reset"),
     (EVERYBODY, "POST", "/sign-out"),
 )
 PAGE_ACTIONS = dict.fromkeys(["remove", "undelete", "move"], WRITERS) | dict.fromkeys(
