@@ -87,11 +87,11 @@ _ROUTES: Final[Mapping[Need, Mapping[str, tuple[str, ...]]]] = {
         "GET": ("/metrics",),
     },
     Need.ADMIN: {
-        "GET": ("/machines/add", "/actions/{action}", "/account/users", "/account/users/{name}"),
+        "GET": ("/machines/add", "/actions/{action}", "/account/users", "/account/users/{name}", "/notifications"),
         "POST": (
             "/actions/{action}", "/api/v1/actions/{action}", "/account/password", "/account/tokens",
             "/account/tokens/remove", "/account/users", "/account/users/{name}", "/account/users/{name}/remove",
-            "/account/users/{name}/reset",
+            "/account/users/{name}/reset", "/notifications", "/notifications/test", "/notifications/remove",
         ),
     },
 }  # fmt: skip

@@ -48,6 +48,8 @@ PAGE = (
     (EVERYBODY, "GET", "/sign-in/reset"),
     (EVERYBODY, "POST", "/sign-in/reset"),
     (ADMINS, "POST", "/account/users/{name}/reset"),
+    (ADMINS, "GET", "/notifications"),
+    (ADMINS, "POST", "/notifications /notifications/test /notifications/remove"),
     (EVERYBODY, "POST", "/sign-out"),
 )
 PAGE_ACTIONS = dict.fromkeys(["remove", "undelete", "move"], WRITERS) | dict.fromkeys(
