@@ -192,7 +192,7 @@ class Users:
         if twice := set(read) & set(write) | set(revoke) & {*read, *write}:
             raise UsageError(f"{min(twice) or '/'} is given two different rights. Nothing was changed")
         for folder in filter(None, (*read, *write)):
-            _check_unambiguous(folder)
+            check_unambiguous(folder)
             for path in (*folders_above(folder), folder):
                 entry = await self._namespace.read(partial(ReadTransaction.stat, path=path))
                 if entry is not None and not entry.is_folder:
@@ -232,7 +232,7 @@ def _checked_name(typed: str) -> str:
     return name
 
 
-def _check_unambiguous(folder: str) -> None:
+def check_unambiguous(folder: str) -> None:
     """Raise UsageError if a path in this folder could also be read as `PATH@TIME` or as an IPFS address. Either could
     lead out of the folder.
     """

@@ -79,9 +79,13 @@ def write_user(batch: WriteBatch, user: User) -> None:
     rights = {"admin": ("",)} if user.grant.has(Right.ADMIN) else {"read": user.grant.read, "write": user.grant.write}
     for right, folders in rights.items():
         for folder in folders:
-            name = f"{user.id}.{right}.{hashlib.sha256(folder.encode()).hexdigest()[:16]}"
-            wanted[name] = {"user": user.id, "right": right, "folder": folder}
+            wanted[right_row_name(user.id, right, folder)] = {"user": user.id, "right": right, "folder": folder}
     _replace_rows(batch, user, wanted)
+
+
+def right_row_name(user_id: str, right: str, folder: str) -> str:
+    """Return the name of the row that holds one right of a user."""
+    return f"{user_id}.{right}.{hashlib.sha256(folder.encode()).hexdigest()[:16]}"
 
 
 def delete_user(batch: WriteBatch, user: User) -> None:
