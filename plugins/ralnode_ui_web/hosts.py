@@ -13,6 +13,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from ralnode.api.peer_text import is_ip
+from ralnode.internal.pool_address import PoolAddress
 
 _PORTS: Final = {"http": 80, "https": 443}
 _URL: Final = re.compile(r"(?P<scheme>https?)://(?P<host>[A-Za-z0-9._:\[\]-]+)(/[^?#\s]*)?")
@@ -29,6 +30,8 @@ class Hosts:
         too, except wildcards.
         """
         self._configured = [split_host(host) for host in configured if host]
+        self.pool = PoolAddress()
+        """The pool's own address, whose name is accepted too."""
         self._certified = certified
         self._short = short = machine.lower().partition(".")[0]
         self._own = (machine.lower(), f"{short}.local", short) if short else ()
@@ -37,7 +40,8 @@ class Hosts:
     def is_ours(self, host_header: str) -> bool:
         """Tell whether a Host header holds an accepted name or an IP address."""
         name, _port = split_host(host_header)
-        return name in self._names or is_ip(name) or name in self._exact()
+        is_pool = bool(name) and name == self.pool.name
+        return is_pool or name in self._names or is_ip(name) or name in self._exact()
 
     def for_links(self, address: str, port: int) -> str:
         """Return the host to put in links: a name of this machine that the certificate covers. Return `address` if the

@@ -20,6 +20,7 @@ from ralnode.api.certificate import Certificate
 from ralnode.api.lan import is_outside_ipv6
 from ralnode.api.peer_text import is_ip
 from ralnode.api.serve import AsgiServer, BoundedBodyProtocol, Limits, bind_port
+from ralnode.internal.pool_address import PoolAddress
 from ralnode.internal.reverse_proxy import ProxyHeaders
 from ralnode_ui_web.accounts import ROLES, Accounts
 from ralnode_ui_web.app import Site
@@ -92,7 +93,7 @@ class WebUi:
         self._context = context
         self._options = options
         self._accounts = Accounts(context.settings.data_dir, pool=context.node)
-        self._auth = Authenticator(context.node, self._accounts, options, lambda: self._listener.port)
+        self._auth = Authenticator(context.node, self._accounts, options, lambda: self._listener.port, context.identity)
         self._hosts = Hosts(
             (*options.hosts, host_of_url(options.public_url)),
             socket.gethostname(),
@@ -128,8 +129,17 @@ class WebUi:
 
     @property
     def public_url(self) -> str:
-        """The address with which shared links begin: that of the reverse proxy if one is configured, or else `url`."""
-        return self._options.public_url or self.url
+        """The address that people are given, as in shared links. The owner's reverse proxy or certificate comes first,
+        then the pool's name, and then `url`.
+        """
+        pool_url = "" if self._certificate else self._hosts.pool.url
+        return self._options.public_url or pool_url or self.url
+
+    def use_pool_address(self, address: PoolAddress) -> None:
+        self._hosts.pool = address
+
+    def plain_listener(self) -> tuple[str, int] | None:
+        return (self._listener.host, self._listener.port) if self._listener.host and not self._certificate else None
 
     async def start(self) -> None:
         """Load the credentials and start listening. Raises LocalError if the port is taken, and ConfigError if the
@@ -247,7 +257,7 @@ class WebUi:
     async def _follow_users(self) -> None:
         """End the sessions and tokens that users have lost, so that they stay ended if a right is given back."""
         access = self._context.node.access
-        self._auth.sessions.end_revoked(access.users())
+        await self._auth.follow_pool()
         await self._accounts.remove_orphaned_tokens(self._auth.admins())
         if self._was_open_to_all and access.requires_sign_in():
             self._was_open_to_all = False

@@ -322,6 +322,8 @@ class ClusterStatus:
     """The size of the unfinished uploads on the machines that are online; `ralnode du` lists them."""
     is_planner_at_fault: bool = False
     """Whether the health is `no room` only because of the planner: the machines have room for all copies."""
+    pool_url: str = ""
+    """The address of the page at the pool's own name (`ralnode address`); empty if the pool has no name."""
 
     @property
     def storing_nodes(self) -> tuple[NodeStatus, ...]:
