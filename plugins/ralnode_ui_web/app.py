@@ -24,6 +24,7 @@ from ralnode.api.safety import is_safe
 from ralnode_ui_web import metrics
 from ralnode_ui_web.actions import ActionViews
 from ralnode_ui_web.auth_views import AuthViews
+from ralnode_ui_web.certificate_views import CertificateViews
 from ralnode_ui_web.compat import OldRoutes
 from ralnode_ui_web.content import Contents
 from ralnode_ui_web.files import Files
@@ -58,6 +59,7 @@ class Site:
     ) -> None:
         self._node = node
         templates = make_templates()
+        templates.globals["pool_address"] = lambda: hosts.pool
         self._replies = Replies(templates)
         self._status_views = StatusViews(node, options, templates, self._replies)
         self._contents = Contents(node)
@@ -67,6 +69,7 @@ class Site:
             UserViews(node, self._replies),
             LinkPasswordViews(node, self._replies),  # before the pattern /s/{path}
             NotificationViews(node, self._replies),
+            CertificateViews(hosts, self._replies),
             KeyViews(node, self._replies),
             LinkManagementViews(node, self._replies, has_public_url=bool(options.public_url)),
             LinkViews(self._contents, self._replies, options.files_shown),
