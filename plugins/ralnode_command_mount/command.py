@@ -27,7 +27,8 @@ from ralnode.cliapi.node import NodeClient, node_client
 from ralnode.cliapi.process import notify_ready
 from ralnode.cliapi.terminal import clean, global_options
 from ralnode_command_mount import messages
-from ralnode_command_mount.client.presentation import Presentation
+from ralnode_command_mount.client.file_numbers import NUMBERS_VARIABLE, FileNumbers
+from ralnode_command_mount.client.presentation import SMB_VARIABLE, Presentation
 from ralnode_command_mount.client.process import MountOptions, run_mount
 from ralnode_command_mount.fuse import device
 from ralnode_command_mount.guard import Guard, can_guard
@@ -63,6 +64,7 @@ def command(
     ] = "",
     unit: Annotated[bool, typer.Option("--unit", help="Print a systemd unit that does this at every start.")] = False,
     for_backup: Annotated[bool, typer.Option("--for-backup", hidden=True)] = False,
+    for_smb_users: Annotated[bool, typer.Option("--for-smb-users", hidden=True)] = False,
 ) -> None:
     """Show the pool as a folder of this machine.
 
@@ -85,9 +87,17 @@ def command(
         _umask(umask or ("" if shared else os.environ.get("RCLONE_UMASK", ""))),
         is_readable_by_all=all_users,
         is_shared=shared,
+        is_for_smb=for_smb_users or bool(os.environ.get(SMB_VARIABLE)),
+        is_for_smb_users=for_smb_users,
     )
     if unit:
-        flags = {"--read-only": read_only, "--all-users": all_users, "--shared": shared, "--for-backup": for_backup}
+        flags = {
+            "--read-only": read_only,
+            "--all-users": all_users,
+            "--shared": shared,
+            "--for-backup": for_backup,
+            "--for-smb-users": for_smb_users,
+        }
         values = {"--folder": folder or None, "--uid": uid, "--gid": gid, "--umask": umask or None}
         arguments = [word for name, value in values.items() if value is not None for word in (name, str(value))]
         arguments += [name for name, is_given in flags.items() if is_given]
@@ -99,6 +109,8 @@ def command(
     options = MountOptions(
         target, folder, read_only, presentation, allows_others=os.geteuid() == 0, checks_permissions=not for_backup
     )
+    if table := os.environ.get(NUMBERS_VARIABLE):
+        options = replace(options, numbers=FileNumbers(Path(table)))
     device.fusermount()
     with ExitStack() as stack:
         if is_run_by_systemd() and not for_backup and can_guard(target):
@@ -111,6 +123,8 @@ def command(
 
 def _mount(client: NodeClient, options: MountOptions, on_ready: Callable[[], None]) -> None:
     if reason := reason_for_rclone(os.environ) or _reason_against_node(client):
+        if options.presentation.is_for_smb_users:
+            raise UnavailableError(f"SMB for the pool's users cannot use rclone, but {reason}. Nothing was mounted")
         rclone_session.run(client, options, reason, on_ready)
         return
     if not options.guard:

@@ -99,6 +99,7 @@ class ListingHandlers:
             else:
                 page, next_start = (await self._node.ask(messages.List(folder.path(), start, folder.time_ms))).value
                 entries = [Entry.from_wire(each) for each in page if each[0] not in listing.uncommitted]
+                entries = [each for each in entries if self._presentation.shows(each.attributes)]
         listing.page_offset += len(listing.page)
         listing.page, listing.next_start = [*first, *entries], next_start
         listing.asked_at = 0.0 if first[2:] else asked_at  # the entries of uncommitted files may be outdated by now

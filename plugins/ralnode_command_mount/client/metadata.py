@@ -72,7 +72,7 @@ class MetadataHandlers:
             attributes = self.presentation.owned(
                 inode.entry.attributes, uid if valid & abi.SET_UID else None, gid if valid & abi.SET_GID else None
             )
-            if valid & abi.SET_MODE:
+            if valid & abi.SET_MODE and not self.presentation.is_for_smb_users:
                 attributes = replace(attributes, mode=stat.S_IFMT(attributes.mode) | stat.S_IMODE(mode))
             if valid & abi.SET_MTIME:
                 mtime_ns = now_ns if valid & abi.SET_MTIME_NOW else mtime * 1_000_000_000 + mtime_rest

@@ -59,8 +59,8 @@ class NameHandlers:
             known = children.get(name)
             if before is not None and known is not before and before.changed_at > asked_at:
                 continue  # it was removed or renamed here meanwhile
-            if found is not None:
-                return self.inodes.adopt(parent, Entry.from_wire(found), asked_at)
+            if found is not None and self.presentation.shows((entry := Entry.from_wire(found)).attributes):
+                return self.inodes.adopt(parent, entry, asked_at)
             if known is not None and (
                 known.has_local_changes or known.changed_at > asked_at or known.time_ms != parent.time_ms
             ):
@@ -115,7 +115,7 @@ class NameHandlers:
             check_path(path)
         except ValueError:
             raise refusal(errno.ENAMETOOLONG) from None
-        if path.startswith(RESERVED_PREFIX):
+        if path.startswith(RESERVED_PREFIX) or not self.presentation.shows(attributes):
             raise refusal(errno.EPERM)
         attributes, above = self.presentation.owned(attributes, request.uid, request.gid), parent.entry.attributes
         if above.mode & stat.S_ISGID:

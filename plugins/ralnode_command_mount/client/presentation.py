@@ -12,6 +12,8 @@ from ralnode_command_mount.client.inodes import CACHE_SECONDS, Inode
 from ralnode_command_mount.fuse import abi
 from ralnode_command_mount.messages import LEAF_BYTES, Attributes
 
+SMB_VARIABLE: Final = "MOUNT_FOR_SMB"
+"""The variable with which a share's unit sets `is_for_smb`. Unlike an option, earlier releases ignore it."""
 _SECOND_NS: Final = 1_000_000_000
 
 
@@ -28,11 +30,23 @@ class Presentation:
     """Whether every user may read every file, and only a file's owner may change it."""
     is_shared: bool = False
     """Whether other users may enter the mounted folder, so that the stored permissions decide."""
+    is_for_smb: bool = False
+    """Whether Samba serves this mount."""
+    is_for_smb_users: bool = False
+    """Whether Samba alone decides who gets in. Stored owners then have no effect, and neither they nor stored permissions
+    can be changed. Only regular files and folders are shown, since a link could lead a user out of a share.
+    """
     started_ns: int = field(default_factory=time.time_ns)
     """The time that is shown for a folder which has none."""
 
+    def shows(self, attributes: Attributes) -> bool:
+        """Tell whether this mount has files of this type."""
+        return not self.is_for_smb_users or attributes.is_folder or stat.S_ISREG(attributes.mode)
+
     def owned(self, attributes: Attributes, uid: int | None, gid: int | None) -> Attributes:
         """Return attributes with another owner or group. None leaves one as it is, and the mount's own is not stored."""
+        if self.is_for_smb_users:
+            return attributes
         if uid is not None:
             attributes = replace(attributes, uid=None if uid == self.uid else uid)
         return attributes if gid is None else replace(attributes, gid=None if gid == self.gid else gid)
@@ -67,7 +81,7 @@ class Presentation:
         mtime, mtime_rest = divmod(mtime_ns, _SECOND_NS)
         ctime, ctime_rest = divmod(entry.ctime_ns or self.started_ns, _SECOND_NS)
         atime, atime_rest = (mtime, mtime_rest) if inode.atime_ns is None else divmod(inode.atime_ns, _SECOND_NS)
-        is_own = inode.parent is None
+        is_own = inode.parent is None or self.is_for_smb_users
         return abi.ATTR.pack(
             inode.ino,
             size_bytes,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
+import secrets
 import signal
 import sys
 from collections.abc import Awaitable, Callable
@@ -21,6 +22,7 @@ from ralnode.core.process.memory import freeze_gc, keep_buffers
 from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeConnection, NodeRefusal
 from ralnode_command_mount.client.editor import Editor
+from ralnode_command_mount.client.file_numbers import FileNumbers, NumberedInodes
 from ralnode_command_mount.client.files import FileHandlers
 from ralnode_command_mount.client.folder_times import QUIET_SECONDS, FolderTimes
 from ralnode_command_mount.client.inodes import Inodes
@@ -56,6 +58,8 @@ class MountOptions:
     """A backup turns this off, to read files whatever their modes and owners. Only its own user gets in then."""
     guard: Guard | None = None
     """The guard of the mount point, if systemd runs this mount."""
+    numbers: FileNumbers | None = None
+    """The inode numbers that this mount has in common with the other mounts for SMB."""
 
     def free_mount_point(self) -> None:
         """Let the guard make way. Call this just before mounting."""
@@ -71,7 +75,7 @@ class MountOptions:
     def kernel_options(self) -> list[str]:
         """Return the options for fusermount3."""
         options = [
-            "fsname=ralnode",
+            f"fsname={self._fsname()}",
             "subtype=ralnode",
             "nosuid",
             "nodev",
@@ -81,15 +85,22 @@ class MountOptions:
             options += ["default_permissions", *(["allow_other"] if self.allows_others else [])]
         return options
 
+    def _fsname(self) -> str:
+        """Return the mount's source. Samba takes mounts with the same source for one device."""
+        if self.numbers:
+            return self.numbers.fsname
+        return f"ralnode-{secrets.token_hex(8)}" if self.presentation.is_for_smb else "ralnode"
+
 
 class FileSystem:
     """The parts of one mounted file system."""
 
-    def __init__(self, node: NodeConnection, presentation: Presentation, session: Session, reports: Reports) -> None:
+    def __init__(self, node: NodeConnection, options: MountOptions, session: Session, reports: Reports) -> None:
         self._node = node
         self._session = session
         self._reports = reports
-        inodes, reader = Inodes(session.invalidate_entry), ContentReader(node)
+        presentation, reader, invalidate = options.presentation, ContentReader(node), session.invalidate_entry
+        inodes = NumberedInodes(invalidate, options.numbers, node.folder) if options.numbers else Inodes(invalidate)
         self._editor, self._folder_times = Editor(node, inodes, reader, reports), FolderTimes(node, inodes)
         node.list_drafts = self._editor.open_drafts
         names = NameHandlers(node, inodes, self._editor, self._folder_times, presentation)
@@ -181,7 +192,7 @@ async def _serve(options: MountOptions, find_socket: Callable[[], Path], on_read
     reports = Reports(node, cache.folder.with_suffix(".lost"))
     options.free_mount_point()
     session = Session(device.mount(options.mount_point, options.kernel_options()))
-    file_system = FileSystem(node, options.presentation, session, reports)
+    file_system = FileSystem(node, options, session, reports)
     session.start(file_system.handlers)
     ends = [asyncio.create_task(work) for work in (is_stopping.wait(), session.has_ended.wait(), file_system.tend())]
     try:

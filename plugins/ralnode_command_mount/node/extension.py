@@ -17,10 +17,12 @@ from starlette.routing import Route
 
 from ralnode.api import NodeCommand
 from ralnode.api.problems import Problem
+from ralnode.engine.cluster.features import LARGE_FACTS
 from ralnode.internal.extension import NodeAccess, NodeExtension
 from ralnode_command_mount.messages import SOCKET_ROUTE, SOCKET_SUFFIX, VERSION, UnstoredAnswer
 from ralnode_command_mount.node.unit_monitor import UnitMonitor
 from ralnode_command_mount.node.unstored import UnstoredFiles
+from ralnode_command_mount.smb_accounts.commands import COMMANDS as SMB_COMMANDS
 
 if TYPE_CHECKING:
     from ralnode_command_mount.node.server import MountServer
@@ -43,10 +45,20 @@ async def unstored(node: NodeAccess, params: UnstoredParams) -> UnstoredAnswer:
     return answer
 
 
+async def allow_large_attributes(node: NodeAccess, _params: object) -> dict[str, object]:
+    """Give every file more room for extended attributes and SMB streams. Release 0.3.0 cannot join the pool afterwards."""
+    await node.admin.require_feature(LARGE_FACTS, "more room for SMB streams")
+    return {}
+
+
 class MountExtension(NodeExtension):
     """The extension that every node loads through the entry point group `ralnode.extensions`."""
 
-    commands = (NodeCommand("unstored", unstored, UnstoredParams, from_peer=True),)
+    commands = (
+        NodeCommand("unstored", unstored, UnstoredParams, from_peer=True),
+        NodeCommand("large_attributes", allow_large_attributes),
+        *SMB_COMMANDS,
+    )
 
     def __init__(self, node: NodeAccess) -> None:
         super().__init__(node)
