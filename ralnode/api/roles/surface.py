@@ -261,6 +261,12 @@ class Content(NamedTuple):
     """The path of the folder that it goes into; empty is the top."""
     keeps_both: bool = False
     """Whether it takes the first free path of `numbered_paths` if its name is taken, instead of replacing that file."""
+    since_ms: int | None = None
+    """The latest `written_ms` in the timelines of its numbered paths before the first attempt, or 0 if they were empty.
+
+    It makes the upload safe to repeat: content that has arrived since is not added again, and a version that was
+    written since is not replaced.
+    """
 
 
 class Document(NamedTuple):

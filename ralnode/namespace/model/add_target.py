@@ -43,6 +43,8 @@ class AddTarget:
     """Relative paths, each with a time. A row at that path from before that time is another file, not an earlier
     version.
     """
+    since_ms: int | None = None
+    """For a single file whose upload may be repeated, the `since_ms` of `ralnode.api.Content`."""
 
     def leaves_out(self, path: str) -> bool:
         """Tell whether a relative path is at or below one of `left_out`."""

@@ -33,7 +33,9 @@ from ralnode.namespace.model.rows import (
     joined,
     split,
 )
+from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.query.timeline import timeline
 from ralnode.namespace.write.add_wins import note_added
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.keep_both import free_path, has_content, move_aside
@@ -83,7 +85,25 @@ def add(batch: WriteBatch, files: Sequence[NewFile], target: AddTarget) -> AddOu
     invalid names.
     """
     batch.check_name(target.path)
+    if target.since_ms is not None:
+        (file,) = files
+        if path := _path_of_earlier_attempt(batch.table, target.path, file.content, target.since_ms):
+            return AddOutcome(path, same_count=1)
+        if any(step.time_ms > target.since_ms for step in timeline(batch.table, target.path)):
+            target = replace(target, keeps_both=True)
     return _Add(batch, files, target).run()
+
+
+def _path_of_earlier_attempt(table: Table, path: str, content: Content, since_ms: int) -> str:
+    """Return the numbered path that got this content after `since_ms`, or "". That version may have been replaced,
+    moved or deleted by now.
+    """
+    paths = numbered_paths(path)
+    while steps := timeline(table, numbered := next(paths)):
+        later = (step for step in steps if step.time_ms > since_ms and not step.is_deletion)
+        if any(step.row.content.root == content.root for step in later):
+            return numbered
+    return ""
 
 
 class _Add:
