@@ -17,6 +17,7 @@ from typing import Final
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
+from ralnode.access.sign_ins import end_reset_links, end_sign_ins
 from ralnode.api import ConfigError, LocalError, NodeId, RefusedError, UsageError
 from ralnode.api.ballast import BALLAST_FILES
 from ralnode.api.files import atomic_write
@@ -152,6 +153,9 @@ def _restore_names(folder: Path, me: NodeId, machine: str, contents: Contents) -
     """
     with closing(NamespaceStore.in_folder(folder, me, machine, secrets.token_bytes(4))) as names:
         names.merge(contents.names, max(time.time_ns() // 1_000_000, contents.about.made_unix_ms))
+        # These may have ended since the backup was made. Its date is used because this machine's may be far ahead.
+        names.change(end_sign_ins, contents.about.made_unix_ms)
+        names.change(end_reset_links, contents.about.made_unix_ms)
 
 
 def _give_to_owner(folder: Path) -> None:

@@ -86,6 +86,8 @@ class Accounts:
         self._passwords: dict[str, dict[str, Any]] = {}
         self._tokens: list[Token] = []
         self._links: list[Link] = []
+        self.signed_out: frozenset[str] = frozenset()
+        """The rows of the sign-ins that were ended here, and that this machine has yet to delete from the pool."""
         self._changing = asyncio.Lock()
         self._hashing = asyncio.Lock()
 
@@ -96,6 +98,7 @@ class Accounts:
             table = json.loads(data or b"{}")
             self._passwords = {role: dict(table["passwords"][role]) for role in table.get("passwords", {})}
             self._adopted = frozenset(table.get("adopted", ()))
+            self.signed_out = frozenset(map(str, table.get("signed_out", ())))
             restricted = table.get("restricted_tokens", ())
             self._tokens = [
                 Token(**{**each, "scopes": tuple(each["scopes"]), "is_restricted": each["id"] in restricted})
@@ -241,6 +244,12 @@ class Accounts:
             await self._save(links=rest)
         return True
 
+    async def set_signed_out(self, names: frozenset[str]) -> None:
+        """Replace `signed_out`. That takes effect at once, even if writing the file then raises LocalError."""
+        self.signed_out = names
+        async with self._changing:
+            await self._save()
+
     def _fresh_links(self) -> list[Link]:
         return [link for link in self._links if link.expires_unix_ms > self._now_ms()]
 
@@ -273,6 +282,7 @@ class Accounts:
             "user_tokens": [asdict(each) for each in tokens if each.owner_id],
             "restricted_tokens": [token.id for token in tokens if token.is_restricted],
             "links": [asdict(link) for link in links],
+            "signed_out": sorted(self.signed_out),
         }
         try:
             await asyncio.to_thread(atomic_write, self._path, json.dumps(table, indent=1).encode())

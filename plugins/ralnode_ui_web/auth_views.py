@@ -16,6 +16,7 @@ from starlette.routing import Route
 
 from ralnode.access.attempt_limit import AttemptLimit
 from ralnode.access.passwords import PASSWORD_CHARS_MIN
+from ralnode.access.user_names import normalize_name
 from ralnode.api import NodeApi, NotFoundError, RalnodeError, UsageError
 from ralnode.api.access import User
 from ralnode.api.tree_answers import QuotaUse
@@ -50,6 +51,8 @@ class AuthViews(Views):
             Route("/sign-in", self.sign_in, methods=["POST"]),
             Route("/sign-in/link", self.link_form, methods=["GET"]),
             Route("/sign-in/link", self.use_link, methods=["POST"]),
+            Route("/sign-in/reset", self.reset_form, methods=["GET"]),
+            Route("/sign-in/reset", self.reset_password, methods=["POST"]),
             Route("/sign-out", self.sign_out, methods=["POST"]),
             Route("/account", self.account, methods=["GET"]),
             Route("/account/own-password", self.set_own_password, methods=["POST"]),
@@ -64,7 +67,7 @@ class AuthViews(Views):
     async def sign_in(self, request: Request) -> Response:
         """Sign in a user. If the name is empty, "admin" or "viewer", try the shared passwords instead."""
         form, who = _form_and_visitor(request)
-        name, password = (form.text("name") or form.text("role")).strip().lower(), form.text("password")
+        name, password = normalize_name((form.text("name") or form.text("role"))[:128]), form.text("password")
         where = safe_path(form.text("next"))
         if not self._attempts.take(who.address, time.monotonic()):
             self._warn_once(f"too many attempts to sign in from {who.address}")
@@ -72,9 +75,9 @@ class AuthViews(Views):
         if name in ("", *ROLES):
             for role in [name] if name else ROLES:
                 if await self._auth.accounts.is_password(role, password):
-                    return self._signed_in(request, role, where)
+                    return await self._signed_in(request, role, where)
         elif user := await self._node.access.authenticate(name, password):
-            return self._signed_in(request, user.name, where, user)
+            return await self._signed_in(request, user.name, where, user)
         # An unknown name is not logged, because it may be a password in the wrong field.
         is_known = name in ROLES or name in self._node.access.users()
         self._warn_once(f"failed sign-in {f'as {name} ' if is_known else ''}from {who.address}")
@@ -92,11 +95,34 @@ class AuthViews(Views):
             self._warn_once(f"{who.address} tried a sign-in link that was already used or has expired")
             problem = "This link was already used, or it is more than 15 minutes old."
             return self._replies.page(request, "link.html", 401, code="", problem=problem)
-        return self._signed_in(request, "admin", "/files")
+        return await self._signed_in(request, "admin", "/files")
+
+    async def reset_form(self, request: Request) -> Response:
+        return await self._reset_page(request, request.query_params.get("code", ""))
+
+    async def reset_password(self, request: Request) -> Response:
+        """Set the password that a user has chosen through a reset link, and sign the user in."""
+        form, _ = _form_and_visitor(request)
+        code = form.text("code")
+        try:
+            answer = await self._node.command("user_reset", {"code": code, "password": new_password(form)})
+        except RalnodeError as error:
+            return await self._reset_page(request, code, status_of(error), sentence(str(redacted(request, error))))
+        user = await self._node.access.authenticate(answer["name"], new_password(form))
+        return await self._signed_in(request, user.name, "/account?changed", user) if user else go_to("/sign-in")
+
+    async def _reset_page(self, request: Request, code: str, status: int = 200, problem: str = "") -> Response:
+        try:
+            name = (await self._node.command("user_reset", {"code": code}))["name"]
+        except NotFoundError as error:
+            name, status, problem = "", 404, sentence(str(error))
+        return self._replies.page(
+            request, "reset.html", status, name=name, code=code, problem=problem, password_chars_min=PASSWORD_CHARS_MIN
+        )
 
     async def sign_out(self, request: Request) -> Response:
         answer = go_to("/sign-in")
-        answer.headers.append("Set-Cookie", self._auth.sign_out(request.scope))
+        answer.headers.append("Set-Cookie", await self._auth.sign_out(request.scope))
         return answer
 
     async def account(self, request: Request) -> Response:
@@ -116,7 +142,7 @@ class AuthViews(Views):
         except RalnodeError as error:
             return await self._account(request, status_of(error), problem=sentence(str(redacted(request, error))))
         user = await self._node.access.authenticate(who.user.name, new_password(form))
-        return self._signed_in(request, user.name, "/account?changed", user) if user else go_to("/sign-in")
+        return await self._signed_in(request, user.name, "/account?changed", user) if user else go_to("/sign-in")
 
     async def set_password(self, request: Request) -> Response:
         form, who = _form_and_visitor(request)
@@ -160,22 +186,27 @@ class AuthViews(Views):
             self._warned_at = now
             self._node.note("warning", text)
 
-    def _signed_in(self, request: Request, role: str, where: str, user: User | None = None) -> Response:
+    async def _signed_in(self, request: Request, role: str, where: str, user: User | None = None) -> Response:
         self._attempts.note_success(request.state.who.address)
         self._node.note("info", f"{role} signed in from {request.state.who.address}")
         answer = go_to(where)
-        answer.headers.append("Set-Cookie", self._auth.sign_in(request.scope, role, user))
+        remember = request.state.form.text("remember") == "yes"
+        answer.headers.append("Set-Cookie", await self._auth.sign_in(request.scope, role, user, remember=remember))
         return answer
 
     def _form(
         self, request: Request, where: str, problem: str = "", status: int = 200, headers: dict[str, str] | None = None
     ) -> Response:
+        typed: Form | None = request.state.form if problem else None
         answer = self._replies.page(
             request,
             "signin.html",
             status,
             problem=problem,
             next=where,
+            name=typed.text("name")[:64] if typed else "",
+            remember=typed.text("remember") == "yes" if typed else request.url.scheme == "https",
+            remembered_days=self._auth.remembered_seconds // 86_400,
             has_users=bool(self._node.access.users()),
             has_shared_password=bool(self._auth.accounts.roles),
         )
@@ -186,7 +217,7 @@ class AuthViews(Views):
         accounts = self._auth.accounts
         return self._replies.page(
             request, "account.html", status, accounts=accounts.roles, tokens=accounts.tokens, now_ms=wall_ms(), new_token=new_token,
-            is_password_changed="changed" in request.query_params, problem=problem, session_count=len(self._auth.sessions),
+            is_password_changed="changed" in request.query_params, problem=problem, session_count=self._auth.session_count,
             password_chars_min=PASSWORD_CHARS_MIN, token_days=bounds.TOKEN_DAYS, quotas=await _own_quotas(request),
         )  # fmt: skip
 

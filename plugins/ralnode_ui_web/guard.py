@@ -28,7 +28,7 @@ from ralnode_ui_web.bounds import BODY_BYTES_MAX, BODY_SECONDS_MAX, FIELDS_MAX, 
 from ralnode_ui_web.confined_node import ConfinedNode
 from ralnode_ui_web.hosts import Hosts
 from ralnode_ui_web.replies import ErrorReply, Replies, error_reply_of
-from ralnode_ui_web.route_rights import need_of_request
+from ralnode_ui_web.route_rights import Need, need_of_request
 from ralnode_ui_web.visitors import Authenticator, Visitor
 
 HEADERS: Final = {
@@ -193,6 +193,12 @@ class Guard:
             return ErrorReply(421, text, links=())
         if method not in (*_SAFE, "POST", "PUT"):
             return ErrorReply(405, "Only GET, HEAD, POST and PUT.", {"Allow": "GET, HEAD, POST, PUT"})
+        need = need_of_request(self._routes, request.scope)
+        try:
+            await self._auth.resume(request.scope)
+        except RalnodeError:
+            if need is not Need.NOTHING:  # a cookie that cannot be checked must not keep its browser from signing in
+                raise
         who = self._auth.recognise(request.scope)
         if who is None:
             return ErrorReply(401, "This key does not exist or has expired.", {"WWW-Authenticate": "Bearer"})
@@ -203,7 +209,7 @@ class Guard:
         request.state.node = self._node_for(who, request)
         if method not in _SAFE and not (who.by_token or is_link) and (text := self._cross_site_reason(request)):
             return ErrorReply(403, f"{text} Nothing was changed.")
-        if not need_of_request(self._routes, request.scope).is_met_by(who.grant):
+        if not need.is_met_by(who.grant):
             return self._refuse(request, who)
         if method in _SAFE or request.scope["path"] in _UPLOADS:  # upload_views.py takes those bodies
             return None

@@ -5,13 +5,17 @@ The settings reference shows the docstring of a field unless `packaging/ralnode.
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Literal
+from typing import Final, Literal
 from urllib.parse import urlsplit
 
 from ralnode.internal.reverse_proxy import PREFIX_RULE, is_prefix, parse_trusted_proxies
 from ralnode_ui_web.hosts import host_of_url
+
+_DEFAULT_LIMITS: Final = (2 * 3600.0, 24 * 3600.0)
+_REMEMBERED_LIMITS: Final = (math.inf, 30 * 24 * 3600.0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,9 +29,9 @@ class WebOptions:
     port of a proxy, if that is not 80 or 443."""
     view_without_sign_in: Literal["until_password", "always", "never"] = "until_password"
     """until_password: only from this machine, until a password is set."""
-    session_idle_seconds: float = 7200.0
+    session_idle_seconds: float | None = None
     """A browser is signed out after this long without a click."""
-    session_seconds: float = 86400.0
+    session_seconds: float | None = None
     """A browser is signed out after this long, even if it is in use."""
     tls_certificate: Path | None = None
     """PEM file with the chain; together with `tls_key` the page speaks HTTPS."""
@@ -44,7 +48,7 @@ class WebOptions:
     def __post_init__(self) -> None:
         if (self.tls_certificate is None) != (self.tls_key is None):
             raise ValueError("tls_certificate and tls_key belong together; give both or neither")
-        if min(self.session_idle_seconds, self.session_seconds) < 60:
+        if any(each is not None and each < 60 for each in (self.session_idle_seconds, self.session_seconds)):
             raise ValueError("session_idle and session must be at least 1min")
         if self.viewers_max < 1 or self.files_shown < 1:
             raise ValueError("viewers_max and files_shown must be at least 1")
@@ -53,3 +57,8 @@ class WebOptions:
             raise ValueError('public_url must be an address such as "https://home.example/nas", without @, ? or #')
         if not is_prefix(urlsplit(self.public_url).path):
             raise ValueError(f"public_url must end with the host, or with {PREFIX_RULE}")
+
+    def session_limits(self, *, is_remembered: bool = False) -> tuple[float, float]:
+        """Return the seconds for which a session may be idle, and may last. A configured limit holds for all sessions."""
+        idle_seconds, seconds = _REMEMBERED_LIMITS if is_remembered else _DEFAULT_LIMITS
+        return self.session_idle_seconds or idle_seconds, self.session_seconds or seconds

@@ -1,7 +1,7 @@
-"""The sessions of the browsers that are signed in, which `visitors.py` looks up by cookie.
+"""The sessions that one machine keeps in memory, which `visitors.py` looks up by cookie. A restart ends them.
 
-Sessions are kept in memory only, so a restart signs everybody out. Their number is limited, and callers pass the time
-in seconds.
+They serve the shared passwords and sign-in links, and users while this machine cannot store a sign-in for the whole pool
+(`pool_sessions.py`). Their number is limited, and callers pass the time in seconds.
 """
 
 from __future__ import annotations
@@ -25,6 +25,10 @@ class Session:
     is_ended: bool = False
     user: User | None = None
     """The user as of the session's latest request, or None after a sign-in with a shared password or a link."""
+    scheme: str = "http"
+    """The scheme of the sign-in. The cookie is refused over the other scheme."""
+    is_of_pool: bool = False
+    """Whether the session belongs to `PoolSessions`, whose times are those of the wall clock."""
 
 
 class Sessions:
@@ -40,7 +44,7 @@ class Sessions:
     def __len__(self) -> int:
         return len(self._open)
 
-    def begin(self, role: str, now: float, user: User | None = None) -> str:
+    def begin(self, role: str, now: float, user: User | None = None, scheme: str = "http") -> str:
         """Start a session and return its id. At the limit, the least recently used session of the same role or
         user ends, so that nobody can sign others out.
         """
@@ -48,7 +52,7 @@ class Sessions:
         while len(own := [key for key, each in self._open.items() if each.role == role]) >= SESSIONS_MAX:
             self._end(min(own, key=lambda key: self._open[key].used_at))
         session_id = hashing.new_secret()
-        self._open[hashing.digest(session_id)] = Session(role, now, now, user=user)
+        self._open[hashing.digest(session_id)] = Session(role, now, now, user=user, scheme=scheme)
         return session_id
 
     def find(self, session_id: str, now: float) -> Session | None:

@@ -25,17 +25,20 @@ class UserViews(Views):
             Route("/account/users", self.add, methods=["POST"]),
             Route("/account/users/{name}", self.show, methods=["GET"]),
             Route("/account/users/{name}", self.change, methods=["POST"]),
+            Route("/account/users/{name}/reset", self.add_reset_link, methods=["POST"]),
             Route("/account/users/{name}/remove", self.remove, methods=["POST"]),
         ]
 
     async def show_all(self, request: Request, error: RalnodeError | None = None) -> Response:
         return self._page(request, "users.html", error, users=await _users(request))
 
-    async def show(self, request: Request, error: RalnodeError | None = None) -> Response:
+    async def show(
+        self, request: Request, error: RalnodeError | None = None, reset: Mapping[str, Any] | None = None
+    ) -> Response:
         user = next((each for each in await _users(request) if each["name"] == request.path_params["name"]), None)
         if user is None:
             raise NotFoundError("there is no such user")
-        return self._page(request, "user.html", error, user=user)
+        return self._page(request, "user.html", error, user=user, reset=reset)
 
     async def add(self, request: Request) -> Response:
         form: Form = request.state.form
@@ -54,6 +57,13 @@ class UserViews(Views):
             return _report(request, "changed", await node_of(request).command("user_set", params))
         except RalnodeError as error:
             return await self.show(request, error)
+
+    async def add_reset_link(self, request: Request) -> Response:
+        answer = await node_of(request).command("user_reset_link", request.path_params)
+        node_of(request).note(
+            "info", f"{request.state.who.name} created a reset link for {request.path_params['name']}"
+        )
+        return await self.show(request, reset=answer)
 
     async def remove(self, request: Request) -> Response:
         return _report(request, "removed", await node_of(request).command("user_remove", request.path_params))

@@ -19,14 +19,17 @@ from ralnode.api import Identity, NodeApi
 from ralnode.api.access import FULL_CONTROL, Grant, Right, User
 from ralnode.api.sockets import unmapped
 from ralnode.internal.reverse_proxy import is_proxied, prefix_of
-from ralnode_ui_web.accounts import SCOPES, Accounts, Token
+from ralnode_ui_web.accounts import SCOPES, Accounts, Token, wall_ms
 from ralnode_ui_web.bounds import FLASHES_MAX
 from ralnode_ui_web.options import WebOptions
+from ralnode_ui_web.pool_sessions import PoolSessions, may_be_remembered
 from ralnode_ui_web.sessions import Session, Sessions
 
 _VIEWER: Final = Grant(read=("",), rights=frozenset({Right.STATUS, Right.METRICS, Right.DIAGNOSTICS}))
 _ROLE_GRANTS: Final = {"admin": FULL_CONTROL, "viewer": _VIEWER}
 _ROLE_SCOPES: Final = {"admin": frozenset(SCOPES), "viewer": frozenset({"view", "metrics"})}
+_ADMIN_OVER_HTTP: Final = "An admin stays signed in only over HTTPS. This sign-in ends when you close the browser."
+_ONLY_HERE: Final = "This sign-in ends when you close the browser, or when this machine restarts."
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +52,8 @@ class Visitor:
     """Whether the pool has neither a shared password nor a user."""
     is_local: bool = False
     """Whether the request comes from this machine itself, and not through a proxy."""
+    is_in_clear: bool = False
+    """Whether the request has crossed a network unencrypted."""
 
     @property
     def is_signed_in(self) -> bool:
@@ -121,28 +126,46 @@ class Authenticator:
         accounts: Accounts,
         options: WebOptions,
         port: Callable[[], int],
-        identity: Identity | None = None,
+        identity: Identity,
     ) -> None:
         self._node = node
         self.accounts = accounts
-        self.sessions = Sessions(options.session_idle_seconds, options.session_seconds)
+        self.sessions = Sessions(*options.session_limits())
+        self._pool_sessions = PoolSessions(node, identity, accounts, options)
         self._options = options
         self._port = port
+
+    @property
+    def session_count(self) -> int:
+        return len(self.sessions) + len(self._pool_sessions)
+
+    @property
+    def remembered_seconds(self) -> int:
+        """The lifetime of the sign-in of a user who chose to stay signed in."""
+        return int(self._options.session_limits(is_remembered=True)[1])
+
+    async def resume(self, scope: Scope) -> None:
+        """Prepare `recognise` for a sign-in from another machine, or from before a restart. Raise RalnodeError if this
+        machine cannot tell now whether the sign-in is valid.
+        """
+        await self._pool_sessions.resume(self._sent_cookie(scope), wall_ms() / 1000)
 
     def recognise(self, scope: Scope) -> Visitor | None:
         """Return the visitor who sent a request, or None if it carries an unknown or expired token."""
         headers = Headers(scope=scope)
         address = unmapped((scope.get("client") or ("", 0))[0])
         is_local = _is_loopback(address) and not is_proxied(scope)
+        is_in_clear = scope["scheme"] != "https" and not is_local
         users = self._node.access.users()
         needs_password = not (self.accounts.roles or users)
-        visitor = Visitor(f"somebody at {address}", address, needs_password=needs_password, is_local=is_local)
+        visitor = Visitor(
+            f"somebody at {address}", address, needs_password=needs_password, is_local=is_local, is_in_clear=is_in_clear
+        )
         scheme, _, secret = headers.get("authorization", "").partition(" ")
         if scheme.lower() == "bearer":
             return self._with_token(visitor, secret.strip())
         self.sessions.end_revoked(users)
-        session_id = HTTPConnection(scope).cookies.get(self._cookie_name(scope), "")
-        session = self.sessions.find(session_id, time.monotonic()) if session_id else None
+        session = self._session_of(scope)
         if session is None:
             grant = self._anonymous_grant(visitor)
             return replace(visitor, grant=grant, scopes=frozenset({"view"} if grant.read else ()))
@@ -154,6 +177,13 @@ class Authenticator:
     async def follow_pool(self) -> None:
         """End the sessions that were revoked on any machine."""
         self.sessions.end_revoked(self._node.access.users())
+        await self._pool_sessions.follow(wall_ms() / 1000)
+
+    def _session_of(self, scope: Scope) -> Session | None:
+        """Return the session of a request's cookie, unless it began over the other scheme."""
+        cookie = self._sent_cookie(scope)
+        session = self.sessions.find(cookie, time.monotonic()) or self._pool_sessions.find(cookie, wall_ms() / 1000)
+        return session if session and session.scheme == scope["scheme"] else None
 
     def _with_token(self, visitor: Visitor, secret: str) -> Visitor | None:
         token = self.accounts.token(secret)
@@ -193,19 +223,38 @@ class Authenticator:
 
     def is_live(self, visitor: Visitor) -> bool:
         """Tell whether a visitor's running stream may continue, which it may unless the visitor's session has ended."""
-        return visitor.session is None or self.sessions.is_live(visitor.session, time.monotonic())
+        session = visitor.session
+        if session is not None and session.is_of_pool:
+            return not session.is_ended
+        return session is None or self.sessions.is_live(session, time.monotonic())
 
-    def sign_in(self, scope: Scope, role: str, user: User | None = None) -> str:
-        """Replace the browser's session with a new one, and return the Set-Cookie header for it."""
-        self.sign_out(scope)
-        return self._cookie(scope, self.sessions.begin(role, time.monotonic(), user))
+    async def sign_in(self, scope: Scope, role: str, user: User | None = None, *, remember: bool = False) -> str:
+        """Replace the browser's session with a new one, and return the Set-Cookie header for it.
 
-    def sign_out(self, scope: Scope) -> str:
+        With `remember`, a user's cookie outlives the browser. If that cannot be granted, the next page says so.
+        """
+        await self.sign_out(scope)
+        scheme, now = scope["scheme"], wall_ms() / 1000
+        is_remembered = remember and user is not None and may_be_remembered(user, scheme)
+        if user and (cookie := await self._pool_sessions.begin(user, scheme, now, is_remembered=is_remembered)):
+            session, notice = self._pool_sessions.find(cookie, now), _ADMIN_OVER_HTTP
+        else:
+            cookie, is_remembered = self.sessions.begin(role, time.monotonic(), user, scheme), False
+            session, notice = self.sessions.find(cookie, time.monotonic()), _ONLY_HERE
+        if session and remember and not is_remembered:
+            session.flashes.append(notice)
+        return self._cookie(scope, cookie, f"; Max-Age={self.remembered_seconds}" if is_remembered else "")
+
+    async def sign_out(self, scope: Scope) -> str:
         """End the browser's session, and return the Set-Cookie header that deletes the cookie."""
-        old = HTTPConnection(scope).cookies.get(self._cookie_name(scope), "")
-        if old:
-            self.sessions.end(old)
+        cookie = self._sent_cookie(scope)
+        self.sessions.end(cookie)
+        if not await self._pool_sessions.end(cookie):
+            self._node.note("warning", "a sign-out holds only on this machine, until it can store changes again")
         return self._cookie(scope, "", "; Max-Age=0")
+
+    def _sent_cookie(self, scope: Scope) -> str:
+        return HTTPConnection(scope).cookies.get(self._cookie_name(scope), "")
 
     def _cookie_name(self, scope: Scope) -> str:
         """Return the cookie's name. It includes the port, because browsers share cookies across ports and two nodes on

@@ -17,7 +17,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final, NamedTuple
 
-from ralnode.access import passwords, smb_passwords
+from ralnode.access import passwords, sign_ins, smb_passwords
 from ralnode.access.user_names import NAME_CHARS_MAX, is_user_name, normalize_name
 from ralnode.api import NotFoundError, RalnodeError, Tree, UsageError
 from ralnode.api.access import Grant, Right, User
@@ -147,8 +147,17 @@ class Users:
         await self._namespace.change(work)
         return user
 
-    async def change(self, name: str, password: str | None, change: RightsChange) -> tuple[User, Ended]:
-        """Change a user's rights, and the password unless it is None. Raise NotFoundError and UsageError."""
+    async def change(
+        self,
+        name: str,
+        password: str | None,
+        change: RightsChange,
+        precondition: Callable[[ReadTransaction], object] | None = None,
+    ) -> tuple[User, Ended]:
+        """Change a user's rights, and the password unless it is None. Raise NotFoundError and UsageError.
+
+        `precondition` runs within the change, and refuses it by raising an error.
+        """
         change = await self._resolved(change)
         _changed_grant(name, self.named(name).grant, change)  # refuse a bad change before any folder is made
         password_hash = None if password is None else await self._hash(password)
@@ -156,12 +165,15 @@ class Users:
         machines = smb_passwords.trusted_machines(self._engine)
 
         def work(batch: WriteBatch) -> tuple[User, Ended]:
+            if precondition is not None:
+                precondition(ReadTransaction(batch.table))
             # A machine that was cut off may have made keys with a right that was already revoked. They must not revive.
             _delete_disallowed(batch)
             old = rows.require_user(rows.users_in(batch.table), normalize_name(name))
             grant = _changed_grant(name, old.grant, change)
             user = replace(old, grant=grant, password_hash=password_hash or old.password_hash)
             rows.write_user(batch, user)
+            _end_revoked_sign_ins(batch, old)
             if password is not None:
                 smb_passwords.write_hashes(batch, user, password, machines)
             return user, _delete_disallowed(batch)
@@ -174,6 +186,7 @@ class Users:
         def work(batch: WriteBatch) -> tuple[User, Ended]:
             user = rows.require_user(rows.users_in(batch.table), normalize_name(name))
             rows.delete_user(batch, user)
+            _end_revoked_sign_ins(batch, user)
             smb_passwords.delete_stale_hashes(batch)
             return user, _delete_disallowed(batch)
 
@@ -265,6 +278,15 @@ def _changed_grant(name: str, old: Grant, change: RightsChange) -> Grant:
     if len(new.read) + len(new.write) > FOLDERS_MAX:
         raise UsageError(f"a user can have at most {FOLDERS_MAX} folders. Nothing was changed")
     return new
+
+
+def _end_revoked_sign_ins(batch: WriteBatch, old: User) -> None:
+    """End the sign-ins and the reset link of a user who was removed, has a new password, or has lost a right."""
+    users = rows.users_in(batch.table)
+    if not old.is_still_valid(users):
+        sign_ins.end_sign_ins(batch, old.id)
+        # Whoever had an admin's account may have made links for other users.
+        sign_ins.end_reset_links(batch, "" if old.grant.has(Right.ADMIN) else old.id)
 
 
 def _delete_disallowed(batch: WriteBatch) -> Ended:

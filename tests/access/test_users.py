@@ -223,3 +223,22 @@ async def test_guesses_are_limited_but_a_device_with_an_old_password_locks_nobod
             assert (await house.browser().post("/s/unlock", {"link": "no link"})).status == 303
         form = {"link": (await house.link("own", password=PASSWORD))[3:], "password": "a guess"}
         assert {(await house.browser().post("/s/unlock", form)).status for _ in range(10)} == {401, 429}
+
+
+async def test_a_name_with_an_accent_works_in_any_spelling_at_every_entrance(house):
+    await house.add_user("zoe", write=["other"])
+    await house.key("phone", "read", folder="other", user="zoe")
+    await house.add_user("Zoe\u0308", write=["own"])
+    for name in ("ZOË", "zoe\u0308"):
+        assert "zoë" in (await (await house.sign_in(name)).get("/account")).text
+        assert (await house.webdav(name, PASSWORD, "PUT", "/own/a", b"a")).status in (201, 204)
+    zoe = await house.sign_in("Zoë")
+    made = await zoe.post("/account/keys", {"name": "phone", "scope": "read", "folder": "own"})
+    (key,) = (each for each in house.node.api.program_keys().values() if each.user == "zoë")
+    assert key.name in made.text and (await house.s3(key.name, key.secret, "GET", "/own/a")).body == b"a"
+    await house.add_user("ilk", write=["own"])
+    for name in ("\u0131lk", "\uff41dmin", "zo\u200be", "zo e", "\u0308a", "a%u"):
+        with pytest.raises(RalnodeError, match=r"already|cannot be a user's name"):
+            await house.add_user(name, write=["own"])
+    assert (await (await page_of(house.node)).post("/account/users/zo%C3%AB/remove")).status == 303
+    assert await status(zoe) == 401

@@ -15,6 +15,7 @@ from ralnode.cli.context import node_client
 from ralnode.cli.password_input import read_password
 from ralnode.cli.text import clean
 from ralnode.control.protocol.answers import PageAnswer
+from ralnode.core.clear_text import clear_text_notes
 
 _OLDER_VERSIONS: Final = "0.1."
 """The version prefix of nodes that know only their own password, not the pool's."""
@@ -54,6 +55,8 @@ def _format(answer: PageAnswer, role: str, older: list[str], *, removed: bool) -
         if removed
         else "It opens the page of every machine in the pool, from your whole network.",
     ]
+    if not removed:
+        lines += clear_text_notes(answer.page_url)
     if older:
         lines.append(f"Not yet on {', '.join(older)}: upgrade ralnode there.")
     return Text("\n".join(map(clean, lines)))

@@ -16,7 +16,8 @@ from ralnode.cli.context import node_client
 from ralnode.cli.option_checks import refuse_given, refuse_together
 from ralnode.cli.password_input import read_password
 from ralnode.cli.table import grid
-from ralnode.control.protocol.users import UserAnswer, UserLine, UsersAnswer
+from ralnode.cli.text import clean
+from ralnode.control.protocol.users import ResetLinkAnswer, UserAnswer, UserLine, UsersAnswer
 
 _OPTIONS: Final = ("--write", "--read", "--revoke", "--admin", "--password", "--password-stdin")
 
@@ -25,7 +26,9 @@ def command(
     ctx: typer.Context,
     words: Annotated[
         list[str] | None,
-        typer.Argument(metavar="[add NAME | list | set NAME | remove NAME]", help="What to do.", show_default="list"),
+        typer.Argument(
+            metavar="[add NAME | list | set NAME | reset NAME | remove NAME]", help="What to do.", show_default="list"
+        ),
     ] = None,
     write: Annotated[
         list[str] | None,
@@ -45,7 +48,8 @@ def command(
 ) -> None:
     """A user signs in to the page and to WebDAV with one name and password, on any machine, and sees only their own
     folders. Repeat an option for several folders; / is the whole pool. `set` changes only what you name. Taking a right
-    away ends the user's sessions, and the keys and links that needed it.
+    away ends the user's sessions, and the keys and links that needed it. `reset` prints a link with which the user
+    chooses a new password.
 
     \b
     Examples:
@@ -53,6 +57,7 @@ def command(
       ralnode user add parent --admin --password-stdin < password-file
       ralnode user set teen --write homework --revoke photos
       ralnode user set teen --password
+      ralnode user reset teen
       ralnode user remove teen
     """
     params: dict[str, Any] = {"read": read or [], "write": write or []} | ({} if admin is None else {"admin": admin})
@@ -72,20 +77,30 @@ def command(
         case ["list"]:
             refuse_given(ctx, *_OPTIONS, because="only add and set take options")
             ask_and_show(ctx, UsersAnswer, "user_list", {}, lambda answer: _format_users(answer.users))
+        case ["reset", name]:
+            refuse_given(ctx, *_OPTIONS, because="the user chooses the password, and the rights stay")
+            ask_and_show(ctx, ResetLinkAnswer, "user_reset_link", {"name": name}, _format_reset_link)
         case ["remove", name]:
             refuse_given(ctx, *_OPTIONS, because="remove ends the whole account (see `user set --revoke`)")
             ask_and_show(ctx, UserAnswer, "user_remove", {"name": name}, _format_removal)
         case _:
-            raise UsageError("say one of: add NAME, list, set NAME, remove NAME")
+            raise UsageError("say one of: add NAME, list, set NAME, reset NAME, remove NAME")
 
 
 def _new_password(ctx: typer.Context, name: str, *, from_stdin: bool) -> str:
     node_client(ctx).command("user_list")  # fail before the prompt if no node answers
-    return read_password(ascii(name), from_stdin=from_stdin)
+    return read_password(repr(name), from_stdin=from_stdin)
 
 
 def _format_change(answer: UserAnswer, verb: str) -> RenderableType:
     return Group(plain(f"{verb} the user {answer.user.name}."), _format_users([answer.user]), *map(plain, answer.notes))
+
+
+def _format_reset_link(answer: ResetLinkAnswer) -> RenderableType:
+    """Print the notes to standard error, and return only the link, which scripts read."""
+    for note in answer.notes:
+        typer.echo(clean(note), err=True)
+    return plain(answer.url)
 
 
 def _format_removal(answer: UserAnswer) -> RenderableType:

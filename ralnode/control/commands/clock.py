@@ -10,7 +10,9 @@ from ralnode.api import RefusedError
 from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
+from ralnode.control.protocol.answers import DoneAnswer
 from ralnode.control.protocol.clock import ClockAnswer, ClockParams
+from ralnode.control.protocol.parameters import Nothing
 from ralnode.core.clock import clock
 from ralnode.namespace.write import date_repair
 
@@ -29,6 +31,13 @@ async def show_or_confirm(node: ControlAccess, params: ClockParams) -> ClockAnsw
     await node.admin.confirm_time()
     node.log_event("info", "the owner has confirmed this machine's clock")
     return replace(await _describe(node), future_count=before.future_count, expiring_count=before.expiring_count)
+
+
+@command("clock_check", from_peer=False, from_page=True)
+async def check(node: ControlAccess, _params: Nothing) -> DoneAnswer:
+    """Raise RefusedError while this machine's clock is wrong. Unlike `clock`, this reads nothing from the disk."""
+    node.check_clock()
+    return DoneAnswer(node.engine.me.name)
 
 
 async def _describe(node: ControlAccess) -> ClockAnswer:

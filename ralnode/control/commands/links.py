@@ -23,6 +23,7 @@ from ralnode.control.protocol.links import (
     RemovedLinkAnswer,
     RemoveLinkParams,
 )
+from ralnode.core.clear_text import clear_text_notes
 from ralnode.core.clock import clock
 from ralnode.core.config.addresses import is_loopback
 
@@ -53,6 +54,8 @@ async def add(node: ControlAccess, params: AddLinkParams) -> NewLinkAnswer:
     node.log_event("info", f"the link {link.id} shares {link.path}")
     host = urlsplit(page_url).hostname or ""
     warning = _LOOPBACK.format(host=host) if is_loopback(host) else ""
+    if params.password and not warning:
+        warning = " ".join(clear_text_notes(page_url))
     return NewLinkAnswer(link.id, link.path, link.expires_unix_ms, f"{page_url.rstrip('/')}/s/{secret}", warning)
 
 

@@ -1,4 +1,4 @@
-"""Handles the control commands `user_add`, `user_list`, `user_set` and `user_remove`, for `ralnode user` and the page.
+"""Handles the control commands `user_*`, for `ralnode user` and the page.
 
 An admin can read the pool's secret, so peers may not send these commands. access/users.py does the work.
 """
@@ -6,24 +6,32 @@ An admin can read the pool's secret, so peers may not send these commands. acces
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from typing import Any, Final
 
+from ralnode.access import reset_links
 from ralnode.access.users import Ended, RightsChange
-from ralnode.api import UsageError
+from ralnode.api import NotFoundError, UsageError
 from ralnode.api.access import Right, User
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
-from ralnode.control.commands.mutations import page_of
+from ralnode.control.commands.mutations import NO_PAGE, page_of
 from ralnode.control.commands.revocation import describe_unreached
 from ralnode.control.protocol import parameters
 from ralnode.control.protocol.users import (
     AddUserParams,
     RemoveUserParams,
+    ResetAnswer,
+    ResetLinkAnswer,
+    ResetLinkParams,
+    ResetParams,
     SetUserParams,
     UserAnswer,
     UserLine,
     UsersAnswer,
 )
+from ralnode.core.clear_text import clear_text_notes
+from ralnode.core.clock import clock
 
 _FIRST_USER: Final = (
     "From now on the page always asks for a sign-in, and /metrics needs a key, also on its own machine."
@@ -51,6 +59,7 @@ async def add(node: ControlAccess, params: AddUserParams) -> UserAnswer:
         )
         notes += [_VIEWER] if "viewer" in shown.get("accounts", ()) else []
     notes += [_SHARED_WITH_LAN] if node.readers() == "lan" else []
+    notes += _clear_text_notes(node)
     return UserAnswer(await _line_of(node, user), notes=tuple(notes))
 
 
@@ -73,6 +82,8 @@ async def set_user(node: ControlAccess, params: SetUserParams) -> UserAnswer:
         notes.append(_FORMER_ADMIN.format(name=user.name))
     readable = (each for each in params.revoke if user.grant.may_read(each.strip("/")))
     notes += (f"A folder above {each} still gives {user.name} access to it." for each in readable)
+    if params.password is not None:
+        notes += _clear_text_notes(node)
     return UserAnswer(await _line_of(node, user), *ended, tuple(notes))
 
 
@@ -85,6 +96,42 @@ async def remove(node: ControlAccess, params: RemoveUserParams) -> UserAnswer:
     if user.grant.has(Right.ADMIN):
         notes.append(_FORMER_ADMIN.format(name=user.name))
     return UserAnswer(await _line_of(node, user), *ended, tuple(notes))
+
+
+@command("user_reset_link", from_peer=False, from_page=True)
+async def add_reset_link(node: ControlAccess, params: ResetLinkParams) -> ResetLinkAnswer:
+    user, page_url = node.users.named(params.name), _page_url(node)
+    if not page_url:
+        raise NotFoundError(NO_PAGE)
+    code, expires_ms = await reset_links.add_link(node.namespace, node.identity, user, clock().unix_ms)
+    node.log_event("info", f"the user {user.name} has a new reset link")
+    advice = (
+        f"Give this link only to {user.name}. It works once, within {reset_links.RESET_HOURS} hours, and replaces any "
+        "earlier link. The old password works until the link is used."
+    )
+    url = f"{page_url.rstrip('/')}/sign-in/reset?code={code}"
+    return ResetLinkAnswer(user.name, url, expires_ms, (advice, *_clear_text_notes(node)))
+
+
+@command("user_reset", from_peer=False, from_page=True)
+async def reset_password(node: ControlAccess, params: ResetParams) -> ResetAnswer:
+    find_user = partial(
+        reset_links.user_of_link, identity=node.identity, code=params.code[:200], now_ms=clock().unix_ms
+    )
+    user = await node.namespace.read(find_user)
+    if params.password is not None:
+        await node.users.change(user.name, params.password, RightsChange(), precondition=find_user)
+        node.log_event("info", f"the user {user.name} chose a password through a reset link")
+    return ResetAnswer(user.name)
+
+
+def _page_url(node: ControlAccess) -> str:
+    page = page_of(node)
+    return getattr(page, "public_url", "") or getattr(page, "url", "")
+
+
+def _clear_text_notes(node: ControlAccess) -> list[str]:
+    return clear_text_notes(_page_url(node), opens_webdav=any(each.name == "webdav" for each in node.gateways))
 
 
 async def _refresh_page(node: ControlAccess) -> Mapping[str, Any]:

@@ -55,3 +55,31 @@ class UserAnswer:
     ended_link_count: int = 0
     notes: tuple[str, ...] = ()
     """Sentences on the consequences of the change."""
+
+
+@dataclass(frozen=True, slots=True)
+class ResetLinkParams:
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
+class ResetLinkAnswer:
+    """A link with which a user chooses a new password. It is shown only this once."""
+
+    name: str
+    url: str = field(repr=False)
+    expires_unix_ms: int
+    notes: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class ResetParams:
+    """The use of a reset link. Without a password, the link is only checked."""
+
+    code: str = field(repr=False)
+    password: str | None = field(default=None, repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class ResetAnswer:
+    name: str

@@ -1,0 +1,17 @@
+"""Words the warning of the commands that set a password which will cross the network unencrypted."""
+
+from __future__ import annotations
+
+from urllib.parse import urlsplit
+
+from ralnode.core.config.addresses import is_loopback
+
+
+def clear_text_notes(page_url: str, *, opens_webdav: bool = False) -> list[str]:
+    """Return the warning for a password that is typed at this address, or no sentence if nobody can overhear it."""
+    address = urlsplit(page_url)
+    if not address.hostname or is_loopback(address.hostname):
+        return []
+    if address.scheme == "http":
+        return ["At an http:// address, the password crosses your network unencrypted. See `ralnode https --help`."]
+    return ["At WebDAV's http:// address, the password crosses your network unencrypted."] if opens_webdav else []
