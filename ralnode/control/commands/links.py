@@ -29,7 +29,7 @@ from ralnode.core.config.addresses import is_loopback
 
 _LOOPBACK: Final = (
     "This link works only on this machine, because the status page listens only there. To open the page to your network, "
-    "run `ralnode password`, and check that no listen_host in the configuration names a loopback address. "
+    "run `ralnode user add NAME --admin`, and check that no listen_host in the configuration names a loopback address. "
     "Then put this machine's address into the link in place of {host}."
 )
 """The warning that comes with a new link if the status page listens only on a loopback address."""
