@@ -14,4 +14,4 @@ def clear_text_notes(page_url: str, *, opens_webdav: bool = False) -> list[str]:
         return []
     if address.scheme == "http":
         return ["At an http:// address, the password crosses your network unencrypted. See `ralnode https --help`."]
-    return ["At WebDAV's http:// address, the password crosses your network unencrypted."] if opens_webdav else []
+    return ["At an http:// address, such as WebDAV's, the password travels unencrypted."] if opens_webdav else []

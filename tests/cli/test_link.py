@@ -32,7 +32,7 @@ def test_a_link_is_made_listed_and_revoked(node: CliNode) -> None:
     (node.folder / "notes").write_text("hello")
     node.cli.ok("add", "notes")
     made = node.cli.ok("link", "add", "notes", "--expires", "2h")
-    assert "only on this machine" in made.err and "ralnode password" in made.err
+    assert "only on this machine" in made.err and "ralnode user add" in made.err
     assert download(made.out.strip()) == (200, b"hello")
     (line,) = node.cli.ok("link", "list", "--json").json["links"]
     assert (line["path"], line["expires_unix_ms"] - line["created_unix_ms"]) == ("notes", 7_200_000)
