@@ -254,6 +254,8 @@ class Authenticator:
         return self._cookie(scope, "", "; Max-Age=0")
 
     def _sent_cookie(self, scope: Scope) -> str:
+        if scope.get("path") == "/healthz":  # open pages poll this, which must not keep an idle session alive
+            return ""
         return HTTPConnection(scope).cookies.get(self._cookie_name(scope), "")
 
     def _cookie_name(self, scope: Scope) -> str:

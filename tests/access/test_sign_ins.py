@@ -79,7 +79,8 @@ async def test_a_sign_in_and_a_sign_out_hold_on_another_machine(tmp_path):
         assert not await admits(attic, cookie) and not await rows_of(attic)
 
 
-async def test_the_lifetime_depends_on_the_box_the_scheme_and_the_right(tmp_path, set_hours_ahead):
+async def test_the_lifetime_depends_on_the_box_the_scheme_and_the_right(tmp_path, set_hours_ahead, monkeypatch):
+    monkeypatch.setattr("ralnode.access.attempt_limit.ATTEMPTS_PER_MINUTE", 100)
     async with household(Home(tmp_path), settings=PROXY) as house:
         await house.add_user("teen", write=["own"])
         await house.add_user("parent", admin=True)
@@ -109,6 +110,7 @@ async def test_configured_limits_hold_across_a_restart_and_no_sign_in_is_rewritt
         before = await rows_of(house)
         set_hours_ahead(1.5)
         assert await admits(house, busy)
+        await browser_with(house, idle).get("/healthz")
         await follow(house)
         assert before.items() <= (await rows_of(house)).items()
     set_hours_ahead(3)
