@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from dataclasses import replace
 from typing import Any, Concatenate, Final, ParamSpec, TypeVar
 
-from ralnode.api import Item, NotFoundError, PoolTree, RalnodeError, Staged
+from ralnode.api import FileVersion, Item, NotFoundError, PoolTree, RalnodeError, Staged
 from ralnode.api.access import Grant
 from ralnode.api.damaged import PAGE_FILES_MAX, DamagedPage
 from ralnode.api.finding import FolderSize, FoundPage, Search
@@ -213,8 +213,12 @@ class ConfinedTree:
         return replace(found, versions=tuple(versions))
 
     @_redacting
-    async def trash(self, folder: str = "", limit: int = 1000) -> TrashAnswer:
-        answers = [await self._tree.trash(each, limit) for each in await self._readable_folders(folder)]
+    async def timeline(self, path: str) -> Sequence[FileVersion]:
+        return await self._tree.timeline(await self.check_readable(path))
+
+    @_redacting
+    async def trash(self, folder: str = "", limit: int = 1000, words: str = "") -> TrashAnswer:
+        answers = [await self._tree.trash(each, limit, words) for each in await self._readable_folders(folder)]
         answers = [each for each in answers if self._may_read(each.path)]
         deleted = (line for each in answers for line in each.deleted if self._may_read(line.path))
         latest = sorted(deleted, key=lambda line: -line.deleted_unix_ms)[:limit]
