@@ -23,7 +23,9 @@ a failed request, so that the mount can try again, unless the error is ESTALE. T
 """
 HOLES: Final = "holes"
 """With this feature, the mount may send `FindHoles` and `Commit.holes`, and entries have `hole_bytes`."""
-FEATURES: Final[tuple[str, ...]] = (RESERVATIONS, HOLES)
+SPELLINGS: Final = "spellings"
+"""With this feature, the mount may send `FindSpellings`."""
+FEATURES: Final[tuple[str, ...]] = (RESERVATIONS, HOLES, SPELLINGS)
 """The names of the additions to version 1 that this release understands."""
 SOCKET_ROUTE: Final = "/v1/mount"
 """The route of the control socket that makes the node listen for mounts. It answers with `VERSION`."""
@@ -137,6 +139,14 @@ class Welcome(NamedTuple):
 @dataclass(frozen=True, slots=True)
 class Stat:
     """Asks for the entry at a path, or null. A `time_ms` other than 0 selects the state at that time."""
+
+    path: str
+    time_ms: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class FindSpellings:
+    """Asks for the entries whose names differ from the last one of a path at most in case or normalisation."""
 
     path: str
     time_ms: int = 0
@@ -396,8 +406,10 @@ def feature_of(request: object) -> str | None:
     """Return the feature without which a node would refuse or misread a request, or None."""
     if isinstance(request, Reserve | Reclaim | Report) or (isinstance(request, Remove) and request.draft):
         return RESERVATIONS
+    if isinstance(request, FindSpellings):
+        return SPELLINGS
     return HOLES if isinstance(request, FindHoles) or (isinstance(request, Commit) and request.holes) else None
 
 
-QUERIES: Final = (Hello, Stat, List, Read, FindHoles, Space, SnapshotTimes, Pin, Report)
+QUERIES: Final = (Hello, Stat, FindSpellings, List, Read, FindHoles, Space, SnapshotTimes, Pin, Report)
 CHANGES: Final = (Make, SetAttributes, TouchFolder, Remove, Rename, Reserve, Reclaim, Stage, Commit, Abort)

@@ -23,6 +23,7 @@ REQUESTS = [line["request"] for line in RECORDING if "request" in line]
 ADDITIONS = {
     "reservations": {"Reserve", "Reclaim", "Report", "Remove.draft", "Stage.superseded", "Commit.rewritten_bytes"},
     "holes": {"FindHoles", "Commit.holes"},
+    "spellings": {"FindSpellings"},
 }
 """The requests and fields that each name in `messages.FEATURES` stands for, as a set of `Request` or `Request.field`."""
 

@@ -325,6 +325,10 @@ class Editor:
         """Return the drafts of all files with uncommitted changes, for a new connection."""
         return tuple(state.content.as_open_draft(inode.path()) for inode, state in self._uncommitted.items())
 
+    def uncommitted_names(self, folder: Inode) -> list[str]:
+        """Return the names of a folder's files that have uncommitted changes, and that the node may therefore lack."""
+        return [inode.entry.name for inode in self._uncommitted if inode.parent is folder and inode.is_current]
+
     def bases(self) -> set[bytes]:
         """Return the roots of the versions on which uncommitted changes rest."""
         return {inode.entry.root for inode in self._uncommitted}

@@ -49,6 +49,7 @@ class Edits:
         "content",
         "created_at",
         "has_unstored_time",
+        "is_setting_acl",
         "leaves_changed_in_save",
         "lock",
         "lost_errno",
@@ -65,6 +66,8 @@ class Edits:
         """The changes that are not committed yet, if there are any."""
         self.has_unstored_time = False
         """Whether a folder's modification time is newer here than in the pool; see folder_times.py."""
+        self.is_setting_acl = False
+        """Whether the next chmod by Samba stands for an ACL; see samba.py."""
         self.lost_errno = 0
         """The error with which the uncommitted changes were lost, if they were. The inode is of no use afterwards."""
         self.open_count = 0

@@ -98,13 +98,13 @@ class MetadataHandlers:
         if (value := xattrs.get(_xattr_name(name))) is None:
             raise refusal(errno.ENODATA)
         try:
-            return _fitted(base64.b64decode(value), size_max)
+            return fitted(base64.b64decode(value), size_max)
         except ValueError:
             raise refusal(errno.EIO) from None
 
     def listxattr(self, request: Request, size_max: int) -> bytes:
         names = (name.encode("latin-1", "replace") for name in self.inodes[request.inode_id].entry.attributes.xattrs)
-        return _fitted(b"".join(name + b"\0" for name in names if name.startswith(_XATTR_PREFIX)), size_max)
+        return fitted(b"".join(name + b"\0" for name in names if name.startswith(_XATTR_PREFIX)), size_max)
 
     async def setxattr(self, request: Request, flags: int, raw_name: bytes, value: bytes) -> None:
         await self._change_xattr(request, _xattr_name(raw_name), base64.b64encode(value).decode(), flags)
@@ -152,7 +152,7 @@ def _xattr_name(raw: bytes) -> str:
     return raw.decode("latin-1")
 
 
-def _fitted(value: bytes, size_max: int) -> bytes:
+def fitted(value: bytes, size_max: int) -> bytes:
     """Return the answer for a value that must fit a buffer. A `size_max` of 0 asks for its size."""
     if not size_max:
         return abi.SIZE_OUT.pack(len(value))

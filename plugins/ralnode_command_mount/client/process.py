@@ -32,6 +32,7 @@ from ralnode_command_mount.client.names import NameHandlers
 from ralnode_command_mount.client.presentation import Presentation
 from ralnode_command_mount.client.reader import ContentReader
 from ralnode_command_mount.client.reports import Reports
+from ralnode_command_mount.client.samba import SambaHandlers
 from ralnode_command_mount.fuse import abi, device
 from ralnode_command_mount.fuse.session import Handler, Session
 from ralnode_command_mount.guard import Guard
@@ -105,12 +106,10 @@ class FileSystem:
         node.list_drafts = self._editor.open_drafts
         names = NameHandlers(node, inodes, self._editor, self._folder_times, presentation)
         self._files = FileHandlers(inodes, self._editor, reader, names, presentation, reports, session)
-        parts = (
-            names,
-            self._files,
-            MetadataHandlers(node, inodes, self._editor, names, self._files, presentation),
-            ListingHandlers(node, inodes, presentation),
-        )
+        metadata = MetadataHandlers(node, inodes, self._editor, names, self._files, presentation)
+        parts = [names, self._files, metadata, ListingHandlers(node, inodes, presentation)]
+        if presentation.is_for_smb:
+            parts.append(SambaHandlers(metadata))  # the last handler of a request counts
         self.handlers: dict[str, Handler] = {
             each.name: getattr(part, each.name)
             for each in abi.OPERATIONS.values()

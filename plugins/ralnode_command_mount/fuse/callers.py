@@ -1,6 +1,6 @@
-"""Finds out whether the program that waits for a request has been killed.
+"""Finds out which program waits for a request, and whether it has been killed.
 
-The kernel cannot end such a program before it has the answer. Its INTERRUPT request does not help: it is sent for every
+The kernel cannot end a killed program before it has the answer. Its INTERRUPT request does not help: it is sent for every
 signal, although programs do not expect EINTR from a file, and only once, so a later `kill -9` would go unnoticed.
 """
 
@@ -25,3 +25,11 @@ def is_killed(thread_id: int) -> bool:
         return bool(int(fields[_FLAGS_FIELD]) & _KILLED_FLAG or int(fields[_PENDING_FIELD]) & _SIGKILL_MASK)
     except (OSError, ValueError, IndexError):
         return False
+
+
+def program_name(thread_id: int) -> bytes:
+    """Return the name that `ps` shows for a thread, or nothing if this process cannot see it. This never waits."""
+    try:
+        return Path(f"/proc/{thread_id}/comm").read_bytes().rstrip(b"\n")
+    except OSError:
+        return b""

@@ -9,13 +9,15 @@ from typing import Any, Final
 from ralnode.api.paths import check_path
 from ralnode.files.tree.access import check_not_hidden
 from ralnode.internal.extension import NodeAccess
-from ralnode.namespace.model.rows import Kind, folders_above, joined
+from ralnode.namespace.model.encodings import HIDDEN
+from ralnode.namespace.model.rows import Kind, folders_above, joined, split
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode_command_mount import messages
 from ralnode_command_mount.node.attributes import entry_of_row
 from ralnode_command_mount.node.mounted_folder import MountedFolder
 from ralnode_command_mount.node.ranges import Ranges
 from ralnode_command_mount.node.snapshots import Snapshots, change_times
+from ralnode_command_mount.spellings import find_spellings, fold
 
 _PAGE_ENTRIES: Final = 500
 
@@ -60,6 +62,17 @@ class Queries:
             found = await self._namespace.read(lambda txn: txn.stat(request.path))
         return None if found is None else entry_of_row(found.name, found.row).to_wire(self.features)
 
+    async def find_spellings(self, request: messages.FindSpellings) -> list[Any]:
+        if request.path == self._top.path:
+            raise OSError(errno.EINVAL, "other spellings of the mounted folder lie outside the mount")
+        if request.time_ms:
+            folder, name = split(request.path)
+            entries, folded = await self._snapshots.list_folder(folder, request.time_ms), fold(name)
+            return [entry.to_wire() for entry in entries.values() if fold(entry.name) == folded]
+        await self._namespace.expander.expand_above(request.path)
+        found = await self._namespace.read(partial(_spellings, path=request.path))
+        return [entry_of_row(each.name, each.row).to_wire(self.features) for each in found]
+
     async def list_page(self, request: messages.List) -> list[Any]:
         """Return a page of a folder. Raise OSError if the folder has gone, also between two pages."""
         if request.time_ms:
@@ -99,6 +112,25 @@ def _stat(txn: ReadTransaction, path: str) -> tuple[DirEntry | None, bool]:
         if (kind := txn.table.kind_at(path)) is not None:
             return None, kind is Kind.DAG
     return None, False
+
+
+def _spellings(txn: ReadTransaction, path: str) -> list[DirEntry]:
+    """Return the entries that have some spelling of a path's last name. A folder without a row is found by its content."""
+    folder, name = split(path)
+    prefix = f"{folder}/" if folder else ""
+
+    def seek_name(start: str) -> str | None:
+        query = "SELECT shown FROM rows WHERE parent = ? AND shown >= ? ORDER BY shown LIMIT 1"
+        found = txn.table.db.execute(query, (folder, start)).fetchone()
+        return found[0] if found else None
+
+    def seek_parent(start: str) -> str | None:
+        query = "SELECT parent FROM rows WHERE shown IS NOT NULL AND parent >= ? ORDER BY parent LIMIT 1"
+        found = txn.table.db.execute(query, (prefix + start,)).fetchone()
+        return found[0].removeprefix(prefix) if found and found[0].startswith(prefix) else None
+
+    paths = {prefix + each for seek in (seek_name, seek_parent) for each in find_spellings(name, seek)}
+    return [entry for each in sorted(paths) if not each.startswith(HIDDEN) and (entry := txn.stat(each))]
 
 
 def _page(txn: ReadTransaction, folder: str, start: str, features: tuple[str, ...]) -> list[Any] | None:

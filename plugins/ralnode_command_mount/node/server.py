@@ -90,6 +90,7 @@ class MountConnection(FrameProtocol):
         changes = Changes(server.node, history)
         self._handlers: dict[type, Callable[[Any], Awaitable[Any]]] = {
             messages.Stat: queries.stat,
+            messages.FindSpellings: queries.find_spellings,
             messages.List: queries.list_page,
             messages.Space: partial(measure_space, server.node),
             messages.FindHoles: self._drafts.find_holes,
