@@ -14,7 +14,7 @@ from typing import Final
 
 from ralnode.api import NO_FACTS, Facts, UsageError
 from ralnode.namespace.model.mount_history import MARK as MOUNT_VERSION
-from ralnode.namespace.model.rows import AMENDMENT, Content, Kind, Row, decode_facts, encode_facts
+from ralnode.namespace.model.rows import AMENDMENT, LARGE, Content, Kind, Row, decode_facts, encode_facts
 
 
 class Write(IntEnum):
@@ -65,6 +65,7 @@ SURVIVAL: Final = {
     "posix device":   (DROP,      NEW,  NEW,    NEW,     KEEP),
     "posix ns":       (NEW,       NEW,  NEW,    NEW,     NEW),   # a part of the date
     XATTR:            (KEEP,      NEW,  KEEP,   NEW,     KEEP),
+    LARGE:            (KEEP,      NEW,  KEEP,   NEW,     KEEP),
     _PROPERTIES:      (KEEP,      NEW,  KEEP,   NEW,     KEEP),  # an empty value removes them
     PATCH:            (DROP,      NEW,  NEW,    NEW,     KEEP),
     HOLE_BYTES:       (DROP,      NEW,  NEW,    NEW,     KEEP),

@@ -19,7 +19,16 @@ from typing import Final, NamedTuple
 from ralnode.api import Facts
 from ralnode.engine.encoding import dagcbor, fields
 from ralnode.namespace.model.encodings import HIDE_MARKER_ROW, HIDE_MARKERS
-from ralnode.namespace.model.rows import FACTS_BYTES_MAX, WRITER_BYTES, Dot, Row, clamp_time, encode_facts, split
+from ralnode.namespace.model.rows import (
+    WRITER_BYTES,
+    Dot,
+    Row,
+    clamp_time,
+    decode_facts,
+    encode_facts,
+    facts_limit_bytes,
+    split,
+)
 from ralnode.namespace.model.table import Table
 
 MARKED_ROW_EXISTS: Final = (
@@ -65,7 +74,7 @@ def with_original(facts: bytes, original: Original, born: int) -> bytes:
     """
     values = fields.array(dagcbor.decode(facts), "facts")[: len(_NO_FACTS)] if facts else []
     found = dagcbor.encode([*values, *_NO_FACTS[len(values) :], [born, *original.id, original.born]])
-    return found if len(found) <= FACTS_BYTES_MAX else facts
+    return found if len(found) <= facts_limit_bytes(decode_facts(facts)) else facts
 
 
 def marker_path(row: Dot, parts: str) -> str:

@@ -44,6 +44,11 @@ AHEAD_MS_MAX: Final = KEEP_MS - STALE_MS
 """The most by which the trash date may be ahead of the real date. Release 636bb0d advances it to make room."""
 
 FACTS_BYTES_MAX: Final = 2048
+LARGE: Final = "large facts"
+"""The metadata name that raises the limit of a row's facts to `LARGE_FACTS_BYTES_MAX`. Release 0.3.0 rejects such a row,
+so a mount adds the name only while the feature `LARGE_FACTS` is active. It then stays with the extended attributes.
+"""
+LARGE_FACTS_BYTES_MAX: Final = 18 * 1024
 ORIGIN_BYTES_MAX: Final = 8192
 AMENDMENT: Final = "amendment of"
 """The name of the pair that amendments.py adds to facts. It describes one row, so `decode_facts` leaves it out."""
@@ -93,6 +98,11 @@ def clamp_time(unix_ms: int) -> int:
     return min(max(unix_ms, -62_135_596_800_000), 253_402_300_799_000)
 
 
+def facts_limit_bytes(facts: Facts) -> int:
+    """Return the size that these facts may have when they are encoded."""
+    return LARGE_FACTS_BYTES_MAX if LARGE in facts.meta else FACTS_BYTES_MAX
+
+
 def encode_facts(facts: Facts, *, is_folder: bool = False) -> bytes:
     """Encode facts for a row, leaving out the usual mode (644 or 755). Raises ValueError if they are too large."""
     mtime_ms, meta = clamp_time(facts.mtime_ms), [[name, value] for name, value in sorted(facts.meta.items())]
@@ -102,8 +112,8 @@ def encode_facts(facts: Facts, *, is_folder: bool = False) -> bytes:
     elif not any(values[1:]):
         return encode_mtime_facts(mtime_ms)
     data = dagcbor.encode(values)
-    if len(data) > FACTS_BYTES_MAX:
-        raise ValueError(f"what is said about the file has more than {FACTS_BYTES_MAX} bytes")
+    if len(data) > (limit_bytes := facts_limit_bytes(facts)):
+        raise ValueError(f"what is said about the file has more than {limit_bytes} bytes")
     _facts_of(values)  # fail here if peers would reject these facts
     return data
 
