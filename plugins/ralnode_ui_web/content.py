@@ -26,7 +26,7 @@ from ralnode.dag.errors import DagError
 from ralnode.dag.tar import write_tar
 from ralnode_ui_web.bounds import SMALL_PICTURE_BYTES_MAX, TEXT_BYTES_MAX
 from ralnode_ui_web.damaged import readable_part
-from ralnode_ui_web.media import DECODED, PDF, TEXT, type_of
+from ralnode_ui_web.media import DECODED, HEIC, PDF, TEXT, type_of
 from ralnode_ui_web.replies import NO_STORE, node_of
 from ralnode_ui_web.thumbnails import Thumbnails
 from ralnode_ui_web.zip_archive import Member, write_zip
@@ -64,18 +64,35 @@ class Contents:
 
         The path may be a CID, or end in `@TIME`. `readable` leaves damaged files out of an archive and lists them in it.
         `show` displays pictures, films, sound, PDF and text in a sandbox instead of saving them.
+        `preview` sends a HEIC photo as a smaller WebP, if this machine can decode it.
         """
         found = await node_of(request).open(request.path_params["path"])
         if found.kind == "file" and "zip" in request.query_params:
             raise UsageError("zip applies to folders, and this is a file")
         if found.kind == "file":
-            return await send_file(request, found)
+            return await self.file(request, found)
         if found.kind == "directory" and "readable" in request.query_params:
             part = await readable_part(request, request.path_params["path"].strip("/"), found)
             return await send_folder(request, part, "" if part is found else " (incomplete)")
         if found.kind == "directory":
             return await send_folder(request, found)
         raise UsageError(f"{found.name[:80]!r} is a link to another file; only files and folders can be downloaded")
+
+    async def file(self, request: Request, found: Reading, tag: str = "") -> Response:
+        """Send an open file, or its preview if the query asks for one. `tag` replaces the CID in the ETag.
+
+        If no preview can be made, the photo is sent as it is, since the browser may know its format.
+        """
+        tag = tag or cid.to_text(found.cid)
+        if "preview" in request.query_params and type_of(found.name) == HEIC:
+            how = disposition(f"{found.name}.webp", "inline")
+            headers = {**_COMMON_HEADERS, "ETag": f'"{tag}-preview"', "Content-Disposition": how}
+            if status_of(request.headers, headers["ETag"]) == 304:
+                return Response(None, 304, headers)
+            with suppress(UnavailableError):
+                if data := await self.thumbnails.get(found, request.is_disconnected, is_large=True):
+                    return Response(data, 200, headers, "image/webp")
+        return await send_file(request, found, tag)
 
     async def small(self, request: Request) -> Response:
         """Return the thumbnail of a picture, or redirect to an icon."""

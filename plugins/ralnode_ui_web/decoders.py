@@ -85,12 +85,12 @@ class Decoder:
     def is_alive(self) -> bool:
         return self._process.poll() is None
 
-    async def thumbnail(self, file: Picture) -> bytes:
+    async def thumbnail(self, file: Picture, *, is_large: bool = False) -> bytes:
         """Return the file's thumbnail as WebP. Raises PictureError if decoding fails, DecoderUnavailableError if this
         machine cannot decode such a file, and UnavailableError if the file cannot be read now.
         """
         try:
-            await self._send(file)
+            await self._send(file, is_large)
             async with asyncio.timeout(bounds.DECODE_SECONDS_MAX):
                 size_bytes = int.from_bytes(await self._receive(4), "big")
                 if size_bytes > bounds.THUMBNAIL_BYTES_MAX:
@@ -117,11 +117,11 @@ class Decoder:
         self._socket.close()
         await asyncio.to_thread(self._process.wait)
 
-    async def _send(self, file: Picture) -> None:
+    async def _send(self, file: Picture, is_large: bool) -> None:
         loop = asyncio.get_running_loop()
         try:
             async with asyncio.timeout(bounds.PICTURE_READ_SECONDS_MAX):
-                await loop.sock_sendall(self._socket, file.size_bytes.to_bytes(4, "big"))
+                await loop.sock_sendall(self._socket, file.size_bytes.to_bytes(4, "big") + bytes([is_large]))
                 async for piece in file.read(0, file.size_bytes):
                     await loop.sock_sendall(self._socket, piece)
         except TimeoutError:
@@ -157,19 +157,19 @@ class Decoders:
             self._retire(decoder)
         await asyncio.gather(*self._closing)
 
-    async def thumbnail(self, file: Picture) -> bytes:
+    async def thumbnail(self, file: Picture, *, is_large: bool = False) -> bytes:
         """Run `Decoder.thumbnail` in an idle or new process. Each concurrent call takes its own process, so the caller
         must limit them.
         """
         if decoder := self._take_idle():
             with suppress(DecoderUnavailableError):  # libheif may have been installed since that process started
-                return await self._run(decoder, file)
-        return await self._run(self._start_decoder(), file)
+                return await self._run(decoder, file, is_large)
+        return await self._run(self._start_decoder(), file, is_large)
 
-    async def _run(self, decoder: Decoder, file: Picture) -> bytes:
+    async def _run(self, decoder: Decoder, file: Picture, is_large: bool) -> bytes:
         self._busy.add(decoder)
         try:
-            encoded = await decoder.thumbnail(file)
+            encoded = await decoder.thumbnail(file, is_large=is_large)
         except BaseException:
             await decoder.close()
             raise

@@ -21,7 +21,7 @@ from ralnode.api import NotFoundError, RalnodeError, Reading, UsageError
 from ralnode.api.access import LockedLinkError
 from ralnode_ui_web import hashing
 from ralnode_ui_web.bounds import LINK_MISSES_PER_MINUTE
-from ralnode_ui_web.content import Contents, read_text, send_file, send_folder, send_zip
+from ralnode_ui_web.content import Contents, read_text, send_folder, send_zip
 from ralnode_ui_web.filelist import Neighbours, Query, joined, neighbours_of, page_of
 from ralnode_ui_web.guard import SHARED
 from ralnode_ui_web.link_passwords import ask_for_password
@@ -85,7 +85,7 @@ class LinkViews:
             page = page_of(await self._listings.recent(found, query), query, self._files_shown)
             return await self._page(request, query, found, listed=page)
         if "download" in params:  # hide the CID: an IPFS gateway would serve it after the link has ended
-            return await send_file(request, found, hashing.digest(query.secret + found.cid.hex()))
+            return await self._contents.file(request, found, hashing.digest(query.secret + found.cid.hex()))
         neighbours = Neighbours()
         if query.path:
             around = replace(query, path=query.path.rpartition("/")[0])

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 HEIC: Final = "image/heic"
-"""The type of HEIC photos, which only Safari can show."""
+"""The type of HEIC photos, which most browsers cannot show. The page shows a preview in their place."""
 PDF: Final = "application/pdf"
 TEXT: Final = "text/plain; charset=utf-8"
 _TYPES: Final = {

@@ -1,9 +1,10 @@
 """The program that makes thumbnails. `decoders.py` runs it as a separate process, because image decoders are C code
 that reads untrusted bytes.
 
-The node never imports this file. Standard input is a socket. A request is a 4-byte length followed by a picture. The
-answer is a length followed by a WebP or an error message. A message begins with "unconfined: " or "no libheif: " if the
-fault lies with this machine and not with the picture. The program exits when the socket closes.
+The node never imports this file. Standard input is a socket. A request is a 4-byte length, a byte that is 1 for a large
+preview and 0 for a tile, and then a picture of that length. The answer is a length followed by a WebP or an error
+message. A message begins with "unconfined: " or "no libheif: " if the fault lies with this machine and not with the
+picture. The program exits when the socket closes.
 """
 
 from __future__ import annotations
@@ -29,6 +30,7 @@ if __name__ == "__main__" and (_package := find_spec("ralnode_ui_web")):
     # Register the package without running its `__init__.py`, which would load the whole page into this process.
     sys.modules[_package.name] = module_from_spec(_package)
 
+from ralnode_ui_web.bounds import THUMBNAIL_BYTES_MAX
 from ralnode_ui_web.confinement import SeccompError, confine
 from ralnode_ui_web.libheif import Libheif, LibheifMissingError, is_heif
 
@@ -36,6 +38,8 @@ FORMATS: Final = ("JPEG", "PNG", "WEBP", "GIF")
 """The formats that Pillow may decode."""
 WIDTH, HEIGHT = 560, 420
 """A tile of the gallery on a phone with three pixels to the point."""
+_PREVIEW_EDGE: Final = 2048
+"""The longer side of a large preview, which fills a desktop's window or a phone that is held sideways."""
 _QUALITY: Final = 80
 _SIDEWAYS: Final = (5, 6, 7, 8)
 """Orientations that exchange width and height (Exif 2.32, section 4.6.4)."""
@@ -58,29 +62,30 @@ def main(pixels_max: int, memory_bytes_max: int, seconds_max: int) -> None:
         confine(memory_bytes_max)
     except SeccompError as error:
         refusal = f"unconfined: {error}".encode()
-        _serve(lambda _data: refusal, seconds_max)
+        _serve(lambda _data, _is_large: refusal, seconds_max)
     else:
-        _serve(lambda data: _answer(data, pixels_max, libheif), seconds_max)
+        _serve(lambda data, is_large: _answer(data, is_large, pixels_max, libheif), seconds_max)
 
 
-def _serve(answer_to: Callable[[bytes], bytes], seconds_max: int) -> None:
-    while len(head := sys.stdin.buffer.read(4)) == 4:
-        data = sys.stdin.buffer.read(int.from_bytes(head, "big"))
+def _serve(answer_to: Callable[[bytes, bool], bytes], seconds_max: int) -> None:
+    while len(head := sys.stdin.buffer.read(5)) == 5:
+        data = sys.stdin.buffer.read(int.from_bytes(head[:4], "big"))
         signal.setitimer(signal.ITIMER_REAL, seconds_max)  # ends this process, even if the node has died
-        answer = answer_to(data)
+        answer = answer_to(data, bool(head[4]))
         signal.setitimer(signal.ITIMER_REAL, 0)
         unsent = len(answer).to_bytes(4, "big") + answer
         while unsent:
             unsent = unsent[os.write(sys.stdin.fileno(), unsent) :]
 
 
-def _answer(data: bytes, pixels_max: int, libheif: Libheif | LibheifMissingError) -> bytes:
+def _answer(data: bytes, is_large: bool, pixels_max: int, libheif: Libheif | LibheifMissingError) -> bytes:
+    make, edge = (preview, _PREVIEW_EDGE) if is_large else (thumbnail, WIDTH)
     try:
         if not is_heif(data):
-            return thumbnail(_decoded_by_pillow(data, pixels_max))
+            return make(_decoded_by_pillow(data, pixels_max, edge))
         if isinstance(libheif, LibheifMissingError):
             return f"no libheif: {libheif}".encode(errors="replace")
-        return thumbnail(libheif.decode(data, pixels_max))
+        return make(libheif.decode(data, pixels_max))
     except Exception as error:  # decoders raise all kinds
         return f"{type(error).__name__}: {error}"[:200].encode(errors="replace")
 
@@ -89,6 +94,22 @@ def thumbnail(image: Image.Image) -> bytes:
     """Return the middle of a picture as a WebP: upright, in sRGB, without metadata, and never enlarged."""
     orientation, profile = _orientation(image), image.info.get("icc_profile")
     image = _reduced(_plain(image), (HEIGHT, WIDTH) if orientation in _SIDEWAYS else (WIDTH, HEIGHT))
+    return _as_webp(image, orientation, profile)
+
+
+def preview(image: Image.Image) -> bytes:
+    """Like `thumbnail`, but return the whole picture, as large as the node's cache allows."""
+    orientation, profile = _orientation(image), image.info.get("icc_profile")
+    image, edge = _plain(image), _PREVIEW_EDGE
+    while True:
+        image.thumbnail((edge, edge), Image.Resampling.LANCZOS)
+        encoded = _as_webp(image, orientation, profile)
+        if len(encoded) <= THUMBNAIL_BYTES_MAX:
+            return encoded
+        edge = max(image.size) * 3 // 4
+
+
+def _as_webp(image: Image.Image, orientation: int, profile: bytes | None) -> bytes:
     image = _in_srgb(image, profile)
     image.info = {}
     image.getexif()[ExifTags.Base.Orientation] = orientation
@@ -98,33 +119,34 @@ def thumbnail(image: Image.Image) -> bytes:
     return encoded.getvalue()
 
 
-def _decoded_by_pillow(data: bytes, pixels_max: int) -> Image.Image:
+def _decoded_by_pillow(data: bytes, pixels_max: int, edge: int) -> Image.Image:
+    """Decode a picture. A JPEG is scaled down while it is decoded, as long as each side keeps `edge` pixels."""
     try:
-        return _decoded(data, pixels_max)
+        return _decoded(data, pixels_max, edge)
     except OSError:
         if not data.startswith(_JPEG_START):
             raise
-        return _decoded_without_end_marker(data, pixels_max)
+        return _decoded_without_end_marker(data, pixels_max, edge)
 
 
-def _decoded(data: bytes, pixels_max: int) -> Image.Image:
+def _decoded(data: bytes, pixels_max: int, edge: int) -> Image.Image:
     image = Image.open(io.BytesIO(data), formats=FORMATS)
-    image.draft(None, (WIDTH, WIDTH))
+    image.draft(None, (edge, edge))
     if image.width * image.height > pixels_max:
         raise ValueError(f"{image.width} x {image.height} pixels are too many")
     image.load()
     return image
 
 
-def _decoded_without_end_marker(data: bytes, pixels_max: int) -> Image.Image:
+def _decoded_without_end_marker(data: bytes, pixels_max: int, edge: int) -> Image.Image:
     """Decode a JPEG that lacks only its end marker. Raises OSError if pixels are missing too.
 
     The decoder paints missing pixels grey without an error. So the picture is decoded twice, once with padding before the
     marker. The results differ only if pixels are missing.
     """
     body = data.rstrip(b"\xff")
-    padded_checksum = zlib.crc32(_decoded(body + bytes(range(255)) + _JPEG_END, pixels_max).tobytes())
-    image = _decoded(body + _JPEG_END, pixels_max)
+    padded_checksum = zlib.crc32(_decoded(body + bytes(range(255)) + _JPEG_END, pixels_max, edge).tobytes())
+    image = _decoded(body + _JPEG_END, pixels_max, edge)
     if zlib.crc32(image.tobytes()) != padded_checksum:
         raise OSError("the picture is cut off")
     return image

@@ -43,25 +43,28 @@ class Thumbnails:
         self._locks: WeakValueDictionary[bytes, asyncio.Lock] = WeakValueDictionary()
         self._waiting_count = 0
         self._failed: dict[bytes, None] = {}
-        """The CIDs that could not be decoded, oldest first. They are not saved, because the cause may have been a busy
+        """The keys that could not be decoded, oldest first. They are not saved, because the cause may have been a busy
         machine.
         """
         self._logged_remedy = ""
         self._machine_fault: _MachineFault | None = None
 
-    async def get(self, file: Reading, is_abandoned: Callable[[], Awaitable[bool]]) -> bytes:
+    async def get(self, file: Reading, is_abandoned: Callable[[], Awaitable[bool]], *, is_large: bool = False) -> bytes:
         """Return a file's thumbnail as WebP, or empty bytes if none can be made. `is_abandoned` tells whether the
         client has gone. Raises UnavailableError if a later attempt may succeed.
+
+        `is_large` asks for a preview of the whole picture instead of a tile for the gallery.
         """
         if not 0 < file.size_bytes <= bounds.PICTURE_BYTES_MAX:
             return b""
-        async with self._locks.setdefault(file.cid, asyncio.Lock()):
-            if file.cid in self._failed:
+        key = b"large " + file.cid if is_large else file.cid
+        async with self._locks.setdefault(key, asyncio.Lock()):
+            if key in self._failed:
                 return b""
-            if cached := await self._node.load_cached(_OWNER, file.cid):
+            if cached := await self._node.load_cached(_OWNER, key):
                 return cached
             try:
-                encoded = await self._make(file, is_abandoned)
+                encoded = await self._make(file, is_abandoned, is_large)
             except DecoderUnavailableError as error:
                 self._machine_fault = _MachineFault(
                     await _signature(file), time.monotonic() + bounds.DECODER_RETRY_SECONDS
@@ -72,14 +75,14 @@ class Thumbnails:
                 raise
             except PictureError as error:
                 _LOG.info("no thumbnail for %r: %s", file.name[:200], error)
-                self._failed[file.cid] = None
+                self._failed[key] = None
                 if len(self._failed) > bounds.FAILED_PICTURES_MAX:
                     del self._failed[next(iter(self._failed))]
                 return b""
-            await self._node.save_cached(_OWNER, file.cid, encoded)
+            await self._node.save_cached(_OWNER, key, encoded)
             return encoded
 
-    async def _make(self, file: Reading, is_abandoned: Callable[[], Awaitable[bool]]) -> bytes:
+    async def _make(self, file: Reading, is_abandoned: Callable[[], Awaitable[bool]], is_large: bool) -> bytes:
         if self._waiting_count >= bounds.PICTURES_WAITING_MAX:
             raise UnavailableError("too many pictures are waiting")
         self._waiting_count += 1
@@ -90,7 +93,7 @@ class Thumbnails:
                 fault = self._machine_fault
                 if fault and time.monotonic() < fault.retry_at and await _signature(file) == fault.signature:
                     raise UnavailableError("this machine cannot decode such pictures")
-                return await self.decoders.thumbnail(file)
+                return await self.decoders.thumbnail(file, is_large=is_large)
         finally:
             self._waiting_count -= 1
 

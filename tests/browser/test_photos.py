@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from photos import HEIC, encoded, quarters
+from photos import HEIC, encoded, needs_libheif, quarters
 from waits import wait_for
 
 
@@ -104,3 +104,41 @@ def test_without_the_live_stream_an_upload_appears_unselected_and_sizes_line_up(
     assert (
         page.get_by_role("link", name="Download folder").bounding_box()["y"] < page.locator("#list").bounding_box()["y"]
     )
+
+
+def swipe(page: Any, *fingers: tuple[int, int]) -> None:
+    """Put fingers on the photo, and move each by its distance to the right and down."""
+    session, box = page.context.new_cdp_session(page), page.locator(".preview").bounding_box()
+    for kind, part in (("touchStart", 0), ("touchMove", 0.5), ("touchMove", 1)):
+        points = [
+            {"id": index, "x": 195 + right * part, "y": box["y"] + 50 + 60 * index + down * part}
+            for index, (right, down) in enumerate(fingers)
+        ]
+        session.send("Input.dispatchTouchEvent", {"type": kind, "touchPoints": points})
+    session.send("Input.dispatchTouchEvent", {"type": "touchEnd", "touchPoints": []})
+
+
+@needs_libheif
+@pytest.mark.needs_plugin("watch")
+def test_the_owner_and_a_visitor_swipe_to_a_heic_photo_and_see_it(
+    chromium: Any, cluster: Any, signed_in: Path, watch: Any
+) -> None:
+    phone = {"viewport": {"width": 390, "height": 760}, "is_mobile": True, "has_touch": True}
+    page = watch.follow(chromium.new_context(storage_state=signed_in, **phone)).new_page()
+    for name, data in {"a.jpg": encoded(quarters()), "b.heic": HEIC, "c.jpg": encoded(quarters())}.items():
+        upload = f"{cluster.address}/actions/upload?folder=swiped&name={name}"
+        assert page.request.put(upload, data=data, headers={"Origin": cluster.address}).ok
+    secret = cluster.first.client.command("link_add", {"path": "swiped"})["url"].partition("/s/")[2]
+    turns: list[str] = []
+    page.on("request", lambda request: request.is_navigation_request() and turns.append(request.url.split("/")[-1]))
+    for folder in ("files/swiped", f"s/{secret}"):
+        page.goto(f"{cluster.address}/{folder}/c.jpg")
+        swipe(page, (120, 10))
+        page.wait_for_url("**/b.heic")
+        assert page.locator(".preview").evaluate("image => image.naturalHeight") == 1600
+        for fingers in ([(20, 0)], [(80, 150)], [(120, 0), (120, 0)]):  # a slip, scrolling, and two fingers
+            swipe(page, *fingers)
+        swipe(page, (-120, 0))
+        page.wait_for_url("**/c.jpg")
+    assert turns == ["c.jpg", "b.heic", "c.jpg"] * 2
+    page.context.close()

@@ -1,4 +1,4 @@
-// Improves a listing for owners and visitors: ranges, a count of the selection, keys, and fresh entries after a change.
+// Improves a listing for owners and visitors: ranges, a count of the selection, keys, swipes, and fresh entries after a change.
 // Selecting, sorting and all actions also work without it.
 (() => {
   "use strict";
@@ -50,14 +50,33 @@
     }
   });
 
+  const turn = (rel) => document.querySelector(`.turn a[rel=${rel}]`)?.click();
+  const movesSideways = (target) => target.closest("input, select, video, audio, pre");
+
   document.addEventListener("keydown", (event) => {
     if (event.key === "Escape") {
       closeMenus(null);
       form?.reset();
     }
     const rel = { ArrowLeft: "prev", ArrowRight: "next" }[event.key];
-    if (!rel || event.altKey || event.ctrlKey || event.metaKey || event.target.closest("input, select, video, audio, pre")) return;
-    document.querySelector(`.turn a[rel=${rel}]`)?.click();
+    if (!rel || event.altKey || event.ctrlKey || event.metaKey || movesSideways(event.target)) return;
+    turn(rel);
+  });
+
+  const SWIPE_PIXELS_MIN = 60;
+  const EDGE_PIXELS = 24; // a swipe from the screen's edge belongs to the browser
+  let swipeStart = null;
+  document.addEventListener("touchstart", ({ touches, target }) => {
+    const { clientX, clientY } = touches[0];
+    const isAtEdge = Math.min(clientX, innerWidth - clientX) < EDGE_PIXELS;
+    const isZooming = touches.length > 1 || visualViewport.scale > 1.01;
+    swipeStart = isAtEdge || isZooming || movesSideways(target) ? null : { clientX, clientY };
+  }, { passive: true });
+  document.addEventListener("touchend", ({ changedTouches }) => {
+    if (!swipeStart || !getSelection().isCollapsed) return;
+    const right = changedTouches[0].clientX - swipeStart.clientX;
+    const down = changedTouches[0].clientY - swipeStart.clientY;
+    if (Math.abs(right) >= Math.max(SWIPE_PIXELS_MIN, 2 * Math.abs(down))) turn(right > 0 ? "prev" : "next");
   });
 
   form?.addEventListener("reset", () => { if (allBox()) tickAll(false); });

@@ -76,7 +76,7 @@ def ask_worker(folder, preparation, request, bystander=0):
     """Run the worker's `main` in `folder` after some code, with a log file as its output. Return its answer."""
     ours, theirs = socket.socketpair()
     with ours, theirs, (folder / "log").open("ab") as log:
-        ours.sendall(len(request).to_bytes(4, "big") + request)
+        ours.sendall(len(request).to_bytes(4, "big") + b"\0" + request)
         ours.shutdown(socket.SHUT_WR)
         script = f"{preparation}\nthumbnail_worker.main(10**7, 1 << 32, 600)"
         subprocess.run(

@@ -284,3 +284,31 @@ async def test_a_fast_scroll_makes_only_what_is_still_wanted(
 def test_the_page_loads_no_image_library() -> None:
     script = "import sys, ralnode_ui_web; sys.exit('PIL' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", script], check=False).returncode == 0
+
+
+async def preview(web: Web, data: bytes, **headers: str) -> Any:
+    web.node.things["a.heic"] = FakeFile("a.heic", data)
+    return await web.client().get("/content/a.heic?show&preview", **headers)
+
+
+@needs_libheif
+async def test_the_preview_of_a_heic_photo_is_whole_upright_and_apart_from_its_thumbnail(web: Web) -> None:
+    tile = await small(web, HEIC, "a.heic")
+    shown = await preview(web, HEIC)
+    assert shown.headers["content-type"] == "image/webp"
+    assert (opened(shown.body).size, colours(shown.body)) == ((1200, 1600), colours(tile))
+    assert await small(web, HEIC, "a.heic") == tile
+    assert (await web.client().get("/content/a.heic?show")).body == HEIC
+    assert (await preview(web, HEIC, If_None_Match=shown.headers["etag"])).status == 304
+    assert (await preview(web, PHOTO, If_None_Match=shown.headers["etag"])).status == 200
+
+
+@pytest.mark.slow
+async def test_the_preview_of_a_grainy_photo_shrinks_until_it_fits_the_cache(web: Web) -> None:
+    shown = await preview(web, encoded(Image.effect_noise((2400, 1200), 80)))
+    assert len(shown.body) <= bounds.THUMBNAIL_BYTES_MAX and 1000 < opened(shown.body).width < 2048
+
+
+async def test_a_photo_without_a_preview_is_sent_as_it_is(web: Web) -> None:
+    shown = await preview(web, HEIC[:100])
+    assert (shown.headers["content-type"], shown.body) == ("image/heic", HEIC[:100])
