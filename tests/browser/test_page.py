@@ -115,7 +115,7 @@ def test_every_part_is_there_without_scripts(chromium: Any, cluster: Any, signed
     headings = page.locator("h2").all_inner_texts()
     assert headings == ["Copies", "Files that need attention", "Usage", "Free space", "Planner", "Events"]
     navigate(page.get_by_role("link", name="Machines"))
-    assert page.locator("h2").all_inner_texts() == ["Your machines", "Who can read your files"]
+    assert page.locator("h2").all_inner_texts() == ["Your machines"]
     wait_for(
         lambda: page.reload() and page.locator("h1").inner_text() == cluster.status()["sentence"], what="the headline"
     )

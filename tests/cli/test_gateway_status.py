@@ -32,16 +32,25 @@ STATUS = ClusterStatus(
 )
 
 
-def shown(*gateways: GatewayStatus) -> str:
+def shown(*gateways: GatewayStatus, readers: str = "members") -> str:
     console = Console(width=300, file=io.StringIO(), record=True)
-    console.print(overview(replace(STATUS, gateways=gateways)))
+    console.print(overview(replace(STATUS, gateways=gateways, readers=readers)))
     return console.export_text()
 
 
 def test_the_status_shows_where_a_gateway_listens() -> None:
     assert "IPFS gateway: http://192.168.1.5:8080\n" in shown(GatewayStatus("192.168.1.5", 8080))
-    assert "IPFS gateway: http://[::1]:8080 and https://[::1]:8443" in shown(GatewayStatus("::1", 8080, 8443))
+    assert "IPFS gateway: http://[::1]:8080 and https://[::1]:8443" in shown(
+        GatewayStatus("::1", 8080, 8443), readers="lan"
+    )
     assert "gateway" not in shown(GatewayStatus("127.0.0.1"))
+
+
+def test_the_status_leaves_out_ipfs_until_other_devices_can_use_it() -> None:
+    for host in ("127.0.0.1", "::1"):
+        text = shown(GatewayStatus(host, 8080))
+        assert "IPFS" not in text and "can read files" not in text
+    assert "Every device on your network can read" in shown(GatewayStatus("127.0.0.1", 8080), readers="lan")
 
 
 @pytest.mark.slow

@@ -64,8 +64,7 @@ def _footer(status: ClusterStatus) -> Text:
     return Text(
         f"{left}{_format_space(status)}{plan}"
         + (f"\nStatus page: {clean(page)}" if page else "")
-        + "".join(f"\n{clean(_gateway(each))}" for each in status.gateways if each.port)
-        + f"\n{_readers(status)}"
+        + "".join(f"\n{clean(line)}" for line in _ipfs_lines(status))
         + (f"\n{check}" if (check := _format_scrub(status)) else ""),
         style="dim",
     )
@@ -103,6 +102,14 @@ def _format_scrub(status: ClusterStatus) -> str:
     if not check.ended_unix_ms:
         return ""
     return f"This machine's blocks were last checked {format_duration((status.unix_ms - check.ended_unix_ms) / 1000)} ago{damaged}."
+
+
+def _ipfs_lines(status: ClusterStatus) -> list[str]:
+    """Return the gateways' addresses and who may read there, or nothing while IPFS is not offered to other devices."""
+    gateways = [each for each in status.gateways if each.port]
+    if status.readers == "members" and all(each.host in ("127.0.0.1", "::1") for each in gateways):
+        return []
+    return [*map(_gateway, gateways), _readers(status)]
 
 
 def _gateway(gateway: GatewayStatus) -> str:
