@@ -98,6 +98,8 @@ class Query:
     """The Unix time that `at` means, once the node has resolved it."""
     secret: str = ""
     """The secret of the shared link through which the folder is seen. `path` is then relative to that link."""
+    place: str = "files"
+    """The route that shows the folder to its owner: `files` or `trash`."""
 
     @staticmethod
     def of(path: str, params: Mapping[str, str]) -> Query:
@@ -124,7 +126,7 @@ class Query:
     def url(self, path: str, **params: object) -> str:
         """Return the URL of a path's page with exactly these parameters."""
         text = urlencode(params, errors="replace")
-        return address(f"s/{self.secret}" if self.secret else "files", path) + (f"?{text}" if text else "")
+        return address(f"s/{self.secret}" if self.secret else self.place, path) + (f"?{text}" if text else "")
 
     def href(self, **changes: Any) -> str:
         """Return the URL of this query with some fields changed."""

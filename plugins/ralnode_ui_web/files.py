@@ -17,7 +17,6 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from ralnode.api import ClusterStatus, NodeApi, NotFoundError, RalnodeError, UnavailableError, UsageError
-from ralnode.api.ordering import is_macos_metadata
 from ralnode.api.policy_text import setting_lines
 from ralnode.api.tree_answers import FileAnswer
 from ralnode_ui_web import blockmap
@@ -32,6 +31,7 @@ from ralnode_ui_web.replies import Replies, Views, error_reply_of, go_to, node_o
 from ralnode_ui_web.selection_views import SelectionViews
 from ralnode_ui_web.status_views import StatusViews
 from ralnode_ui_web.text_format import address, clock, listed, sentence
+from ralnode_ui_web.trash_views import TrashViews, read_trash
 
 
 def zone_name(unix_ms: int | None = None) -> str:
@@ -54,17 +54,17 @@ class Files(Views):
         return [
             Route("/files", self.show),
             Route("/files/{path:path}", self.show),
-            Route("/trash", self.trash),
-            Route("/trash/{path:path}", self.trash),
             Route("/settings/{path:path}", self.settings),
             Route("/why/{path:path}", self.why),
             *SelectionViews(self._replies, self._files_shown).routes(),
+            *TrashViews(self._node, self._replies).routes(),
             *DamagedList(self._replies).routes(),
         ]
 
     async def show(self, request: Request) -> Response:
         """Show a folder, the results of a search in and below it, or a file."""
-        if "ralnode-refresh" in request.headers:  # listing.js takes only the entries, so the session keeps its messages
+        is_refresh = "ralnode-refresh" in request.headers
+        if is_refresh:  # listing.js takes only the entries, so the session keeps its messages
             request.state.who = replace(request.state.who, session=None)
         query = await read_query(request, request.query_params)
         if query.at:
@@ -72,9 +72,11 @@ class Files(Views):
         found = await node_of(request).tree.browse(query.path, limit=1)
         if not found.is_folder:
             return await self._file(request, query)
+        shows_deleted = query.text and query.page <= 1 and not is_refresh and not found.is_fixed
         return self._tab(
             request, "folder.html", query, listed=await read_page(request, query, self._files_shown), zone=zone_name(),
             is_fixed=found.is_fixed, unreadable_count=found.unreadable_count,
+            trash=await read_trash(request, query.path, query.text) if shows_deleted else None,
         )  # fmt: skip
 
     def _tab(self, request: Request, template: str, query: Query, **values: Any) -> Response:
@@ -125,12 +127,6 @@ class Files(Views):
             changed_ms=row.changed_unix_ms if row else found.changed_unix_ms,
             **(_placement(node.status(), found) if request.state.who.sees_pool else {}),
         )  # fmt: skip
-
-    async def trash(self, request: Request) -> Response:
-        path = request.path_params.get("path", "").strip("/")
-        found = await node_of(request).tree.trash(path)
-        deleted = tuple(line for line in found.deleted if line.is_folder or not is_macos_metadata(line.path))
-        return self._replies.page(request, "trash.html", tab="files", path=path, trash=replace(found, deleted=deleted))
 
     async def settings(self, request: Request) -> Response:
         item = await node_of(request).tree.browse(request.path_params["path"].strip("/"), limit=1)

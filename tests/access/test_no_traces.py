@@ -74,6 +74,8 @@ async def all_answers(house, browser, secret, later):
         queries = ("q=txt", "order=size", "order=new", f"at={later}", f"q=txt&at={later}")
         for url in (*(f"/files{folder}?{query}" for query in queries), f"/zip{folder}?all=2", f"/zip{folder}?item=two"):
             answers[url] = await browser.get(url)
+        for words in ("txt", "gone", "two"):
+            answers["trash", folder, words] = await browser.get(f"/trash{folder}?q={words}")
     for path in paths:
         folder, _, name = path.rpartition("/")
         for url in (
