@@ -150,7 +150,7 @@ async def _greet(ctx: typer.Context, node: Node, socket_path: Path, *, founded: 
         if link:
             typer.echo(f"\nOpen its page with this one-time link (expires in 15 minutes):\n{link}\n")
             typer.echo("To open it on a phone or another computer, run in another terminal:")
-            typer.echo(f"ralnode password    # then go to {_lan_url(me)}")
+            typer.echo(f"ralnode user add NAME --admin    # then go to {_lan_url(me)}")
         if code:
             typer.echo(f"\nTo add a machine, run there:\nralnode join {code}")
         elif founded:

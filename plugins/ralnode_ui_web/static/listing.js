@@ -87,13 +87,18 @@
   });
   window.addEventListener("pageshow", showCount); // going back restores the ticks
 
+  let refresh = null;
+  document.addEventListener("connectionlost", () => refresh?.abort()); // a request to a silent machine hangs for minutes
+
   // Ticks survive a refresh. An entry that has just arrived is never selected.
   const fetchEntries = async () => {
-    const answer = await fetch(location.href, { cache: "no-store", headers: { "Ralnode-Refresh": "1" } });
+    refresh = new AbortController();
+    const answer = await fetch(location.href, { cache: "no-store", headers: { "Ralnode-Refresh": "1" }, signal: refresh.signal });
+    if (!answer.ok || answer.redirected) return;
     const found = new DOMParser().parseFromString(await answer.text(), "text/html");
     const [here, there] = [document, found].map((page) => page.getElementById("list"));
     if (!here || !there) { // the first file has come, or the last one has gone; a reload would end uploads
-      if (!here !== !there && !document.querySelector(".uploads progress")) location.reload();
+      if (!here !== !there && !document.querySelector(".uploads :is(progress, .failed)")) location.reload();
       return;
     }
     if (here.innerHTML === there.innerHTML) return;

@@ -63,6 +63,7 @@ def _footer(status: ClusterStatus) -> Text:
     page = next((node.page_url for node in status.nodes if node.is_me and node.page_url), "")
     return Text(
         f"{left}{_format_space(status)}{plan}"
+        + (f"\nThe pool's address: {clean(status.pool_url)}" if status.pool_url else "")
         + (f"\nStatus page: {clean(page)}" if page else "")
         + "".join(f"\n{clean(line)}" for line in _ipfs_lines(status))
         + (f"\n{check}" if (check := _format_scrub(status)) else ""),
