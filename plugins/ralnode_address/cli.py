@@ -1,0 +1,204 @@
+"""The commands `ralnode address` and `ralnode https`, which send the control commands of extension.py."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Sequence
+from typing import Annotated, Any, Final
+
+import typer
+
+from ralnode.api import NotFoundError, RefusedError, UsageError
+from ralnode.cli.confirmation import Yes, confirm
+from ralnode.cli.context import global_options, node_client
+from ralnode.cli.output import show
+from ralnode.cli.text import clean
+from ralnode_address.messages import NO_KEY, AddressAnswer, MachineLine
+
+_HOLDER_SECONDS_MAX: Final = 30.0
+_NO_NAME: Final = "The pool has no name. To give it one: ralnode address set NAME"
+
+address = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)
+https = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)
+
+
+@address.callback(invoke_without_command=True)
+def show_address(ctx: typer.Context) -> None:
+    """One machine answers for the name on your network, and another takes over within 30 seconds if it fails.
+    Without a command, this shows the address and the machines that can serve it.
+
+    \b
+    Examples:
+      ralnode address set ralnode
+      ralnode address
+    """
+    if ctx.invoked_subcommand is None:
+        show(ctx, _ask(ctx), _format_address)
+
+
+@address.command("set")
+def set_name(
+    ctx: typer.Context,
+    name: Annotated[str, typer.Argument(metavar="NAME", help="The name, to which .local is added.")],
+    yes: Yes = False,
+) -> None:
+    """Name the pool, unless another device has that name.
+
+    \b
+    Example:
+      ralnode address set ralnode        gives http://ralnode.local:9080/
+    """
+    before = _ask(ctx).url
+    if before.startswith("http://") and f"//{name.lower().removesuffix('.local')}.local:" not in before:
+        confirm(f"end the bookmarks and links that begin with {clean(before)}", yes=yes)
+    show(ctx, _change(ctx, "set", name=name), _format_address)
+
+
+@address.command("off")
+def remove_name(ctx: typer.Context, yes: Yes = False) -> None:
+    """Remove the pool's name. Each machine keeps its own address.
+
+    \b
+    Example:
+      ralnode address off
+    """
+    if (before := _ask(ctx).url).startswith("http://"):
+        confirm(f"end the bookmarks and links that begin with {clean(before)}", yes=yes)
+    show(ctx, _change(ctx, "off"), _format_address)
+
+
+@https.callback(invoke_without_command=True)
+def show_https(ctx: typer.Context) -> None:
+    """This is experimental. Each device must install the pool's root certificate once, and plain HTTP stays open for
+    the others. Without a command, this shows the root's fingerprint and the machines that have the key.
+
+    \b
+    Examples:
+      ralnode https enable
+      ralnode https
+    """
+    if ctx.invoked_subcommand is None:
+        show(ctx, _ask(ctx), _format_https)
+
+
+@https.command("enable")
+def enable(
+    ctx: typer.Context,
+    machines: Annotated[
+        list[str] | None, typer.Argument(metavar="[NODE…]", help="The other machines that get the key, by name or id.")
+    ] = None,
+    yes: Annotated[
+        bool, typer.Option("--yes", "-y", help="Give the key to the named machines without asking.")
+    ] = False,
+) -> None:
+    """Turn HTTPS on, or give its key to further machines.
+
+    Only machines with the key serve the pool's name from then on, and whoever has the key can pose as the pool. Without
+    names, you are asked about each machine. Compare its id with the one that `ralnode address` shows on that machine.
+
+    \b
+    Examples:
+      ralnode https enable
+      ralnode https enable attic cellar
+    """
+    before = _ask(ctx)
+    me, known = before.me, before.machines
+    if machines and known:
+        chosen = [each for word in machines if (each := _find(known, word)).id != me]
+        for each in chosen:
+            confirm(f"give the key for HTTPS to {_describe(each)}", yes=yes)
+    else:
+        fit = [each for each in known if each.id != me and not each.has_key and each.obstacle in ("", NO_KEY)]
+        if fit and (yes or not sys.stdin.isatty()):
+            raise UsageError("name the machines that get the key, or only this one. Nothing was changed")
+        chosen = [each for each in fit if typer.confirm(f"Give the key for HTTPS to {_describe(each)}?", err=True)]
+    show(ctx, _change(ctx, "enable_https", node_ids=[each.id for each in chosen]), _format_https)
+
+
+@https.command("disable")
+def disable(ctx: typer.Context, yes: Yes = False) -> None:
+    """Turn HTTPS off, and delete its key on all machines.
+
+    \b
+    Example:
+      ralnode https disable
+    """
+    if _ask(ctx).root_pem:
+        confirm("delete the key for HTTPS, so that every device will need a new root certificate", yes=yes)
+    advice = "HTTPS is off. Remove the pool's root certificate from every device that has it."
+    show(ctx, _change(ctx, "disable_https"), lambda answer: f"{advice}\n{_format_address(answer)}")
+
+
+@https.command("root")
+def print_root(ctx: typer.Context) -> None:
+    """Print the root certificate, which holds no secret.
+
+    \b
+    Example:
+      ralnode https root > pool.crt
+    """
+    answer = _ask(ctx)
+    if not answer.root_pem:
+        raise NotFoundError("HTTPS is off, so the pool has no root certificate. See: ralnode https enable --help")
+    show(ctx, answer, lambda found: found.root_pem.strip())
+
+
+def _ask(ctx: typer.Context) -> AddressAnswer:
+    return node_client(ctx).ask(AddressAnswer, "address_show")
+
+
+def _change(ctx: typer.Context, action: str, **params: Any) -> AddressAnswer:
+    """Make a change, and wait until a machine serves the resulting address."""
+    if global_options(ctx).node:
+        raise RefusedError("this works on this machine only; leave --node out. Nothing was changed")
+    answer = node_client(ctx).ask(AddressAnswer, "address_change", {"action": action, **params})
+    deadline = time.monotonic() + _HOLDER_SECONDS_MAX
+    while answer.url and not any(each.is_holder for each in answer.machines) and time.monotonic() < deadline:
+        time.sleep(0.5)
+        answer = _ask(ctx)
+    return answer
+
+
+def _find(machines: Sequence[MachineLine], word: str) -> MachineLine:
+    """Find a machine by its id, or else by its name, so that no name can stand in for another machine's id."""
+    found = [each for each in machines if each.id == word] or [each for each in machines if each.name == word]
+    if not found:
+        raise NotFoundError(f"no storing machine is called {word[:80]!r}. Nothing was changed")
+    if len(found) > 1:
+        raise UsageError(f"{len(found)} machines are called {word[:80]!r}; use the id instead. Nothing was changed")
+    return found[0]
+
+
+def _describe(machine: MachineLine) -> str:
+    return clean(f"{machine.name} at {machine.address} ({machine.id})")
+
+
+def _format_address(answer: AddressAnswer) -> str:
+    if not answer.url:
+        return _NO_NAME
+    lines = [f"The pool's address: {answer.url}"]
+    for each in answer.machines:
+        role = f"cannot take over: {each.obstacle}" if each.obstacle else "can take over"
+        lines.append(f"  {each.name} {'holds the name' if each.is_holder else role}.")
+    if not any(each.is_holder for each in answer.machines):
+        lines.append("Warning: no machine answers for the name now.")
+    elif sum(not each.obstacle for each in answer.machines) < 2:
+        lines.append("Warning: no other machine can take over, so the address fails with that machine.")
+    if answer.alarm:
+        lines.append(f"Warning: {answer.alarm}.")
+    lines.append(f"This machine's id: {answer.me}")
+    return "\n".join(map(clean, lines))
+
+
+def _format_https(answer: AddressAnswer) -> str:
+    if not answer.root_pem:
+        return f"HTTPS is off. {'To turn it on: ralnode https enable' if answer.url else _NO_NAME}"
+    lines = (
+        f"The key for HTTPS was sent to: {', '.join(answer.key_recipients)}",
+        f"On each device, install the root certificate from http{answer.url.removeprefix('https')}certificate",
+        "Trust it only if the device shows this SHA-256 fingerprint:",
+        f"  {answer.fingerprint[:48]}",
+        f"  {answer.fingerprint[48:]}",
+    )
+    return "\n".join((_format_address(answer), *map(clean, lines)))

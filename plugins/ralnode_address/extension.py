@@ -1,0 +1,105 @@
+"""Connects the address plugin to a running node: its control commands, its alarm and its line in the status."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from functools import cached_property
+from typing import cast
+
+from ralnode.api import ClusterStatus, NodeCommand, UsageError
+from ralnode.api.problems import ADDRESS_FAILING, Problem
+from ralnode.control.access import ControlAccess
+from ralnode.dag.cid import peer_id
+from ralnode.internal.extension import NodeExtension
+from ralnode_address import changes
+from ralnode_address.authority import fingerprint_of
+from ralnode_address.keeper import AddressKeeper
+from ralnode_address.messages import AddressAnswer, Candidacy, ChangeParams, KeyParams, MachineLine
+from ralnode_address.peers import ask_candidacies, catch_up
+
+
+def keeper_of(node: ControlAccess) -> AddressKeeper:
+    return next(each.keeper for each in node.extensions if isinstance(each, AddressExtension))
+
+
+async def show(node: ControlAccess, _params: object = None) -> AddressAnswer:
+    """Show the pool's address, and the machines that can serve it."""
+    keeper = keeper_of(node)
+    async with keeper.lock:
+        await keeper.refresh()
+    record, address = keeper.record, keeper.address
+    if not record.name:
+        return AddressAnswer()
+    candidacies = await ask_candidacies(node) | {node.identity.id: keeper.candidacy()}
+    machines = []
+    for info in sorted(node.engine.nodes(), key=lambda each: each.name):
+        if not info.laptop and (own := candidacies.get(info.id)):
+            host = info.addresses[0].host if info.addresses else ""
+            is_holder = own.held_url == address.url
+            machines.append(MachineLine(peer_id(info.id), info.name, host, is_holder, own.has_key, own.obstacle))
+    fingerprint = fingerprint_of(record.root) if record.root else ""
+    me = peer_id(node.identity.id)
+    recipients = tuple(sorted(record.recipients.values()))
+    return AddressAnswer(address.url, tuple(machines), address.root_pem, fingerprint, recipients, me, keeper.alarm())
+
+
+async def change(node: ControlAccess, params: ChangeParams) -> AddressAnswer:
+    """Set or remove the pool's name, or turn HTTPS on or off."""
+    keeper = keeper_of(node)
+    await catch_up(node)  # a machine that has missed `https enable` must not make a second authority
+    async with keeper.lock:
+        await keeper.refresh()
+        match params.action:
+            case "set":
+                await changes.set_name(keeper, params.name)
+            case "off":
+                await changes.remove_name(keeper)
+            case "enable_https":
+                await changes.enable_https(keeper, params.node_ids)
+            case "disable_https":
+                await changes.disable_https(keeper)
+            case _:
+                raise UsageError("the action is set, off, enable_https or disable_https. Nothing was changed")
+    return await show(node)
+
+
+async def tell_candidacy(node: ControlAccess, _params: object) -> Candidacy:
+    """Tell another node whether this one holds the pool's name, or could."""
+    return keeper_of(node).candidacy()
+
+
+async def take_key(node: ControlAccess, params: KeyParams) -> Candidacy:
+    """Store the key for HTTPS that another node sends. No command asks for that key."""
+    keeper = keeper_of(node)
+    await catch_up(node)
+    async with keeper.lock:
+        await keeper.refresh()
+        await changes.receive_key(keeper, params.pem)
+    return keeper.candidacy()
+
+
+class AddressExtension(NodeExtension):
+    """The extension that every node loads. Like a control command, it also uses the node's page and transport."""
+
+    commands = (
+        NodeCommand("address_show", show, from_peer=True),
+        NodeCommand("address_change", change, ChangeParams),  # it sends the key, so neither peers nor the page may ask
+        NodeCommand("address_candidacy", tell_candidacy, from_peer=True),
+        NodeCommand("address_key", take_key, KeyParams, from_peer=True),
+    )
+
+    @cached_property
+    def keeper(self) -> AddressKeeper:
+        return AddressKeeper(cast("ControlAccess", self.node))
+
+    async def run(self) -> None:
+        await self.keeper.run()
+
+    def problems(self) -> Iterator[Problem]:
+        if alarm := self.keeper.alarm():
+            yield Problem(ADDRESS_FAILING, text=alarm)
+
+    def amend_status(self, status: ClusterStatus) -> ClusterStatus:
+        url = self.keeper.address.url
+        return replace(status, pool_url=url) if url else status

@@ -1,0 +1,146 @@
+"""`AddressKeeper` applies the pool's address on one node. It follows the settings, keeps the certificate fresh, tells the page
+and the gateways, and judges whether this machine may hold the name.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from typing import Final
+
+from ralnode.api import RalnodeError
+from ralnode.api.problems import DISK_GONE, READ_ONLY, UNREADABLE
+from ralnode.control.access import ControlAccess
+from ralnode.core.clock import clock
+from ralnode.internal.pool_address import AddressUser, PlainPage, PoolAddress
+from ralnode_address.authority import pem_of
+from ralnode_address.election import Election, Offer
+from ralnode_address.key_files import KeyFiles
+from ralnode_address.messages import NO_KEY, Candidacy
+from ralnode_address.peers import ask_candidacies, version_vector_of
+from ralnode_address.record import OWNER, AddressRecord
+from ralnode_address.responder import lan_addresses
+
+POLL_SECONDS: Final = 1.0
+VACANCY_POLL_SECONDS: Final = 15.0
+VACANCY_SECONDS: Final = 45.0
+"""A name that nobody holds for this long raises an alarm. A takeover needs less than 30 seconds."""
+_EXPIRY_NOTICE: Final = timedelta(days=60)
+
+
+def wall_time() -> datetime:
+    return datetime.fromtimestamp(clock().unix_ms / 1000, UTC)
+
+
+class AddressKeeper:
+    """The state of the pool's address on one node."""
+
+    def __init__(self, node: ControlAccess) -> None:
+        self.node = node
+        self.record = AddressRecord()
+        self.address = PoolAddress()
+        self.keys = KeyFiles(node.data.path)
+        self.election = Election(node, self._offer)
+        self.lock = asyncio.Lock()
+        """The lock for `refresh` and for every change, so that an outdated record never deletes a new key."""
+        self._addresses: tuple[str, ...] = ()
+        self._key_fault = ""
+        self._is_vacant = False
+
+    async def run(self) -> None:
+        """Work until cancelled. The election has its own task, so that a hanging disk cannot stop it."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self.election.run())
+            tasks.create_task(self._watch_vacancy())
+            while True:
+                with suppress(RalnodeError):  # while the namespace cannot be read, the last record stays
+                    async with self.lock:
+                        await self.refresh()
+                await asyncio.sleep(POLL_SECONDS)
+
+    async def refresh(self) -> None:
+        """Read the settings and apply them. The caller holds `lock`. Raises RalnodeError."""
+        record = AddressRecord.parse(await self.node.api.pool_settings(OWNER))
+        if record.root or record != self.record or self._key_fault:
+            now = None if self.node.engine.clock_fault(clock()) else wall_time()
+            try:
+                await asyncio.to_thread(self.keys.refresh, record, now)
+                self._key_fault = ""
+            except (OSError, RalnodeError) as error:
+                self._key_fault = f"the keys for HTTPS cannot be updated: {error}"
+        if record.name:
+            await self.find_addresses()
+        root_pem = pem_of(record.root).decode() if record.root else ""
+        self.record, self.address = record, PoolAddress(record.name, record.port, root_pem, self.keys.tls)
+        for each in (*self.node.pages, *self.node.gateways):
+            if isinstance(each.service, AddressUser):
+                each.service.use_pool_address(self.address)
+
+    async def find_addresses(self) -> tuple[str, ...]:
+        """Look up the addresses at which the LAN reaches this machine's page."""
+        host, port = self.page_listener()
+        with suppress(OSError):  # the last addresses stay while the process is short of files
+            self._addresses = await asyncio.to_thread(lan_addresses, host) if port else ()
+        return self._addresses
+
+    def page_listener(self) -> tuple[str, int]:
+        """Return the host and port of the page. The port is 0 if there is no page that can serve the name."""
+        pages = (each.service.plain_listener() for each in self.node.pages if isinstance(each.service, PlainPage))
+        return next(filter(None, pages), ("", 0))
+
+    def machine_obstacle(self, port: int) -> str:
+        """Say why this machine cannot serve a name at this port, or return ""."""
+        engine, (_, own_port) = self.node.engine, self.page_listener()
+        has_failed_disk = any(each.kind in (DISK_GONE, READ_ONLY, UNREADABLE) for each in engine.me.problems)
+        obstacles = {
+            "it keeps no copies for the pool": engine.me.laptop,
+            "its page is off, or has a certificate of its own": not own_port,
+            f"its page is at port {own_port} instead of {port}": own_port != port,
+            "its page is not open to a LAN; add a user, and check listen_host": not self._addresses,
+            "its clock is wrong": engine.clock_fault(clock()),
+            "its disk has failed": has_failed_disk and engine.live_storing(),
+        }
+        return next((text for text, applies in obstacles.items() if applies), "")
+
+    def candidacy(self) -> Candidacy:
+        obstacle = self._obstacle() or self.election.fault
+        if not self.election.is_holder:
+            obstacle = obstacle or self._conflict()
+        held_url = self.address.url if self.election.is_holder else ""
+        return Candidacy(held_url, bool(self.keys.intermediate), obstacle, version_vector_of(self.node))
+
+    def alarm(self) -> str:
+        """Say why the address needs the owner's help, or return ""."""
+        if fault := self._conflict() or self.record.fault or self._key_fault:
+            return fault
+        if self.record.name and self._is_vacant and not self.election.knows_holder:
+            return f"no machine answers for {self.record.name}"
+        root = self.record.root
+        if root and self.election.is_holder and root.not_valid_after_utc - wall_time() < _EXPIRY_NOTICE:
+            return f"the root certificate ends on {root.not_valid_after_utc:%Y-%m-%d}; disable and enable HTTPS"
+        return ""
+
+    def _conflict(self) -> str:
+        stranger = self.election.conflict
+        return f"another device, at {stranger}, answers for {self.record.name}" if stranger else ""
+
+    def _obstacle(self) -> str:
+        if not self.record.name:
+            return "it has not heard of the name yet"
+        lacks_certificate = self.record.root and not self.address.tls
+        return self.machine_obstacle(self.record.port) or ((self._key_fault or NO_KEY) if lacks_certificate else "")
+
+    def _offer(self) -> Offer | None:
+        return None if self._obstacle() else Offer(self.record.name, self.record.port, self._addresses)
+
+    async def _watch_vacancy(self) -> None:
+        """Notice when no machine holds the name. A node that hears no holder asks its peers, as it may be on another LAN."""
+        held_at = time.monotonic()
+        while True:
+            await asyncio.sleep(VACANCY_POLL_SECONDS)
+            is_in_doubt = self.record.name and not self.node.engine.me.laptop and not self.election.knows_holder
+            if not is_in_doubt or any(each.held_url for each in (await ask_candidacies(self.node)).values()):
+                held_at = time.monotonic()
+            self._is_vacant = time.monotonic() - held_at > VACANCY_SECONDS

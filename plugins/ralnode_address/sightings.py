@@ -1,0 +1,61 @@
+"""Remembers who was recently heard to answer for the pool's name. Times are monotonic seconds."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from ralnode.api import NodeId
+
+SILENCE_SECONDS: Final = 8.0
+"""A holder or a stranger that was not heard for this long has gone."""
+_CONFLICT_SECONDS: Final = 10.0
+"""A stranger must answer for this long to raise an alarm. A member looks like one for a moment during `rotate`."""
+_MEMORY_SECONDS: Final = 20.0
+"""The time for which an address is remembered, so that a lost packet does not end an alarm."""
+_ADDRESSES_MAX: Final = 64
+"""The most addresses that are remembered, since anybody on the LAN can send some."""
+
+
+class Sightings:
+    """The claims of members, and the addresses that were given for the name."""
+
+    def __init__(self) -> None:
+        self._claims: dict[NodeId, float] = {}
+        self._member_addresses: dict[str, float] = {}
+        self._other_addresses: dict[str, tuple[float, float]] = {}
+        """The first and the last time of each address that no member has claimed."""
+
+    def note_claim(self, node: NodeId, addresses: Iterable[str], now: float, *, is_withdrawn: bool = False) -> None:
+        self._claims[node] = now
+        if is_withdrawn:
+            del self._claims[node]
+        for address in addresses:
+            self._member_addresses[address] = now
+            self._other_addresses.pop(address, None)
+
+    def note_address(self, address: str, now: float) -> None:
+        since = now - _MEMORY_SECONDS
+        self._member_addresses = {each: last for each, last in self._member_addresses.items() if last > since}
+        others = self._other_addresses = {each: span for each, span in self._other_addresses.items() if span[1] > since}
+        if address in others:
+            others[address] = (others[address][0], now)
+        elif address not in self._member_addresses and len(others) < _ADDRESSES_MAX:
+            others[address] = (now, now)
+
+    def holders(self, now: float, within_seconds: float = SILENCE_SECONDS) -> list[NodeId]:
+        return [node for node, last in self._claims.items() if now - last < within_seconds]
+
+    def stranger(self, now: float) -> str:
+        """Return the address of a device outside the pool that answers for the name, or ""."""
+        heard = (each for each, (_, last) in self._other_addresses.items() if now - last < SILENCE_SECONDS)
+        return min(heard, default="")
+
+    def lasting_stranger(self, now: float) -> str:
+        """Return the address of a stranger that keeps answering, or ""."""
+        heard = (
+            address
+            for address, (first, last) in self._other_addresses.items()
+            if last - first >= _CONFLICT_SECONDS and now - last < _MEMORY_SECONDS
+        )
+        return min(heard, default="")
