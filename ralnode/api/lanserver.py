@@ -8,23 +8,20 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import socket
-import ssl
 from collections.abc import Callable
 from typing import Final, Protocol
 
+from ralnode.api import _acceptor
+from ralnode.api._acceptor import Acceptor
 from ralnode.api.certificate import Certificate
 from ralnode.api.errors import ConfigError, LocalError
-from ralnode.api.lan import ANY, is_lan
-from ralnode.api.serve import BACKLOG, AsgiServer, bind_port, client_of, may_connect
-from ralnode.api.sockets import accept
+from ralnode.api.lan import ANY
+from ralnode.api.serve import AsgiServer, bind_port
 from ralnode.api.status import GatewayStatus
 
-HANDSHAKE_SECONDS: Final = 10.0
+HANDSHAKE_SECONDS: Final = _acceptor.HANDSHAKE_SECONDS
 LOOK_SECONDS: Final = 0.5
 """The interval between checks of the listen address and of the certificate's files."""
-_RETRY_SECONDS: Final = 0.1
-"""The pause after a failed accept, which mostly means that too many files are open."""
 _LOOPBACK: Final = "127.0.0.1"
 _PORT_MAX: Final = 65_535
 
@@ -77,8 +74,8 @@ class LanServer:
         self._host = ""
         self._port = options.port
         self._bind_error: LocalError | None = None
-        self._plain: _Listener | None = None
-        self._tls: _Listener | None = None
+        self._plain: Acceptor | None = None
+        self._tls: Acceptor | None = None
         self._certificate: Certificate | None = None
         if options.tls_certificate:
             self._certificate = Certificate(options.tls_certificate, options.tls_key, f"the {name} gateway", log)
@@ -105,7 +102,7 @@ class LanServer:
         except LocalError as error:
             self._bind_error = error
             return
-        self._plain = _Listener(listener, self._server, self._log)
+        self._plain = Acceptor(listener, self._server, self._log)
         self._port = self._plain.port
         await self._maintain_tls()
 
@@ -141,7 +138,7 @@ class LanServer:
         try:
             context = await self._certificate.open()
             listener = bind_port(self._host, self._options.tls_port, f"the {self._name} gateway's port for TLS", remedy)
-            self._tls, self._last_tls_error = _Listener(listener, self._server, self._log, context), ""
+            self._tls, self._last_tls_error = Acceptor(listener, self._server, self._log, context), ""
         except (LocalError, OSError) as error:
             if str(error) != self._last_tls_error:
                 self._last_tls_error = str(error)
@@ -156,60 +153,3 @@ def _check(name: str, options: LanOptions) -> None:
         raise ConfigError(f"[gateway.{name}] port and tls_port are both {options.port}: they must differ")
     if options.tls_key and not options.tls_certificate:
         raise ConfigError(f"[gateway.{name}] tls_key is set and tls_certificate is not: set both, or neither")
-
-
-class _Listener:
-    """The accept loop of one port. Accepted connections belong to `server` and outlive the listener.
-
-    A client outside the LAN is disconnected before anything is read from it, even a TLS handshake.
-    """
-
-    def __init__(
-        self, listener: socket.socket, server: AsgiServer, log: logging.Logger, tls: ssl.SSLContext | None = None
-    ) -> None:
-        """Take ownership of the bound socket `listener`, and start accepting."""
-        listener.listen(BACKLOG)
-        self.port: int = listener.getsockname()[1]
-        self._tls = tls
-        self._listener = listener
-        self._server = server
-        self._log = log
-        self._handshakes: dict[asyncio.Task[None], str] = {}
-        """The tasks that are setting up a connection, each with its client as `client_of` names it."""
-        self._accepting = asyncio.create_task(self._accept(), name=f"accept at port {self.port}")
-
-    async def close(self) -> None:
-        self._accepting.cancel()
-        await asyncio.sleep(0)  # a handshake that is cancelled before it begins would not close its socket
-        tasks = [self._accepting, *self._handshakes]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
-        self._listener.close()
-
-    async def _accept(self) -> None:
-        loop = asyncio.get_running_loop()
-        while True:
-            try:
-                client, address = await accept(self._listener)
-            except OSError as error:
-                self._log.debug("no connection could be accepted at port %d: %s", self.port, error)
-                await asyncio.sleep(_RETRY_SECONDS)
-                continue
-            who = client_of(address[0])
-            if not may_connect(who, list(self._handshakes.values())) or not is_lan(address[0]):
-                client.close()
-                continue
-            task = loop.create_task(self._handshake(client))
-            self._handshakes[task] = who
-            task.add_done_callback(self._handshakes.pop)
-
-    async def _handshake(self, client: socket.socket) -> None:
-        """Complete the TLS handshake, if there is one, and hand the connection to the server."""
-        seconds = HANDSHAKE_SECONDS if self._tls else None
-        try:
-            await asyncio.get_running_loop().connect_accepted_socket(
-                self._server.connection, client, ssl=self._tls, ssl_handshake_timeout=seconds
-            )
-        except OSError as error:
-            self._log.debug("a client of port %d left, or its TLS handshake failed: %s", self.port, error)

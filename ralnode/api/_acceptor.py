@@ -1,0 +1,74 @@
+"""The accept loop that the gateways and the page share. It limits the clients that have not finished connecting."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import socket
+import ssl
+from typing import Final
+
+from ralnode.api.lan import is_lan
+from ralnode.api.serve import BACKLOG, AsgiServer, client_of, may_connect
+from ralnode.api.sockets import accept
+
+HANDSHAKE_SECONDS: Final = 10.0
+_RETRY_SECONDS: Final = 0.1
+"""The pause after a failed accept, which mostly means that too many files are open."""
+
+
+class Acceptor:
+    """The accept loop of one port. Accepted connections belong to `server` and outlive the listener.
+
+    A client outside the LAN is disconnected before anything is read from it, even a TLS handshake.
+    """
+
+    def __init__(
+        self, listener: socket.socket, server: AsgiServer, log: logging.Logger, tls: ssl.SSLContext | None = None
+    ) -> None:
+        """Take ownership of the bound socket `listener`, and start accepting."""
+        listener.listen(BACKLOG)
+        self.port: int = listener.getsockname()[1]
+        self._tls = tls
+        self._listener = listener
+        self._server = server
+        self._log = log
+        self._handshakes: dict[asyncio.Task[None], str] = {}
+        """The tasks that are setting up a connection, each with its client as `client_of` names it."""
+        self._accepting = asyncio.create_task(self._accept(), name=f"accept at port {self.port}")
+
+    async def close(self) -> None:
+        self._accepting.cancel()
+        await asyncio.sleep(0)  # a handshake that is cancelled before it begins would not close its socket
+        tasks = [self._accepting, *self._handshakes]
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+        self._listener.close()
+
+    async def _accept(self) -> None:
+        loop = asyncio.get_running_loop()
+        while True:
+            try:
+                client, address = await accept(self._listener)
+            except OSError as error:
+                self._log.debug("no connection could be accepted at port %d: %s", self.port, error)
+                await asyncio.sleep(_RETRY_SECONDS)
+                continue
+            who = client_of(address[0])
+            if not may_connect(who, list(self._handshakes.values())) or not is_lan(address[0]):
+                client.close()
+                continue
+            task = loop.create_task(self._handshake(client))
+            self._handshakes[task] = who
+            task.add_done_callback(self._handshakes.pop)
+
+    async def _handshake(self, client: socket.socket) -> None:
+        """Complete the TLS handshake, if there is one, and hand the connection to the server."""
+        seconds = HANDSHAKE_SECONDS if self._tls else None
+        try:
+            await asyncio.get_running_loop().connect_accepted_socket(
+                self._server.connection, client, ssl=self._tls, ssl_handshake_timeout=seconds
+            )
+        except OSError as error:
+            self._log.debug("a client of port %d left, or its TLS handshake failed: %s", self.port, error)
