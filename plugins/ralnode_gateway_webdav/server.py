@@ -11,6 +11,7 @@ from typing import Final
 from ralnode.api import ConfigError, Context, ProgramKey, SignIn
 from ralnode.api.lanserver import LanServer
 from ralnode.api.serve import AsgiServer, BoundedBodyProtocol, Limits
+from ralnode.internal.pool_address import PoolAddress
 from ralnode.internal.reverse_proxy import ProxyHeaders
 from ralnode_gateway_webdav.app import WebdavApp
 from ralnode_gateway_webdav.call import href_of
@@ -31,23 +32,34 @@ class WebdavGateway:
             raise ConfigError("[gateway.webdav] connections_max must be at least 1")
         self._context = context
         self._options = options
+        self._pool = PoolAddress()
         app = WebdavApp(context.node, context.log, time.monotonic)
         proxied = ProxyHeaders(app, options.trusted_proxies, "gateway.webdav", context.log)
         server = AsgiServer(proxied, Limits(options.connections_max, CLOSE_SECONDS, IDLE_SECONDS), BoundedBodyProtocol)
-        self._server = LanServer("webdav", options, server, self._host, context.log)
+        self._server = LanServer(
+            "webdav", options, server, self._host, context.log, fallback_tls=lambda: self._pool.tls
+        )
         self.start, self.wait, self.stop = self._server.start, self._server.wait, self._server.stop
 
     @property
     def url(self) -> str:
         return self._server.url
 
+    def use_pool_address(self, address: PoolAddress) -> None:
+        self._pool = address
+
     def sign_in(self, host: str, key: ProgramKey) -> SignIn:
         """Return the settings that a user enters into a WebDAV client to use this access key."""
         options, open_at = self._options, self._server.listening()
         host, path = f"[{host}]" if ":" in host else host, href_of(key.folder, is_folder=True)
-        fields = {"Address": f"http://{host}:{open_at.port or options.port}{path}"}
+        port, tls_port = open_at.port or options.port, open_at.tls_port or options.tls_port
+        fields = {"Address": f"http://{self._pool.name or host}:{port}{path}"}
         if options.tls_certificate:
-            fields["With TLS"] = f"https://{host}:{open_at.tls_port or options.tls_port}{path}"
+            fields["With TLS"] = f"https://{host}:{tls_port}{path}"
+        elif self._pool.root_pem:
+            fields["With TLS"] = f"https://{self._pool.name}:{tls_port}{path}"
+        if self._pool.name:
+            fields["This machine"] = f"http://{host}:{port}{path}"
         fields |= {"User name": key.name, "Password": key.secret}
         return SignIn("WebDAV, for Finder, GNOME, KDE, Windows, phones, Kodi and rclone", fields)
 

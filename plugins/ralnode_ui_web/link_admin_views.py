@@ -63,7 +63,7 @@ class LinkManagementViews(Views):
         self._node.note("info", f"{who.name} created the link {created['id']}")
         if created["warning"] and not who.is_admin:
             created = {**created, "warning": _ONLY_LOCAL}
-        reached = {} if self._has_public_url else _as_reached(request, who, created)
+        reached = {} if self._has_public_url else _as_reached(request, who, created, self._node.status().pool_url)
         return await self._page(request, created={**created, **reached})
 
     async def remove(self, request: Request) -> Response:
@@ -83,15 +83,17 @@ class LinkManagementViews(Views):
         )  # fmt: skip
 
 
-def _as_reached(request: Request, who: Visitor, created: Mapping[str, Any]) -> dict[str, str]:
+def _as_reached(request: Request, who: Visitor, created: Mapping[str, Any], pool_url: str) -> dict[str, str]:
     """Return the fields that rewrite a new link to the origin that the admin's browser used, or nothing to keep the
     node's own URL.
 
     For a browser on another device, that origin is known to work and may belong to a proxy. The guard has checked it.
-    An IP address never replaces the name in the certificate.
+    An IP address never replaces the name in the certificate, and one machine's own address never replaces the pool's.
     """
     origin, own = request.headers.get("origin", ""), urlsplit(created["url"])
     if who.is_local or who.by_token or not origin:
+        return {}
+    if pool_url and created["url"].startswith(pool_url) and urlsplit(origin).port == own.port:
         return {}
     is_certified = own.scheme == "https" and not created["warning"] and not is_ip(own.hostname or "")
     if is_certified and is_ip(urlsplit(origin).hostname or ""):

@@ -9,13 +9,15 @@ from __future__ import annotations
 
 import asyncio
 import ipaddress
+import logging
 import socket
 import ssl
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any
 
 from ralnode.api import ConfigError, Context, LocalError, RalnodeError, UnavailableError, UsageError
+from ralnode.api._acceptor import Acceptor
 from ralnode.api.certificate import Certificate
 from ralnode.api.lan import is_outside_ipv6
 from ralnode.api.peer_text import is_ip
@@ -36,34 +38,39 @@ certificate.
 """
 
 
-class _LanProtocol(BoundedBodyProtocol):
-    """The page's protocol when the owner has chosen no address. It disconnects IPv6 clients from beyond the LAN."""
-
-    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
-        super().connection_made(transport)
-        if is_outside_ipv6((transport.get_extra_info("peername") or ("",))[0]):
-            transport.abort()
-
-
 class Listener:
     """The page's HTTP server and its socket. Call `open`, then `move` any number of times, then `close`."""
 
-    def __init__(self, app: Any, *, is_lan_only: bool = False) -> None:
+    def __init__(
+        self, app: Any, log: logging.Logger, pool_tls: Callable[[], ssl.SSLContext | None], *, is_lan_only: bool = False
+    ) -> None:
+        """While `pool_tls` returns a context, the port serves HTTPS beside HTTP. `is_lan_only` disconnects IPv6
+        clients from beyond the LAN.
+        """
         self.host = ""
         self.port = 0
+        self._log = log
+        self._pool_tls = pool_tls
+        self._is_lan_only = is_lan_only
         self._tls: ssl.SSLContext | None = None
-        self._server = AsgiServer(
-            app, Limits(CONNECTIONS_MAX, CLOSE_SECONDS), _LanProtocol if is_lan_only else BoundedBodyProtocol
-        )
+        self._acceptor: Acceptor | None = None
+        self._server = AsgiServer(app, Limits(CONNECTIONS_MAX, CLOSE_SECONDS), BoundedBodyProtocol)
 
     async def open(self, host: str, port: int, tls: ssl.SSLContext | None = None) -> None:
-        """Start listening. Raises LocalError if the port cannot be used."""
+        """Start listening, for HTTPS alone if the owner's `tls` is given. Raises LocalError if the port is unusable."""
         listener = bind_port(
             host, port, "the status page",
             "Nothing was changed. Stop what uses that port, or set [node] page_port (0 picks a free one) or [ui.web] listen_host.",
         )  # fmt: skip
         self._tls = tls
-        await self._server.listen(listener, tls)
+        self._acceptor = Acceptor(
+            listener,
+            self._server,
+            self._log,
+            lambda: tls or self._pool_tls(),
+            allows_plain=tls is None,
+            admits=lambda client: not (self._is_lan_only and is_outside_ipv6(client)),
+        )
         self.host, self.port = host, listener.getsockname()[1]
 
     async def move(self, host: str) -> None:
@@ -73,7 +80,7 @@ class Listener:
         if host == self.host or not self.host:
             return
         before = self.host
-        self._server.leave()  # a port cannot be bound to one address and to all of them at once
+        await self._leave()  # a port cannot be bound to one address and to all of them at once
         try:
             await self.open(host, self.port, self._tls)
         except LocalError:
@@ -83,7 +90,13 @@ class Listener:
     async def close(self) -> None:
         """Stop the server. Calling this again is harmless."""
         self.host = ""
+        await self._leave()
         await self._server.close()
+
+    async def _leave(self) -> None:
+        if self._acceptor is not None:
+            await self._acceptor.close()
+            self._acceptor = None
 
 
 class WebUi:
@@ -102,6 +115,8 @@ class WebUi:
         self._site = Site(context.node, options, self._auth, self._hosts, self._password_changed)
         self._listener = Listener(
             ProxyHeaders(self._site.app, options.trusted_proxies, "ui.web", context.log, public_url=options.public_url),
+            context.log,
+            lambda: self._hosts.pool.tls,
             is_lan_only=context.settings.is_dual_stack and not options.listen_host,
         )
         self._certificate: Certificate | None = (

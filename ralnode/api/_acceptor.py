@@ -6,6 +6,7 @@ import asyncio
 import logging
 import socket
 import ssl
+from collections.abc import Callable
 from typing import Final
 
 from ralnode.api.lan import is_lan
@@ -15,21 +16,35 @@ from ralnode.api.sockets import accept
 HANDSHAKE_SECONDS: Final = 10.0
 _RETRY_SECONDS: Final = 0.1
 """The pause after a failed accept, which mostly means that too many files are open."""
+_TLS_FIRST_BYTE: Final = b"\x16"
 
 
 class Acceptor:
     """The accept loop of one port. Accepted connections belong to `server` and outlive the listener.
 
-    A client outside the LAN is disconnected before anything is read from it, even a TLS handshake.
+    A client whose address `admits` rejects is disconnected before anything is read from it, even a TLS handshake.
     """
 
     def __init__(
-        self, listener: socket.socket, server: AsgiServer, log: logging.Logger, tls: ssl.SSLContext | None = None
+        self,
+        listener: socket.socket,
+        server: AsgiServer,
+        log: logging.Logger,
+        tls: Callable[[], ssl.SSLContext | None] = lambda: None,
+        *,
+        allows_plain: bool = True,
+        admits: Callable[[str], bool] = is_lan,
     ) -> None:
-        """Take ownership of the bound socket `listener`, and start accepting."""
+        """Take ownership of the bound socket `listener`, and start accepting.
+
+        `tls` returns the current context, if there is one. With `allows_plain`, a client's first byte chooses between
+        TLS and plain HTTP.
+        """
         listener.listen(BACKLOG)
         self.port: int = listener.getsockname()[1]
         self._tls = tls
+        self._allows_plain = allows_plain
+        self._admits = admits
         self._listener = listener
         self._server = server
         self._log = log
@@ -56,7 +71,7 @@ class Acceptor:
                 await asyncio.sleep(_RETRY_SECONDS)
                 continue
             who = client_of(address[0])
-            if not may_connect(who, list(self._handshakes.values())) or not is_lan(address[0]):
+            if not may_connect(who, list(self._handshakes.values())) or not self._admits(address[0]):
                 client.close()
                 continue
             task = loop.create_task(self._handshake(client))
@@ -65,10 +80,31 @@ class Acceptor:
 
     async def _handshake(self, client: socket.socket) -> None:
         """Complete the TLS handshake, if there is one, and hand the connection to the server."""
-        seconds = HANDSHAKE_SECONDS if self._tls else None
+        tls = self._tls()
+        if not (tls or self._allows_plain):
+            client.close()
+            return
         try:
+            if tls and self._allows_plain and await _peek(client) != _TLS_FIRST_BYTE:
+                tls = None
             await asyncio.get_running_loop().connect_accepted_socket(
-                self._server.connection, client, ssl=self._tls, ssl_handshake_timeout=seconds
+                self._server.connection, client, ssl=tls, ssl_handshake_timeout=HANDSHAKE_SECONDS if tls else None
             )
         except OSError as error:
             self._log.debug("a client of port %d left, or its TLS handshake failed: %s", self.port, error)
+
+
+async def _peek(client: socket.socket) -> bytes:
+    """Return a client's first byte without taking it. On a timeout or any other failure, close the socket and raise."""
+    loop, readable = asyncio.get_running_loop(), asyncio.Event()
+    try:
+        loop.add_reader(client, readable.set)
+        try:
+            async with asyncio.timeout(HANDSHAKE_SECONDS):
+                await readable.wait()
+        finally:
+            loop.remove_reader(client)
+        return client.recv(1, socket.MSG_PEEK)
+    except BaseException:
+        client.close()
+        raise

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import ssl
 from collections.abc import Callable
 from typing import Final, Protocol
 
@@ -59,11 +60,19 @@ class LanServer:
     """
 
     def __init__(
-        self, name: str, options: LanOptions, server: AsgiServer, host: Callable[[], str], log: logging.Logger
+        self,
+        name: str,
+        options: LanOptions,
+        server: AsgiServer,
+        host: Callable[[], str],
+        log: logging.Logger,
+        *,
+        fallback_tls: Callable[[], ssl.SSLContext | None] = lambda: None,
     ) -> None:
         """Check the options of `[gateway.NAME]`, where `name` is NAME. Raises ConfigError.
 
         `host` is called twice a second, and returns the address to listen at, or an empty string for none.
+        If the owner has configured no certificate, the TLS port is open while `fallback_tls` returns a context.
         """
         _check(name, options)
         self._name = name
@@ -71,6 +80,7 @@ class LanServer:
         self._server = server
         self._wanted_host = host
         self._log = log
+        self._fallback_tls = fallback_tls
         self._host = ""
         self._port = options.port
         self._bind_error: LocalError | None = None
@@ -128,17 +138,24 @@ class LanServer:
         await self._server.close()
 
     async def _maintain_tls(self) -> None:
-        """Open the TLS port, or refresh its certificate if it is open. Each error is logged once."""
-        if self._certificate is None:
+        """Open or close the TLS port, or refresh its certificate if it is open. Each error is logged once."""
+        if self._certificate is None and self._fallback_tls() is None:
+            if self._tls is not None:
+                await self._tls.close()
+                self._tls = None
             return
         if self._tls is not None:
-            await self._certificate.refresh()
+            if self._certificate is not None:
+                await self._certificate.refresh()
             return
         remedy = f"Stop the program that uses that port, or set [gateway.{self._name}] tls_port"
         try:
-            context = await self._certificate.open()
+            own = await self._certificate.open() if self._certificate else None
             listener = bind_port(self._host, self._options.tls_port, f"the {self._name} gateway's port for TLS", remedy)
-            self._tls, self._last_tls_error = Acceptor(listener, self._server, self._log, context), ""
+            self._tls = Acceptor(
+                listener, self._server, self._log, lambda: own or self._fallback_tls(), allows_plain=False
+            )
+            self._last_tls_error = ""
         except (LocalError, OSError) as error:
             if str(error) != self._last_tls_error:
                 self._last_tls_error = str(error)

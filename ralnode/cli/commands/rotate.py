@@ -56,9 +56,10 @@ def command(
     online = [node for node in known if not node.is_me and node.liveness is Liveness.ALIVE]
     own_host = next(node.host for node in known if node.is_me)
     named = nodes or [node.id for node in _select_nodes(online, excluded or [], own_host, everyone=everyone)]
+    pool_url = client.command("status").get("pool_url", "")
     answer = client.ask(RotatedAnswer, "rotate", {"nodes": named})
     late = _await_together(client, answer, next(node.started_unix_ms for node in known if node.is_me))
-    show(ctx, answer, lambda found: _format(found, late))
+    show(ctx, answer, lambda found: _format(found, late, pool_url))
 
 
 def _nodes(client: NodeClient) -> Sequence[NodeStatus]:
@@ -111,7 +112,7 @@ def _await_together(client: NodeClient, answer: RotatedAnswer, started_unix_ms: 
     return missing
 
 
-def _format(answer: RotatedAnswer, late: Sequence[str]) -> Text:
+def _format(answer: RotatedAnswer, late: Sequence[str], pool_url: str) -> Text:
     def names(of: Sequence[str]) -> str:
         return clean(", ".join(of))
 
@@ -123,6 +124,13 @@ def _format(answer: RotatedAnswer, late: Sequence[str]) -> Text:
         lines.append("To let an added disk of one of your machines in again, repeat `sudo ralnode disk add` for it")
     if answer.offline:
         lines.append(f"Offline: {names(answer.offline)}. To let them join again, run there: ralnode join CODE --again")
+    lines.append("Everybody must sign in to the page again")
+    if pool_url.startswith("https:"):
+        lines.append(
+            "The certificates for HTTPS stay valid. `ralnode https` lists the machines that were sent their key. If one "
+            "of those is lost or not yours, run `ralnode https disable` and `ralnode https enable`; every device must "
+            "then remove the old root certificate and install the new one"
+        )
     lines.append("Old backups contain the old secret: make new ones with ralnode backup")
     lines.append(f"The new join code: {clean(answer.code)}")
     return Text("\n".join(lines))
