@@ -19,7 +19,19 @@ from ralnode.core.plugins.finder import OWN_DISTRIBUTION
 from ralnode.core.supervision.background import plugin_errors
 from ralnode.internal.extension import Importer, NodeAccess, NodeExtension
 
-BUNDLED_COMMANDS: Final = {"left_out": "watch", "offsite": "offsite", "unstored": "mount"}
+BUNDLED_COMMANDS: Final = {
+    "left_out": "watch",
+    "offsite": "offsite",
+    "unstored": "mount",
+    "watched_originals": "watch",
+    "smb_register": "mount",
+    "smb_withdraw": "mount",
+    "smb_accounts": "mount",
+    "address_show": "address",
+    "address_change": "address",
+    "address_candidacy": "address",
+    "address_key": "address",
+}
 """The extension of each bundled control command. No third party may provide these, even while the extension is missing."""
 BUNDLED_ROUTES: Final = {
     "add-from": "import",
