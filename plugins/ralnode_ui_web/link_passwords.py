@@ -49,6 +49,7 @@ class LinkPasswordViews(Views):
             return ask_for_password(request, self._replies, link, problem="Wrong password.")
         except RalnodeError:
             return answer  # the link's own page says what is wrong
+        self._attempts.refund(request.state.who.address)
         path = prefix_of(request.scope) + SHARED + secret
         answer.set_cookie(LINK_COOKIE, ticket, path=path, secure=request.url.scheme == "https", httponly=True)
         return answer

@@ -11,6 +11,8 @@ ATTEMPTS_PER_MINUTE: Final = 5
 """The attempts allowed from one address."""
 ALL_ATTEMPTS_PER_MINUTE: Final = 30
 """The attempts allowed from all addresses together. Each may cost a third of a second of scrypt."""
+REFUNDS_PER_MINUTE: Final = 30
+"""The right passwords from one address that do not count as attempts. They cost as much scrypt as wrong ones."""
 _KNOWN_ADDRESSES_MAX: Final = 1024
 
 
@@ -26,6 +28,11 @@ class AddressLimit:
         is_allowed = self._by_address.take(client_of(address), now_seconds)
         return is_allowed and self._by_group.take(group_of(address), now_seconds)
 
+    def give_back(self, address: str, now_seconds: float) -> None:
+        """Undo one allowed `take`."""
+        self._by_address.take(client_of(address), now_seconds, -1)
+        self._by_group.take(group_of(address), now_seconds, -1)
+
 
 class AttemptLimit:
     """A rate limit for each address, and another for all addresses together.
@@ -38,14 +45,23 @@ class AttemptLimit:
         self._by_address = AddressLimit(ATTEMPTS_PER_MINUTE)
         self._overall = Buckets(ALL_ATTEMPTS_PER_MINUTE / 60, ALL_ATTEMPTS_PER_MINUTE)
         self._known: set[str] = set()
+        self._refunds = AddressLimit(REFUNDS_PER_MINUTE)
+        self._last_attempt_seconds = 0.0
 
     def take(self, address: str, now_seconds: float) -> bool:
         """Count an attempt from an IP address, and tell whether it is allowed."""
+        self._last_attempt_seconds = now_seconds
         return self._by_address.take(address, now_seconds) and (
             group_of(address) in self._known or self._overall.take("", now_seconds)
         )
 
+    def refund(self, address: str) -> None:
+        """Give an address its attempt back, because the password was right. A whole household may be behind it."""
+        if self._refunds.take(address, self._last_attempt_seconds):
+            self._by_address.give_back(address, self._last_attempt_seconds)
+
     def note_success(self, address: str) -> None:
-        """Record that a right password came from an IP address."""
+        """Record that somebody has signed in from an IP address, and refund the attempt."""
+        self.refund(address)
         if len(self._known) < _KNOWN_ADDRESSES_MAX:
             self._known.add(group_of(address))

@@ -155,6 +155,9 @@ class BoundedProtocol(_HeadLimitedProtocol):
 
     It closes if the client sends nothing, sends a request head too slowly, stops reading, or has too many connections.
     A head that is too large gets status 431 first.
+
+    An app may have a method `is_trusted_proxy(address)`. Such a proxy serves many people, so only the limit of the
+    whole server applies to its connections.
     """
 
     taking_seconds: ClassVar[float] = 10.0
@@ -165,7 +168,8 @@ class BoundedProtocol(_HeadLimitedProtocol):
         self._watch = TakingWatch(transport, self.taking_seconds)
         self.peer = peer_of(transport)
         others = [each.peer for each in self.connections if isinstance(each, BoundedProtocol) and each is not self]
-        if not may_connect(self.peer, others):
+        is_trusted_proxy = getattr(self.config.app, "is_trusted_proxy", lambda _address: False)
+        if not may_connect(self.peer, others) and not is_trusted_proxy(self.peer):
             transport.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:

@@ -125,14 +125,14 @@ class ProxyHeaders:
         """Return the nearest untrusted address in the proxy chain. That sender may have forged earlier entries."""
         hops = _values(headers, "x-forwarded-for")
         if not hops:
-            if "forwarded" in headers or "x-real-ip" in headers or self._is_trusted(peer):
+            if "forwarded" in headers or "x-real-ip" in headers or self.is_trusted_proxy(peer):
                 self._warn("the proxy at %s sends no X-Forwarded-For, so all its clients count as one", peer)
             return peer
-        if not self._is_trusted(peer):
+        if not self.is_trusted_proxy(peer):
             text = "X-Forwarded-For from %s is ignored. If that is your proxy, add it to [%s] trusted_proxies"
             self._warn(text, peer, self._table)
         client = peer
-        while hops and self._is_trusted(client):
+        while hops and self.is_trusted_proxy(client):
             address = _parse_address(hops.pop())
             if address is None:
                 self._warn("X-Forwarded-For from %s is ignored, because it is not an IP address", client)
@@ -148,7 +148,8 @@ class ProxyHeaders:
         self._warn("X-Forwarded-Proto from %s is ignored, because it is neither http nor https", peer)
         return ""
 
-    def _is_trusted(self, text: str) -> bool:
+    def is_trusted_proxy(self, text: str) -> bool:
+        """Tell whether an address is in `trusted_proxies`. `BoundedProtocol` also asks, for its limit on connections."""
         address = _parse_address(text)
         return address is not None and any(address in network for network in self._trusted)
 

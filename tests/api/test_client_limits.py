@@ -1,6 +1,7 @@
 """Each device of an IPv6 household has the limits of an IPv4 device, and a whole /64 has a bounded multiple of them."""
 
 import asyncio
+import logging
 
 import pytest
 import uvicorn
@@ -8,6 +9,7 @@ from uvicorn.server import ServerState
 
 from ralnode.access.attempt_limit import ATTEMPTS_PER_MINUTE, AttemptLimit
 from ralnode.api.serve import CONNECTIONS_PER_CLIENT_MAX, BoundedProtocol, client_of, group_of
+from ralnode.internal.reverse_proxy import ProxyHeaders
 
 FAMILIES = ["192.168.1.{}", "::ffff:192.168.1.{}", "2001:db8::{}", "fe80::{}%eth0"]
 
@@ -22,9 +24,9 @@ class Accepted(asyncio.Transport):
         return 0
 
 
-def admitted_count(addresses):
+def admitted_count(addresses, app=lambda: None):
     """Open a connection from each address to one server, and return how many stay open."""
-    config, state = uvicorn.Config(lambda: None, ws="none", log_config=None), ServerState()
+    config, state = uvicorn.Config(app, ws="none", log_config=None), ServerState()
     for address in addresses:
         transport, connection = Accepted({"peername": (address, 1)}), BoundedProtocol(config, state, {})
         connection.connection_made(transport)
@@ -66,3 +68,25 @@ def test_two_spellings_of_an_address_are_one_client():
         "",
         "2001:db8::/64",
     )
+
+
+def test_right_passwords_from_one_address_do_not_lock_it_out_but_are_bounded():
+    limit, count = AttemptLimit(), 0
+    while count < 100 and limit.take("10.0.0.1", 0):
+        limit.note_success("10.0.0.1")
+        count += 1
+    assert count == 35
+
+
+def test_right_passwords_earn_no_further_guesses():
+    limit, guesses = AttemptLimit(), 0
+    while guesses < 100 and limit.take("10.0.0.1", 0):
+        limit.note_success("10.0.0.1")
+        guesses += limit.take("10.0.0.1", 0)
+    assert guesses == ATTEMPTS_PER_MINUTE
+
+
+async def test_only_a_trusted_proxy_gets_more_connections_than_one_device():
+    app = ProxyHeaders(None, ["10.0.0.1"], "ui.web", logging.getLogger())
+    assert admitted_count(["::ffff:10.0.0.1"] * 60, app) == 60
+    assert admitted_count(["10.0.0.2"] * 60, app) == CONNECTIONS_PER_CLIENT_MAX
