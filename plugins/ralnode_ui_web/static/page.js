@@ -1,16 +1,47 @@
-// Keeps the page up to date, and says when it cannot. The page works without it.
+// Keeps the page up to date, says when it cannot, and follows the pool's name to another machine. The page works without it.
+//
+// A machine that was switched off closes no connection, and a browser would wait on those for many minutes. So every wait here has
+// a short limit. Each probe that times out discards one dead connection, until the browser must look the name up again.
 (() => {
   "use strict";
-  const main = document.querySelector("main[data-live]");
-  if (!main) return;
+  const main = document.querySelector("main");
   const lost = document.querySelector(".lost");
-  const SILENT_MS = 4000; // the node sends a sign of life every 2 s
-  const probeUrl = document.currentScript.src; // this script needs no sign-in
+  const liveUrl = main.dataset.live; // only pages that show the pool's status have a stream
+  const probeUrl = document.currentScript.dataset.probeUrl;
+  const PROBE_MS = 5000; // the time between probes, and the limit for each
+  const SILENT_MS = liveUrl ? 4000 : 3 * PROBE_MS; // a stream has a sign of life every 2 s
+  const postponed = new Map(); // the addresses of the pictures that were loading when the connection was lost
   let heardAt = Date.now();
+  let shownAt = Date.now();
+  let stream = null;
+  let isRefused = false; // whether the machine answers but gives no stream, as after a sign-out
+  let missedProbes = 0;
+
+  const isSilent = () => Date.now() - Math.max(heardAt, shownAt) > SILENT_MS;
+
+  // Without a sign of life, nothing here is known to be true any more, so everything turns grey.
+  const look = () => {
+    if (document.hidden) return;
+    const since = new Date(heardAt).toLocaleTimeString([], {hour: "2-digit", minute: "2-digit"});
+    const problem = isRefused ? "This page no longer updates itself: reload it"
+      : `No connection to ${main.dataset.node || "the pool"} since ${since}`;
+    const text = isSilent() ? problem : "";
+    main.classList.toggle("stale", isSilent());
+    if (lost.textContent !== text) lost.textContent = text;
+  };
+
+  const hear = () => {
+    heardAt = Date.now();
+    isRefused = false;
+    for (const [picture, address] of postponed) picture.src = address;
+    postponed.clear();
+    if (missedProbes) document.dispatchEvent(new Event("folderchange"));
+    missedProbes = 0;
+    look();
+  };
 
   const take = ({data}) => {
-    heardAt = Date.now();
-    look();
+    hear();
     const cut = data.indexOf("\n");
     const name = cut < 0 ? data : data.slice(0, cut);
     const element = document.getElementById(name);
@@ -18,27 +49,40 @@
     else if (element) element.innerHTML = cut < 0 ? "" : data.slice(cut + 1);
   };
 
+  // A hidden tab has no stream, because a browser has only six connections for all its tabs and uploads.
   const follow = () => {
-    const stream = new EventSource(main.dataset.live);
+    stream?.close();
+    if (!liveUrl || document.hidden) return;
+    stream = new EventSource(liveUrl);
     stream.onmessage = take;
-    stream.onerror = () => { if (stream.readyState === EventSource.CLOSED) setTimeout(follow, 5000); };
+    stream.onerror = ({target}) => { isRefused = target.readyState === EventSource.CLOSED; };
   };
 
-  // Without a sign of life nothing here is known to be true any more: all turns grey. A suspended machine keeps the connection
-  // open, so its errors alone would not tell.
-  const look = () => {
-    const isLost = Date.now() - heardAt > SILENT_MS;
-    if (isLost === main.classList.contains("stale")) return;
-    main.classList.toggle("stale", isLost);
-    const since = new Date(heardAt).toLocaleTimeString([], {hour: "2-digit", minute: "2-digit"});
-    lost.textContent = isLost ? `No connection to ${main.dataset.node} since ${since}` : "";
-    if (!isLost) return;
-    // It may answer all the same: too many windows follow it, or the reader was signed out.
-    fetch(probeUrl, {cache: "no-store"}).then(() => {
-      if (main.classList.contains("stale")) lost.textContent = "This page no longer updates itself: reload it";
-    }, () => {});
+  // Pictures and listings that wait for a dead machine could occupy all six connections.
+  const freeConnections = () => {
+    document.dispatchEvent(new Event("connectionlost"));
+    for (const picture of [...document.images].filter((each) => !each.complete)) {
+      postponed.set(picture, picture.src);
+      picture.removeAttribute("src");
+    }
   };
 
+  const probe = async () => {
+    const limit = new AbortController();
+    setTimeout(() => limit.abort(), PROBE_MS - 100);
+    const options = {cache: "no-store", priority: "high", signal: limit.signal};
+    if (!await fetch(probeUrl, options).then((answer) => answer.ok && answer.text()).catch(() => false)) {
+      isRefused = false;
+      if (++missedProbes > 2) freeConnections();
+    } else if (!liveUrl) hear();
+    else if (isSilent()) follow();
+  };
+
+  document.addEventListener("visibilitychange", () => {
+    shownAt = Date.now();
+    follow();
+  });
   follow();
   setInterval(look, 500);
+  setInterval(() => { if (!liveUrl || isSilent()) probe(); }, PROBE_MS);
 })();
