@@ -37,8 +37,14 @@ FIELDS_MAX: Final = 256
 UPLOAD_STALL_SECONDS: Final = 60.0
 """An upload that sends no data for this long is ended. It can be resumed."""
 
-UPLOADS_MAX: Final = 4
-"""The most concurrent uploads. Each holds about 40 MiB of memory."""
+UPLOADS_MAX: Final = 8
+"""The most concurrent uploads. A large one holds about 40 MiB of memory."""
+
+UPLOADS_SHARED_MAX: Final = 4
+"""While this many uploads run, only a person who has none running may start another."""
+
+UPLOAD_QUEUE_SECONDS: Final = 50.0
+"""An upload that has waited this long for a slot is told to try again, before a reverse proxy gives up on it."""
 
 DRAIN_BYTES_MAX: Final = 16 * 1024 * 1024
 DRAIN_SECONDS_MAX: Final = 5.0
@@ -100,9 +106,9 @@ a gallery would read every photo and start a process for it.
 """
 THUMBNAIL_BYTES_MAX: Final = 512 * 1024
 
-PICTURES_WAITING_MAX: Final = 32
+PICTURES_WAITING_MAX: Final = 96
 """The most pictures that wait for or use a decoder; further requests get an icon instead. A browser asks for 6
-at once.
+at once, so this serves 16 of them. A waiting picture has not been read yet.
 """
 
 FAILED_PICTURES_MAX: Final = 10_000

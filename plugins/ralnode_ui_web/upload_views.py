@@ -1,15 +1,23 @@
 """The upload routes, which stream a request's body into the node with bounded memory.
 
 The page's script and other programs send a raw PUT, which can resume at an offset. Browsers without JavaScript send a
-multipart form with one file, which `multipart.py` parses.
+multipart form with one file, which `multipart.py` parses. Both wait their turn in `upload_slots.py`.
+
+The script repeats an upload until it gets an answer, perhaps from another machine. For that it adds to the query:
+
+    id          a random name for the file's upload; see `upload_attempts.py`
+    since_ms    the value from the first answer of the GET; see `Content.since_ms`
+    base        the folder that the page shows, which an upload never creates again once it is gone
 """
 
 from __future__ import annotations
 
 import asyncio
+import secrets
 import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any, Final
 
 from starlette.requests import ClientDisconnect, Request
@@ -28,10 +36,10 @@ from ralnode.api import (
     UsageError,
     numbered_paths,
 )
-from ralnode.api.filenames import escape_typed
+from ralnode.api.filenames import escape_typed, is_equivalent
 from ralnode.api.limits import FORBIDDEN_IN_NAMES
 from ralnode.api.quantities import format_size
-from ralnode_ui_web.bounds import DRAIN_BYTES_MAX, DRAIN_SECONDS_MAX, UPLOAD_STALL_SECONDS, UPLOADS_MAX
+from ralnode_ui_web.bounds import DRAIN_BYTES_MAX, DRAIN_SECONDS_MAX, UPLOAD_QUEUE_SECONDS, UPLOAD_STALL_SECONDS
 from ralnode_ui_web.multipart import MultipartReader, boundary_of
 from ralnode_ui_web.replies import (
     ErrorReply,
@@ -45,12 +53,27 @@ from ralnode_ui_web.replies import (
     redacted,
     wants_json,
 )
+from ralnode_ui_web.upload_attempts import Attempt, Attempts
+from ralnode_ui_web.upload_slots import UploadSlots
 from ralnode_ui_web.visitors import Visitor
 
 _FOLDER: Final = "there is a folder called {}. Nothing was stored. Give the file another name"
 _REFUSAL_SECONDS: Final = 120.0
 """A browser whose upload was cut off asks for the reason within this time."""
 _BOTH: Final = "Another file is called {}, so this one is kept as {}."
+_CHANGED: Final = "{} was changed during the upload, so this one is kept as {}."
+_GONE: Final = "the folder {} was moved, renamed or deleted. Nothing was stored"
+_BUSY: Final = ErrorReply(
+    503, "other uploads are running; try again", {"Retry-After": "1"}, "UnavailableError", UnavailableError.exit_code
+)
+_READ_STALL_SECONDS: Final = 5.0
+"""A stored file whose next block takes longer to read is uploaded again."""
+_CHECKED_BYTES_MIN: Final = 1_000_000
+"""The script sends a smaller file in any case, since that costs little more than checking whether it is needed."""
+
+
+class _BusyError(UnavailableError):
+    """An upload has waited in vain for a slot."""
 
 
 class UploadViews(Views):
@@ -58,7 +81,10 @@ class UploadViews(Views):
 
     def __init__(self, node: NodeApi, replies: Replies) -> None:
         super().__init__(node, replies)
-        self._running = 0
+        self._slots = UploadSlots()
+        self._attempts = Attempts()
+        self._instance = secrets.token_hex(8)
+        """A value from which the script learns that the node was restarted, or that another machine answers."""
         self._refusals: dict[tuple[str, int, int], tuple[float, RalnodeError]] = {}
         """An expiry time and the reason for each upload that was refused halfway. The key is its path, size and
         date.
@@ -77,12 +103,29 @@ class UploadViews(Views):
         Takes the query of the PUT. `refusal` says why that would be refused: a browser that is cut off while it sends
         shows no reason.
         """
-        content = _content(request.query_params)
+        query, person = request.query_params, _person(request.state.who)
+        if not (upload_id := query.get("id")):
+            return as_json(await self._progress(request, _content(query)))
+        if query.get("watch") == "yes":
+            return as_json({"state": self._attempts.state_of(person, upload_id)})
+        async with self._attempts.begin(person, upload_id):
+            content = await _locate(request, _content(query))
+            progress = await self._progress(request, content) if content.size_bytes >= _CHECKED_BYTES_MIN else {}
+            return as_json(
+                {**progress, "since_ms": await _last_change_ms(request, content), "instance": self._instance}
+            )
+
+    async def _progress(self, request: Request, content: Content) -> Mapping[str, Any]:
         if await self._is_stored(request, content):
-            return as_json({"offset": content.size_bytes, "refusal": "", "is_there": True})
+            return {"offset": content.size_bytes, "refusal": "", "is_there": True}
         offset = await node_of(request).resume_offset(content)
-        refusal = await self._refusal(request, content, offset)
-        return as_json({"offset": offset, "refusal": refusal, "is_there": False})
+        try:
+            await self._check_rest(request, content, offset)
+        except (StorageFullError, UnavailableError, RefusedError) as error:
+            if request.query_params.get("id"):  # the status tells the script whether to try again
+                raise
+            return {"offset": offset, "refusal": str(redacted(request, error)), "is_there": False}
+        return {"offset": offset, "refusal": "", "is_there": False}
 
     async def put(self, request: Request) -> Response:
         """Store the body as the file `name` in `folder`.
@@ -94,29 +137,39 @@ class UploadViews(Views):
         length = request.headers.get("content-length", "")
         if not length.isdigit():
             return self._replies.error_reply(request, ErrorReply(411, "The request needs a Content-Length."))
-        query, pieces = request.query_params, _pieces(request)
-        content = None
-        try:
-            content = _content({"size": str(_number(query, "offset", 0) + int(length)), **query})
-            answer = await self._add(request, content, pieces)
-        except RalnodeError as error:
-            if not await _drain(pieces) and content is not None and isinstance(error, StorageFullError):
-                now = time.monotonic()
-                self._refusals = {key: each for key, each in self._refusals.items() if each[0] > now}
-                self._refusals[_attempt(content)] = now + _REFUSAL_SECONDS, error.with_traceback(None)
-            return self._replies.error_reply(request, error_reply_of(redacted(request, error)))
+        query, content = request.query_params, None
+        async with self._attempts.begin(_person(request.state.who), query.get("id", "")) as attempt:
+            pieces = _pieces(request, attempt)
+            try:
+                asked = _content({"size": str(_number(query, "offset", 0) + int(length)), **query})
+                content = await _locate(request, asked)
+                answer = await self._add(request, attempt, content, pieces)
+            except RalnodeError as error:
+                if not await _drain(pieces) and content is not None and isinstance(error, StorageFullError):
+                    now = time.monotonic()
+                    self._refusals = {key: each for key, each in self._refusals.items() if each[0] > now}
+                    self._refusals[_refusal_key(content)] = now + _REFUSAL_SECONDS, error.with_traceback(None)
+                return self._failure(request, attempt, error)
         return as_json(answer, 201)
 
     async def form(self, request: Request) -> Response:
         """Store the one file of a multipart form, for browsers without JavaScript."""
-        pieces = _pieces(request)
+        attempt = Attempt(_person(request.state.who))
+        pieces = _pieces(request, attempt)
         try:
-            return await self._form(request, pieces)
+            return await self._form(request, attempt, pieces)
         except RalnodeError as error:
             await _drain(pieces)
-            return self._replies.error_reply(request, error_reply_of(redacted(request, error)))
+            return self._failure(request, attempt, error)
 
-    async def _form(self, request: Request, pieces: AsyncIterator[bytes]) -> Response:
+    def _failure(self, request: Request, attempt: Attempt, error: RalnodeError) -> Response:
+        """Return the answer to a failed upload. It has a Retry-After header if another attempt may succeed."""
+        reply = _BUSY if isinstance(error, _BusyError) else error_reply_of(redacted(request, error))
+        if attempt.is_interrupted:
+            reply = replace(reply, headers={"Retry-After": "1", "Connection": "close"})
+        return self._replies.error_reply(request, reply)
+
+    async def _form(self, request: Request, attempt: Attempt, pieces: AsyncIterator[bytes]) -> Response:
         length = request.headers.get("content-length", "")
         if not length.isdigit():
             return self._replies.error_reply(request, ErrorReply(411, "The request needs a Content-Length."))
@@ -133,7 +186,7 @@ class UploadViews(Views):
             name = fields.get("name", "").strip() or _base_name(part.filename)
             query = {key: fields.get(key, "") for key in ("copies", "folder", "replace")}
             query |= {"name": name, "size": str(reader.rest_of(int(length)))}
-            added = await self._add(request, _content(query), _only_file(reader))
+            added = await self._add(request, attempt, _content(query), _only_file(reader))
             if wants_json(request):
                 return as_json({"added": [added]}, 201)
             request.state.who.flash(
@@ -142,36 +195,32 @@ class UploadViews(Views):
             return go_to(fields.get("back", "/files"))
         raise UsageError("no file was chosen. Nothing was stored")
 
-    async def _refusal(self, request: Request, content: Content, offset: int) -> str:
-        """Return the reason why the node would refuse the rest of an upload, or "". To find out, begin the write and
+    async def _check_rest(self, request: Request, content: Content, offset: int) -> None:
+        """Raise the error with which the node would refuse the rest of an upload. To find out, begin the write and
         abort it before its first byte.
 
-        A lack of room may show only while content arrives. If the last attempt failed in that way, return its reason,
+        A lack of room may show only while content arrives. If the last attempt failed in that way, raise its error,
         once.
         """
-        until, reason = self._refusals.pop(_attempt(content), (0.0, None))
-        if reason and time.monotonic() < until:
-            return str(redacted(request, reason))
-        try:
-            _check_allowed(request.state.who, content, await self._stat_or_none(request, _path(content)))
-            with suppress(EOFError):
-                await node_of(request).tree.stage(
-                    _no_content(), is_part=True, path=_path(content), size_bytes=content.size_bytes - offset
-                )
-        except (StorageFullError, UnavailableError, RefusedError) as error:
-            return str(redacted(request, error))
-        return ""
+        until, error = self._refusals.pop(_refusal_key(content), (0.0, None))
+        if error and time.monotonic() < until:
+            raise error
+        _check_allowed(request.state.who, content, await self._stat_or_none(request, _path(content)))
+        with suppress(EOFError):
+            await node_of(request).tree.stage(
+                _no_content(), is_part=True, path=_path(content), size_bytes=content.size_bytes - offset
+            )
 
     async def _is_stored(self, request: Request, content: Content) -> bool:
         """Tell whether a file with this size and modification time is already stored, under its own name or a numbered
-        name from an earlier upload.
+        name from an earlier upload. A file whose blocks are only on a machine that is off must be sent again.
         """
         paths = numbered_paths(_path(content._replace(folder=await node_of(request).tree.resolve(content.folder))))
         while existing := await self._stat_or_none(request, next(paths)):
             mtime_ns = existing.facts.mtime_ms * 1_000_000
             is_same = (existing.size_bytes, mtime_ns) == (content.size_bytes, content.mtime_ns)
             if is_same or existing.is_folder or not content.keeps_both:
-                return is_same
+                return is_same and await _is_readable(node_of(request), existing, content.since_ms)
         return False
 
     async def _stat_or_none(self, request: Request, path: str) -> Item | None:
@@ -181,22 +230,91 @@ class UploadViews(Views):
         except NotFoundError:
             return None
 
-    async def _add(self, request: Request, content: Content, pieces: AsyncIterator[bytes]) -> Mapping[str, Any]:
-        if self._running >= UPLOADS_MAX:
-            raise UnavailableError(f"{UPLOADS_MAX} uploads are running; try again when one has finished")
-        self._running += 1
+    async def _add(
+        self, request: Request, attempt: Attempt, content: Content, pieces: AsyncIterator[bytes]
+    ) -> Mapping[str, Any]:
+        ticket = self._slots.enter(attempt.person)
         try:
+            await _await_slot(attempt, ticket.admitted)
             _check_allowed(request.state.who, content, await self._stat_or_none(request, _path(content)))
             if request.state.who.only_adds:  # another file may take the name during the upload
                 content = content._replace(keeps_both=True)
-            added = await node_of(request).add(content, pieces)
+            added = await node_of(request).add(content, _while_in_place(request, attempt, content, pieces))
         finally:
-            self._running -= 1
+            self._slots.leave(ticket)
         node_of(request).note(
             "info", f"{request.state.who.name}: added {added['name']} ({format_size(int(added['size_bytes']))})"
         )
         name = _base_name(added["name"])
-        return {**added, "note": "" if name == content.name else _BOTH.format(content.name, name)}
+        note = _BOTH if content.keeps_both else _CHANGED
+        return {**added, "note": "" if is_equivalent(name, content.name) else note.format(content.name, name)}
+
+
+def _person(who: Visitor) -> str:
+    """Return the name under which a visitor queues. People who share a password are told apart by their addresses."""
+    return who.user_name or f"{who.name} at {who.address}"
+
+
+async def _await_slot(attempt: Attempt, admitted: asyncio.Event) -> None:
+    attempt.state = "queued"
+    try:
+        async with attempt.timeout(UPLOAD_QUEUE_SECONDS):
+            await admitted.wait()
+    except TimeoutError:
+        raise _BusyError(_BUSY.text) from None
+    attempt.state = "running"
+
+
+async def _locate(request: Request, content: Content) -> Content:
+    """Return the upload with the folder that it goes into now. Raises RefusedError if the page's folder is gone."""
+    base, tree = escape_typed(request.query_params.get("base", "").strip("/")), node_of(request).tree
+    if not base:
+        return content
+    if not request.state.who.grant.may_read(base):
+        raise ForbiddenError(f"the folder {base} was renamed, or you may no longer write to it. Nothing was stored")
+    if not await tree.is_folder(await tree.resolve(base)):
+        raise RefusedError(_GONE.format(base))
+    return content
+
+
+async def _while_in_place(
+    request: Request, attempt: Attempt, content: Content, pieces: AsyncIterator[bytes]
+) -> AsyncIterator[bytes]:
+    """Yield an upload's content, and then make sure that its folder has not moved meanwhile."""
+    async for piece in pieces:
+        yield piece
+    if await _locate(request, content) != content:
+        attempt.is_interrupted = True
+        raise RefusedError("the folder was renamed during the upload. Nothing was stored; send the file again")
+
+
+async def _last_change_ms(request: Request, content: Content) -> int:
+    """Return the value for `Content.since_ms`. It comes from the versions, since the machines' clocks may differ."""
+    tree, latest_ms = node_of(request).tree, 0
+    path = await tree.resolve(_path(content))
+    if not request.state.who.grant.may_read(path):  # a key that only adds must not learn of deleted files
+        raise ForbiddenError("you may not read this folder. Nothing was stored")
+    paths = numbered_paths(path)
+    while versions := await tree.timeline(next(paths)):
+        latest_ms = max(latest_ms, *(each.item.written_ms for each in versions))
+    return latest_ms
+
+
+async def _is_readable(node: NodeApi, file: Item, since_ms: int | None) -> bool:
+    """Tell whether the machines that are online have all of a file. A file that an earlier attempt has stored is read
+    to find out, because the pool needs a while to notice what it has lost with a machine.
+    """
+    if (await node.tree.damaged(file.path, "", 1)).count:
+        return False
+    if since_ms is None or file.written_ms <= since_ms:
+        return True
+    try:
+        async with asyncio.timeout(_READ_STALL_SECONDS) as timeout:
+            async for _piece in (await node.open(file.path)).read():
+                timeout.reschedule(asyncio.get_running_loop().time() + _READ_STALL_SECONDS)
+    except (RalnodeError, TimeoutError):
+        return False
+    return True
 
 
 def _check_allowed(who: Visitor, content: Content, existing: Item | None) -> None:
@@ -205,11 +323,13 @@ def _check_allowed(who: Visitor, content: Content, existing: Item | None) -> Non
         raise RefusedError(_FOLDER.format(content.name))
     if who.only_adds and existing and not content.keeps_both:
         raise ForbiddenError(f"replacing {content.name} needs a key with the scope admin. Nothing was stored")
+    if content.since_ms is not None and not who.grant.may_read(content.folder):  # it would confirm deleted content
+        raise ForbiddenError("since_ms needs the right to read the folder. Nothing was stored")
     if who.only_adds and content.copies is not None:  # the setting would also govern the trash and later files there
         raise ForbiddenError("setting copies needs a key with the scope admin; leave copies out. Nothing was stored")
 
 
-def _attempt(content: Content) -> tuple[str, int, int]:
+def _refusal_key(content: Content) -> tuple[str, int, int]:
     return _path(content), content.size_bytes, content.mtime_ns
 
 
@@ -223,16 +343,18 @@ async def _only_file(reader: MultipartReader) -> AsyncIterator[bytes]:
         raise UsageError("a form without JavaScript takes one file at a time. Nothing was added")
 
 
-async def _pieces(request: Request) -> AsyncIterator[bytes]:
+async def _pieces(request: Request, attempt: Attempt) -> AsyncIterator[bytes]:
     """Yield the request body as it arrives. Raises UsageError if it is cut off or stalls."""
     stream = request.stream()
     while True:
         try:
-            async with asyncio.timeout(UPLOAD_STALL_SECONDS):
+            async with attempt.timeout(UPLOAD_STALL_SECONDS):
                 piece = await anext(stream, None)
         except ClientDisconnect:
+            attempt.is_interrupted = True
             raise UsageError("the connection was lost. The file was not added; you can continue the upload") from None
         except TimeoutError:
+            attempt.is_interrupted = True
             raise UsageError(
                 f"no data arrived for {UPLOAD_STALL_SECONDS:.0f} s. The file was not added; you can continue the upload"
             ) from None
@@ -270,9 +392,10 @@ def _content(query: Mapping[str, str]) -> Content:
     size_bytes, mtime_ms = _number(query, "size", None), _number(query, "mtime_ms", 0)
     origin = f"upload of {folder}/{name} ({size_bytes} bytes, dated {mtime_ms}) to the page" if mtime_ms else ""
     copies = _number(query, "copies", 0)
+    since_ms = _number(query, "since_ms", None) if "since_ms" in query else None
     return Content(
         name, size_bytes, origin, mtime_ms * 1_000_000, _number(query, "offset", 0), copies or None,
-        folder, keeps_both=query.get("replace") != "yes",
+        folder, keeps_both=query.get("replace") != "yes", since_ms=since_ms,
     )  # fmt: skip
 
 

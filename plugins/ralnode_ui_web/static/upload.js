@@ -1,22 +1,29 @@
-// Adds files and folders by drag and drop or choice, a few at a time, with progress; goes on by itself where an upload was cut off.
-// Without it the same form posts a file.
+// Uploads dropped or chosen files and folders, a few at a time. An upload continues by itself after a stall, a restart or a change
+// of machine, and a refused one is listed with its reason. upload_views.py describes the requests. Without this script, the form
+// posts one file.
 (() => {
   "use strict";
   const form = document.getElementById("add");
   if (!form) return;
   const input = form.querySelector("input[type=file]");
   const list = form.querySelector(".uploads");
-  const AT_ONCE = 3;
-  const ASKED_BYTES_MIN = 1e6; // smaller files are sent sooner than it is known whether they are there
-  const TRIES_MAX = 10;
-  const SHOWN_MAX = 8;
+  const here = form.elements.folder.value;
+  const AT_ONCE = 3; // a browser has six connections, and the page needs the others
+  const QUIET_SECONDS = 3; // after this time without progress, the node is asked whether it still has the request
+  const ANSWER_SECONDS = 5;
+  const RETRY_SECONDS = 2;
+  const SETBACKS_MAX = 8; // the failures in a row, on a machine that answers, after which an upload is given up
+  const COPIED_BYTES_MAX = 2 ** 20; // a file up to this size is on a second machine before the answer; see second_copy.py
+  const RECHECK_SECONDS = 300; // a larger file that arrived this recently may have no second copy yet
+  const NO_CONNECTION = "No connection. The upload will continue by itself.";
   const waiting = [];
-  const total = { files: 0, done: 0, failed: 0, renamed: 0, bytes: 0, sent: 0, startedAt: 0 };
+  const failures = new Set();
+  const arrived = new Set();
+  const total = { files: 0, done: 0, renamed: 0, bytes: 0, sent: 0, startedAt: 0 };
   let busy = 0;
+  let instance = ""; // identifies the node's process that answered last
 
-  const address = ({ file, folder, replace }, offset) => form.action + "?" + new URLSearchParams({
-    name: file.name, size: file.size, mtime_ms: file.lastModified, folder, replace, ...(offset === null ? {} : { offset }),
-  });
+  // --- the list ---
 
   const size = (bytes) => { // as ralnode/api/quantities.py
     for (const [unit, factor] of [["TB", 1e12], ["GB", 1e9], ["MB", 1e6], ["kB", 1e3]]) {
@@ -35,131 +42,270 @@
     return made;
   };
 
-  // The first line counts all of them; one more for each that is under way, has failed or got a new name.
+  const button = (text, label, action) => {
+    const made = Object.assign(make("button", text), { type: "button", onclick: action });
+    made.setAttribute("aria-label", label);
+    return made;
+  };
+
+  // The first line counts all files. Each file that is under way, has failed or got a new name has a line below it.
   const summary = make("li", "", "all");
   const summed = make("span", "");
   const whole = bar(1, "progress of all files");
-  summary.append(summed, whole);
+  const retryAll = button("Retry all", "Retry all", () => retry([...failures]));
+  summary.append(summed);
+
+  const showInSummary = (element, isShown) => {
+    if (!isShown) element.remove();
+    else if (!element.parentNode) summary.append(element);
+  };
 
   const sum = () => {
-    const { files, done, failed, renamed, bytes, sent } = total;
+    const { files, done, renamed, bytes, sent } = total;
+    const ended = done + failures.size;
     if (!summary.isConnected) list.prepend(summary);
-    if (!whole.isConnected) summary.append(whole);
+    showInSummary(retryAll, failures.size > 1);
+    showInSummary(whole, ended < files);
     whole.max = Math.max(1, bytes);
     whole.value = sent;
     const seconds = (performance.now() - total.startedAt) / 1000;
-    const left = sent && seconds > 2 ? ", about " + time((bytes - sent) * seconds / sent) + " left" : "";
-    summed.textContent = done + failed < files
-      ? `Adding ${done + failed + 1} of ${files.toLocaleString()}: ${size(sent)} of ${size(bytes)}${left}`
-      : `${done.toLocaleString()} added${renamed ? `, ${renamed} under a new name` : ""}${failed ? `, ${failed} not` : ""}`;
-    if (done + failed === files) whole.remove();
+    const isMoving = sent && seconds > 2 && !list.querySelector(".paused");
+    const left = isMoving ? ", about " + time((bytes - sent) * seconds / sent) + " left" : "";
+    const failed = failures.size ? `, ${failures.size.toLocaleString()} failed` : "";
+    summed.textContent = ended < files
+      ? `Adding ${ended + 1} of ${files.toLocaleString()}: ${size(sent)} of ${size(bytes)}${left}${failed}`
+      : `${done.toLocaleString()} added${renamed ? `, ${renamed} under a new name` : ""}${failed}`;
     summary.classList.toggle("done", done === files);
   };
 
   const time = (seconds) => seconds < 90 ? Math.ceil(seconds) + " s" : seconds < 5400 ? Math.round(seconds / 60) + " min"
     : Math.round(seconds / 3600) + " h";
 
-  const line = (file) => {
-    const item = make("li", "");
-    const state = make("span", size(file.size));
-    const progress = bar(file.size, "progress of " + file.name);
-    item.append(make("span", file.name, "name"), state, progress);
-    list.append(item);
-    return { item, state, progress };
+  const sentence = (text) => text.replace(/^[a-z](?=[a-z]* )/, (first) => first.toUpperCase()).replace(/[^.]$/, "$&.");
+  const pathOf = ({ folder, file }) => `${folder.slice(here.length)}/${file.name}`.replace(/^\//, "");
+
+  const showLine = (upload) => {
+    upload.line = make("li", "");
+    upload.state = make("span", size(upload.file.size));
+    upload.bar = bar(upload.file.size, "progress of " + upload.file.name);
+    upload.line.append(make("span", pathOf(upload), "name"), upload.state, upload.bar);
+    summary.after(upload.line);
   };
 
-  // What of it is here of an upload that was cut off, and why it would be refused: sending first would show no reason.
-  const begun = async (upload) => {
-    const answer = await fetch(address(upload, null), { headers: { Accept: "application/json" } });
-    return answer.ok ? answer.json() : { offset: 0, refusal: "" };
+  const showProgress = (upload, bytes) => {
+    total.sent += bytes - upload.sent;
+    upload.sent = upload.bar.value = bytes;
+    upload.state.className = "";
+    upload.state.textContent = bytes < upload.file.size ? Math.floor(100 * bytes / upload.file.size) + " %" : "saving";
+    sum();
   };
 
-  const send = (upload, offset, progress) => new Promise((resolve, reject) => {
-    const { file } = upload;
-    const request = new XMLHttpRequest();
-    request.open("PUT", address(upload, offset));
-    request.setRequestHeader("Accept", "application/json");
-    request.upload.onprogress = (event) => progress(Math.min(file.size, offset + event.loaded));
-    request.onload = () => {
-      let answer = {};
-      try { answer = JSON.parse(request.responseText); } catch { /* said below */ }
-      resolve(request.status < 300 ? answer : { problem: answer.error || "refused (" + request.status + ")" });
-    };
-    request.onerror = reject;
-    request.send(offset ? file.slice(offset) : file);
-  });
+  const showPause = ({ state }, text, ...links) => {
+    state.className = "paused";
+    if (state.firstChild.textContent !== text) state.replaceChildren(text, ...links);
+    sum();
+  };
+
+  const showEnd = (upload, { problem, note }) => {
+    const { line } = upload;
+    showProgress(upload, upload.file.size);
+    line.remove();
+    if (problem) {
+      failures.add(upload);
+      const again = button("Retry", "Retry " + pathOf(upload), () => retry([upload]));
+      line.replaceChildren(line.firstChild, again, make("span", sentence(problem), "failed"));
+      list.insertBefore(line, list.querySelector(".renamed"));
+    } else {
+      total.done++;
+    }
+    if (note && !upload.isRenamed) {
+      upload.isRenamed = true;
+      total.renamed++;
+      list.append(make("li", note, "renamed"));
+    }
+    sum();
+  };
+
+  // --- one upload ---
 
   const pause = (seconds) => new Promise((resolve) => { setTimeout(resolve, 1000 * seconds); });
 
-  // Returns a `problem` if it was refused, a `note` if it got a new name.
-  const bring = async (upload, shown, progress) => {
-    const { file } = upload;
-    for (let tries = 1; ; tries++) {
-      try {
-        const { offset, refusal, is_there } = file.size < ASKED_BYTES_MIN ? {} : await begun(upload);
-        if (is_there || refusal) return { problem: refusal };
-        return await send(upload, Math.min(file.size, offset || 0), progress);
-      } catch {
-        if (tries === TRIES_MAX) return { problem: "connection lost; drop the file again to continue" };
-        shown.state.textContent = "connection lost, trying again";
-        await pause(Math.min(30, 2 * tries));
+  // Starts a request. Its `answer` has the fields of the JSON and the `status`, which is 0 if no complete answer came.
+  const start = (method, query, { body, onprogress = null, seconds = 0 }) => {
+    const request = new XMLHttpRequest();
+    request.open(method, form.action + "?" + new URLSearchParams(query));
+    request.setRequestHeader("Accept", "application/json");
+    request.responseType = "json";
+    request.timeout = 1000 * seconds;
+    request.upload.onprogress = onprogress;
+    const answer = new Promise((resolve) => {
+      request.onloadend = () => {
+        const { status, response } = request;
+        const isOk = status >= 200 && status < 300 && response !== null; // a hotel's portal also answers 200
+        resolve({ ...response, status, isOk, mayRetry: request.getResponseHeader("Retry-After") !== null });
+      };
+    });
+    request.send(body);
+    return { request, answer };
+  };
+
+  // Sends a request without a time limit, since a slot or a disk may take long. A machine that was switched off never closes the
+  // connection, so the request is abandoned once the machine at this address no longer confirms it.
+  const ask = async (upload, method, offset = 0) => {
+    const { id, file, folder, replace, since } = upload;
+    const query = { id, name: file.name, size: file.size, mtime_ms: Math.max(0, file.lastModified), folder, base: here, replace, offset };
+    if (since !== undefined) query.since_ms = since;
+    const body = method === "PUT" ? file.slice(offset) : null;
+    const missesMax = body ? 3 : 1; // abandoning a body loses everything after its last checkpoint
+    let [hasMoved, wasQueued, misses] = [false, false, 0];
+    const onprogress = ({ loaded }) => {
+      hasMoved = true;
+      showProgress(upload, Math.min(file.size, offset + loaded));
+    };
+    const { request, answer } = start(method, query, { body, onprogress });
+    while (!await Promise.race([answer, pause(QUIET_SECONDS)])) {
+      if (!hasMoved) {
+        const watch = start("GET", { id, watch: "yes" }, { seconds: ANSWER_SECONDS });
+        const { state, status } = await Promise.race([answer, watch.answer]);
+        if (request.readyState === XMLHttpRequest.DONE) break;
+        wasQueued = state === "queued";
+        misses = wasQueued || state === "running" ? 0 : misses + 1;
+        if (wasQueued || !status) showPause(upload, wasQueued ? "Waiting for other uploads." : NO_CONNECTION);
+      }
+      if (hasMoved) [hasMoved, wasQueued, misses] = [false, false, 0];
+      if (misses >= missesMax) request.abort();
+    }
+    return { ...await answer, wasQueued, wasAbandoned: misses >= missesMax };
+  };
+
+  // Asks where to continue, and sends the rest.
+  const attempt = async (upload) => {
+    const found = await ask(upload, "GET");
+    if (!found.isOk) return { ...found, isUnreachable: !found.error && [0, 502, 503, 504].includes(found.status) };
+    noteInstance(found.instance);
+    upload.since ??= found.since_ms ?? 0;
+    if (found.is_there) return found;
+    const offset = upload.distrustsCheckpoint ? 0 : found.offset || 0;
+    if (offset > upload.offset) upload.setbacks = 0;
+    upload.offset = offset;
+    const answer = await ask(upload, "PUT", offset);
+    upload.distrustsCheckpoint = offset > 0 && Boolean(answer.error) && !answer.mayRetry && [400, 500].includes(answer.status);
+    if (answer.isOk && upload.file.size > COPIED_BYTES_MAX) arrived.add(Object.assign(upload, { arrivedAt: performance.now() }));
+    return answer;
+  };
+
+  const isReadable = (file) => file.slice(0, 1).arrayBuffer().then(() => true, () => false);
+
+  const reasonOf = ({ error, status }) => {
+    if (error) return error;
+    if (status === 413) return "a proxy in front of the pool refuses files of this size";
+    return status ? `the server gave an unexpected answer (status ${status})` : "the connection broke while this file was sent";
+  };
+
+  // Repeats an upload until it has arrived or is refused. Returns a `problem`, or a `note` if the file got another name.
+  const bring = async (upload) => {
+    if (upload.entry) return { problem: "this cannot be read on your device" };
+    for (upload.setbacks = 0; ; await pause(RETRY_SECONDS * Math.max(1, upload.setbacks))) {
+      const answer = await attempt(upload);
+      const { status } = answer;
+      if (answer.isOk) return answer;
+      if (!await isReadable(upload.file)) return { problem: "the file was changed or removed on your device. Choose it again" };
+      if (status === 401) {
+        const link = Object.assign(make("a", "Sign in to continue"), { href: form.dataset.signInUrl, target: "_blank" });
+        showPause(upload, "You are no longer signed in. ", link);
+      } else if (answer.isUnreachable || answer.wasAbandoned) {
+        upload.setbacks = 0;
+        showPause(upload, NO_CONNECTION);
+      } else if (!(answer.wasQueued && [0, 503].includes(status))) {
+        const isTemporary = answer.mayRetry || upload.distrustsCheckpoint || [0, 408, 429, 500, 502, 503, 504].includes(status);
+        if (!isTemporary || ++upload.setbacks === SETBACKS_MAX) return { problem: reasonOf(answer) };
+        showPause(upload, `${sentence(reasonOf(answer))} Trying again.`);
       }
     }
   };
 
+  // --- the queue ---
+
   const work = async () => {
     busy++;
-    for (let next = waiting.shift(); next; next = waiting.shift()) {
-      const { file } = next;
-      const shown = line(file);
-      let before = 0;
-      const progress = (bytes) => {
-        total.sent += bytes - before;
-        before = bytes;
-        shown.progress.value = bytes;
-        shown.state.textContent = bytes < file.size ? Math.floor(100 * bytes / file.size) + " %" : "saving";
-        sum();
-      };
-      const { problem, note } = await bring(next, shown, progress);
-      progress(file.size);
-      if (problem) {
-        total.failed++;
-        shown.state.textContent = problem;
-        shown.state.className = "failed";
-        shown.progress.remove();
-      } else if (note) {
-        total.done++;
-        total.renamed++;
-        shown.item.replaceChildren(make("span", note, "name"));
-      } else {
-        total.done++;
-        shown.item.remove();
-      }
-      while (list.children.length > SHOWN_MAX + 1) (list.querySelector("li:has(> .name:only-child)") || list.children[1]).remove(); // notes go first
-      sum();
+    for (let upload = waiting.shift(); upload; upload = waiting.shift()) {
+      showLine(upload);
+      showEnd(upload, await bring(upload));
     }
     busy--;
     if (!busy && total.done) document.dispatchEvent(new Event("folderchange")); // listing.js fetches the entries again
   };
 
-  const add = (found) => {
-    if (!busy) Object.assign(total, { files: 0, done: 0, failed: 0, renamed: 0, bytes: 0, sent: 0, startedAt: performance.now() });
-    if (!busy) list.replaceChildren();
-    for (const each of found) {
-      waiting.push({ ...each, replace: form.elements.replace?.checked ? "yes" : "" });
-      total.files++;
-      total.bytes += each.file.size;
+  const enqueue = (uploads) => {
+    if (!busy) Object.assign(total, { bytes: 0, sent: 0, startedAt: performance.now() });
+    for (const upload of uploads) {
+      waiting.push(Object.assign(upload, { sent: 0, offset: 0 }));
+      total.bytes += upload.file.size;
     }
-    if (found.length) sum();
-    while (busy < Math.min(AT_ONCE, waiting.length + busy)) work();
+    sum();
+    while (busy < AT_ONCE && waiting.length) work();
   };
 
-  const here = form.elements.folder.value;
+  // The machine that has gone may have held the only copy of the latest files, so those are offered to its successor.
+  const noteInstance = (answering) => {
+    if (answering === instance) return;
+    instance = answering;
+    const latestAt = [...arrived].at(-1)?.arrivedAt;
+    const recent = [...arrived].filter((upload) => !upload.isRechecked && latestAt - upload.arrivedAt < 1000 * RECHECK_SECONDS);
+    for (const upload of recent) upload.isRechecked = true; // only once, since a proxy may alternate between machines
+    arrived.clear();
+    total.done -= recent.length;
+    enqueue(recent);
+  };
+
+  const retry = async (uploads) => {
+    for (const upload of uploads) {
+      failures.delete(upload);
+      upload.line.remove();
+    }
+    enqueue(uploads.filter((upload) => !upload.entry));
+    for (const { entry, folder } of uploads.filter((upload) => upload.entry)) {
+      const found = [];
+      await walk(entry, folder, found);
+      total.files--;
+      append(found);
+    }
+  };
+
+  const append = (found) => {
+    const replace = form.elements.replace?.checked ? "yes" : "";
+    total.files += found.length;
+    enqueue(found.map((each) => ({ ...each, replace, id: crypto.getRandomValues(new Uint32Array(3)).join("-") })));
+  };
+
+  // A new choice starts a new count, but earlier failures stay listed unless their files are chosen again.
+  const add = (found) => {
+    if (!found.length) return;
+    const paths = new Set(found.map(pathOf));
+    for (const upload of [...failures].filter((each) => paths.has(pathOf(each)))) {
+      failures.delete(upload);
+      upload.line.remove();
+      total.files--;
+    }
+    if (!busy) {
+      Object.assign(total, { files: failures.size, done: 0, renamed: 0 });
+      list.replaceChildren(...[...failures].map((upload) => upload.line));
+      arrived.clear();
+    }
+    append(found);
+  };
+
+  // --- choosing files ---
+
   const within = (path) => [here, ...path.split("/").slice(0, -1)].filter(Boolean).join("/");
   const chosen = (files) => add([...files].map((file) => ({ file, folder: within(file.webkitRelativePath || "") })));
 
-  // Everything in a folder that was dropped: a browser lists it in parts.
-  const walk = async (entry, folder, found) => {
+  // Collects the files of a dropped entry. An entry that cannot be read is collected itself, and will be listed as a failure.
+  const walk = (entry, folder, found) => read(entry, folder, found).catch(() => {
+    found.push({ entry, folder, file: { name: entry.name, size: 0 } });
+  });
+
+  const read = async (entry, folder, found) => {
     if (entry.isFile) {
       found.push({ file: await new Promise((resolve, reject) => { entry.file(resolve, reject); }), folder });
       return;
