@@ -6,20 +6,17 @@ steps before it.
 
 from __future__ import annotations
 
-import fcntl
 import os
 import pwd
 import stat
-import tempfile
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 from ralnode.api import ConfigError, LocalError, OccupiedError, RefusedError, UnavailableError
-from ralnode.api.files import atomic_write
 from ralnode_command_mount import guard
 from ralnode_command_mount.fuse import device
 from ralnode_command_mount.smb import configuration, samba
+from ralnode_command_mount.smb.machine import exclusive, read_text, remove_mount_point, replace_text, try_out
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.share import Share, comparable
 from ralnode_command_mount.smb.units import installed_shares, systemctl, unit_text
@@ -29,16 +26,16 @@ from ralnode_command_mount.unit import mended
 def add_share(places: Places, share: Share, account: pwd.struct_passwd, socket: Path) -> bool:
     """Set a share up, and return whether Samba is running. Raise RalnodeError, after which nothing has changed."""
     unit, mount_point = places.unit(share), places.mount_point(share)
-    with _exclusive(places), ExitStack() as undo:
+    with exclusive(places), ExitStack() as undo:
         before = samba.read_sections(places.samba_config, f"{places.samba_config} as it is")
         _check_name_is_free(places, share, before)
-        main_text = configuration.with_include(_read(places.samba_config), places.shares_config)
-        shares_text = configuration.without_share(_read(places.shares_config), share)
+        main_text = configuration.with_include(read_text(places.samba_config), places.shares_config)
+        shares_text = configuration.without_share(read_text(places.shares_config), share)
         shares_text = configuration.with_share(shares_text, share, mount_point)
-        _check_effect(places, share, before, _try_out(places, main_text, shares_text))
+        _check_effect(places, share, before, try_out(places, main_text, shares_text))
         undo.callback(systemctl, "daemon-reload", may_fail=True)
         _write(unit, unit_text(places, share, account, socket), undo)
-        undo.callback(_remove_mount_point, mount_point)
+        undo.callback(remove_mount_point, mount_point)
         _make_mount_point(places, mount_point)
         undo.callback(_stop, places, share, may_fail=True)
         try:
@@ -58,25 +55,25 @@ def remove_share(places: Places, share: Share) -> None:
     Raise RalnodeError; the call can then be repeated.
     """
     unit = places.unit(share)
-    with _exclusive(places):
-        shares_text = configuration.without_share(_read(places.shares_config), share)
+    with exclusive(places):
+        shares_text = configuration.without_share(read_text(places.shares_config), share)
         if f"path = {places.mount_point(share)}\n" in shares_text:
             raise ConfigError(
                 f"the comments around the share {share.name!r} in {places.shares_config} were changed. Nothing was "
                 f"changed. Delete its section there, and try again"
             )
         if shares_text.strip():
-            _replace(places.shares_config, shares_text)
+            replace_text(places.shares_config, shares_text)
         else:
-            _replace(
-                places.samba_config, configuration.without_include(_read(places.samba_config), places.shares_config)
+            replace_text(
+                places.samba_config, configuration.without_include(read_text(places.samba_config), places.shares_config)
             )
             places.shares_config.unlink(missing_ok=True)
         samba.tell_server(places.samba_config, "reload-config")
         samba.tell_server(places.samba_config, "close-share", share.name)
         if places.has_systemd:
             _stop(places, share)
-        _remove_mount_point(places.mount_point(share))
+        remove_mount_point(places.mount_point(share))
         (places.units_dir / "multi-user.target.wants" / unit.name).unlink(missing_ok=True)
         unit.unlink(missing_ok=True)
         if places.has_systemd:
@@ -85,9 +82,9 @@ def remove_share(places: Places, share: Share) -> None:
 
 def mend_shares(places: Places) -> None:
     """Bring the units that an earlier release has written up to date. Raise LocalError."""
-    with _exclusive(places):
+    with exclusive(places):
         for unit in map(places.unit, installed_shares(places)):
-            _replace(unit, mended(_read(unit)))
+            replace_text(unit, mended(read_text(unit)))
         if places.has_systemd:
             systemctl("daemon-reload")
 
@@ -110,15 +107,6 @@ def _is_user(name: str) -> bool:
         with suppress(KeyError):
             return bool(pwd.getpwnam(spelling))
     return False
-
-
-def _try_out(places: Places, main_text: str, shares_text: str) -> samba.Sections:
-    """Return what Samba would make of these texts."""
-    with tempfile.TemporaryDirectory(prefix="ralnode-smb-") as folder:
-        main, shares = Path(folder, "smb.conf"), Path(folder, "ralnode.conf")
-        _replace(shares, shares_text)
-        _replace(main, configuration.with_include_of_other(main_text, places.shares_config, shares))
-        return samba.read_sections(main, "the configuration with this share")
 
 
 def _check_effect(places: Places, share: Share, before: samba.Sections, after: samba.Sections) -> None:
@@ -152,15 +140,6 @@ def _make_mount_point(places: Places, mount_point: Path) -> None:
     mount_point.chmod(0o700)
 
 
-def _remove_mount_point(mount_point: Path) -> None:
-    with suppress(UnavailableError):  # without fuse3
-        guard.release(mount_point)
-    with suppress(OSError):  # a folder that still holds something stays
-        mount_point.rmdir()
-    with suppress(OSError):
-        mount_point.parent.rmdir()
-
-
 def _stop(places: Places, share: Share, *, may_fail: bool = False) -> None:
     unit = places.unit(share)
     systemctl("disable", "--now", unit.name, may_fail=may_fail)
@@ -169,38 +148,9 @@ def _stop(places: Places, share: Share, *, may_fail: bool = False) -> None:
         device.unmount(places.mount_point(share))  # a mount that was killed is still there
 
 
-@contextmanager
-def _exclusive(places: Places) -> Iterator[None]:
-    """Keep other `ralnode smb` commands waiting, and turn an OSError into a LocalError."""
-    try:
-        with ExitStack() as stack:
-            descriptor = os.open(places.units_dir, os.O_RDONLY)
-            stack.callback(os.close, descriptor)
-            fcntl.flock(descriptor, fcntl.LOCK_EX)
-            yield
-    except OSError as error:
-        raise LocalError(f"cannot change the shares: {error}") from None
-
-
-def _read(path: Path) -> str:
-    """Return a file's text with every byte preserved, or "" if there is no such file."""
-    return path.read_bytes().decode("utf-8", "surrogateescape") if path.exists() else ""
-
-
 def _write(path: Path, text: str, undo: ExitStack) -> None:
     if path.exists():
-        undo.callback(_replace, path, _read(path))
+        undo.callback(replace_text, path, read_text(path))
     else:
         undo.callback(path.unlink, missing_ok=True)
-    _replace(path, text)
-
-
-def _replace(path: Path, text: str) -> None:
-    """Give a file this text atomically. Its owner, its mode and a symbolic link to it stay."""
-    if text == _read(path):
-        return
-    path = path.resolve()
-    old = path.stat() if path.exists() else None
-    atomic_write(path, text.encode("utf-8", "surrogateescape"), stat.S_IMODE(old.st_mode) if old else 0o644)
-    if old:
-        os.chown(path, old.st_uid, old.st_gid)
+    replace_text(path, text)
