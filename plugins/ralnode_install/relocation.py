@@ -44,7 +44,7 @@ _NODE_ENTRIES: Final = (
     "cluster.secret", "cluster.next", "cluster.yielding", PENDING_KEY_FILE, "node.json", "boot.json", "lists.json",
     "mounted",
     "page.json", "pins.sqlite*", "pinning.token", "gateway-ipfs.pem", "restored-ralnode.toml", "before-restore-*",
-    "files.db*", "watched.json", "names.witness", "block-lists.*",
+    "files.db*", "watched.json", "names.witness", "block-lists.*", "https-authority.pem", "https-certificate.pem",
 )  # fmt: skip
 """Patterns for the names that any release or its bundled plugins write. They move even if that plugin is not loaded.
 Any other entry may be the user's own file, so it stops the move unless a plugin declares it in `Provider.data_files`.
