@@ -28,9 +28,9 @@ from ralnode_install.service_rights import unreadable_notes
 _RUNNING: Final = "The service is running. To see whether your files are safe: sudo ralnode status"
 _NEXT_STEPS: Final = """
 The service has started. To set up a pool:
-  sudo ralnode invite       on the first machine: prints the join code
-  sudo ralnode join CODE    on each of the others
-  sudo ralnode password     opens the page to your other devices
+  sudo ralnode invite                  on the first machine: prints the join code
+  sudo ralnode join CODE               on each of the others
+  sudo ralnode user add NAME --admin   opens the page to your other devices
 To see whether your files are safe: sudo ralnode status"""
 
 
