@@ -7,6 +7,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
+import typer
+
 from ralnode.cli import system
 from ralnode.internal.units import WATCH_UPGRADE, show, systemctl
 from ralnode_install.devices import is_in_fstab
@@ -33,8 +35,10 @@ def restart_running() -> None:
 
 
 def upgrade_shares() -> None:
-    """Mend the shares' units, and restart their mounts. A failure is ignored; `ralnode doctor` reports its effect."""
-    system.run(["env", "RALNODE_PLUGINS=", *system.program(), "smb", "mend"])
+    """Bring the shares up to date, and restart their units. A failure is only a warning, since the upgrade must go on."""
+    done = system.run(["env", "RALNODE_PLUGINS=", *system.program(), "smb", "mend"])
+    if done.returncode:
+        typer.echo(f"! `ralnode smb mend` failed: {' '.join(done.stderr.split())}", err=True)
     systemctl("try-restart", SHARES, may_fail=True)
 
 

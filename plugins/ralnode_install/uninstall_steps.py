@@ -39,7 +39,7 @@ def uninstall_steps(layout: Layout, *, purge_data: bool) -> list[Step]:
     steps = []
     if layout.is_running_system:
         if shares := sorted(unit.stem for unit in layout.at("/etc/systemd/system").glob(node_units.SHARES)):
-            steps.append(Step(f"remove the SMB shares of {', '.join(shares)}", _remove_shares))
+            steps.append(Step(f"remove the SMB shares and their units ({', '.join(shares)})", _remove_shares))
         steps.append(Step("stop the off-site copy and its timer", node_units.stop_offsite))
         steps.append(Step("stop the nodes, now and at every boot", node_units.stop_for_good))
         steps.append(Step("stop the reader of watched folders", node_units.stop_reader))
@@ -59,9 +59,10 @@ def uninstall_steps(layout: Layout, *, purge_data: bool) -> list[Step]:
 
 def _remove_shares() -> None:
     """Run the bundled `ralnode smb`, even if a plugin has taken that word. Raise LocalError."""
-    done = system.run(["env", "RALNODE_PLUGINS=", *system.program(), "smb", "remove", "--all"])
-    if done.returncode:
-        raise LocalError(" ".join(done.stderr.split()))
+    for arguments in (["disable"], ["remove", "--all"]):
+        done = system.run(["env", "RALNODE_PLUGINS=", *system.program(), "smb", *arguments])
+        if done.returncode:
+            raise LocalError(" ".join(done.stderr.split()))
 
 
 def _revoke_step(service: Service, folder: Path) -> Step:

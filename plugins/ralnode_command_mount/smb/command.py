@@ -1,4 +1,4 @@
-"""The subcommands of `ralnode smb`. They check what the user has typed and print the result; sharing.py does the work."""
+"""The subcommands of `ralnode smb`. They check what the user has typed and print the result; other modules do the work."""
 
 from __future__ import annotations
 
@@ -10,16 +10,17 @@ from dataclasses import dataclass
 from typing import Annotated, Final
 
 import typer
-from rich.console import RenderableType
+from rich.console import Group, RenderableType
 
 from ralnode.api import NotFoundError, RefusedError, UnavailableError, UsageError
+from ralnode.api.policy_text import parse_setting
 from ralnode.cliapi.node import node_client
 from ralnode.cliapi.terminal import grid, plain, refuse_given, show
 from ralnode_command_mount.fuse import device
-from ralnode_command_mount.smb import folders, samba, sharing
+from ralnode_command_mount.smb import advice, enabling, folders, helper, samba, sharing, state
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.share import Share, check_name, comparable, default_name, find_account
-from ralnode_command_mount.smb.units import installed_shares
+from ralnode_command_mount.smb.units import installed_shares, is_active
 
 PLACES: Final = Places()
 
@@ -36,21 +37,67 @@ class ShareStatus:
     mount_point: str
     unit: str
     is_mounted: bool
+    is_time_machine: bool
 
 
 @app.callback(invoke_without_command=True)
 def overview(ctx: typer.Context) -> None:
     """Share a folder of the pool over SMB, through Samba.
 
-    Each share is for one user of this machine, and comes back at every start. Without a command it lists the shares.
+    `enable` serves all users of the pool, with their own passwords and rights. `add` shares one folder with one Unix
+    account. Without a command it lists the shares.
 
     \b
     Examples:
-      sudo ralnode smb add photos --user anna
+      sudo ralnode smb enable
       ralnode smb list
     """
     if ctx.invoked_subcommand is None:
         list_shares(ctx)
+
+
+@app.command("enable")
+def enable(
+    ctx: typer.Context,
+    encrypt: Annotated[
+        bool | None, typer.Option("--encrypt/--no-encrypt", help="Refuse clients that do not encrypt their traffic.")
+    ] = None,
+) -> None:
+    """Let the pool's users open their folders over SMB.
+
+    Names, passwords and rights are those of `ralnode user`. Existing users gain SMB at their next sign-in on the page.
+    Needs root, systemd, Samba and fuse3. Machines with release 0.3.0 cannot be in the pool afterwards.
+
+    \b
+    Example:
+      sudo ralnode smb enable
+    """
+    refuse_given(ctx, "--node", because="a share is served by the node on this machine")
+    _require_root("enabling")
+    _check_machine()
+    warnings = enabling.enable(PLACES, node_client(ctx), requires_encryption=encrypt) + advice.missing_parts(PLACES)
+    report = state.read_report(PLACES)
+    headline = plain(f"The pool's users can open their folders at //{platform.node()}.")
+    output = Group(headline, _format_report(report), *map(plain, warnings))
+    show(ctx, {"users": report, "warnings": warnings}, lambda _: output)
+
+
+@app.command("disable")
+def disable(ctx: typer.Context) -> None:
+    """Undo `enable`, and delete the users' SMB passwords.
+
+    The files and the shares of `add` stay. After another `enable`, each user must sign in on the page once more.
+
+    \b
+    Example:
+      sudo ralnode smb disable
+    """
+    refuse_given(ctx, "--node", "--socket", "--config", because="this removes shares of this machine")
+    _require_root("removing")
+    was_enabled = PLACES.pool_unit.exists()
+    warnings = enabling.disable(PLACES) if was_enabled else []
+    headline = "Removed the shares of the pool's users. The files stay." if was_enabled else "SMB was not enabled here."
+    show(ctx, {"was_enabled": was_enabled, "warnings": warnings}, lambda _: "\n".join([headline, *warnings]))
 
 
 @app.command("add")
@@ -61,34 +108,47 @@ def add(
     name: Annotated[
         str | None, typer.Option("--name", metavar="SHARE", help="The share's name; by default the folder's.")
     ] = None,
+    time_machine: Annotated[
+        bool, typer.Option("--time-machine", help="Make a new folder for a Mac's backups. It keeps no trash.")
+    ] = False,
+    quota: Annotated[
+        str | None, typer.Option(metavar="SIZE", help="The space that Time Machine may fill, such as 500GB.")
+    ] = None,
 ) -> None:
-    """Share a folder with one user, now and at every start.
+    """Share a folder with one Unix account, now and at every start.
 
     Needs root, systemd, Samba and fuse3. Guests and other accounts are refused, and Samba's other shares stay as they are.
 
     \b
-    Example:
+    Examples:
       sudo ralnode smb add photos --user anna
+      sudo ralnode smb add backups/mac --user anna --time-machine --quota 500GB
     """
     refuse_given(ctx, "--node", because="a share is served by the node on this machine")
     path, account = folders.check_folder(folder), find_account(user)
     name = check_name(default_name(path) if name is None else name)
+    quota_bytes = None if quota is None else parse_setting("quota", quota)
+    if time_machine and not quota_bytes:
+        raise UsageError("Time Machine fills all the space that it gets, so give --quota SIZE. Nothing was changed")
+    if quota is not None and not time_machine:
+        raise UsageError("--quota needs --time-machine. Nothing was changed. Use: ralnode set FOLDER --quota SIZE")
     _require_root("adding")
-    samba.check_installed(PLACES.samba_config)
-    device.fusermount()
-    if not PLACES.has_systemd:
-        raise UnavailableError("a share needs systemd, which is not running on this machine. Nothing was changed")
+    _check_machine()
     client = node_client(ctx)
     path, exists = folders.look_up(client, path)
-    share = Share(name, path, user)
-    is_served = sharing.add_share(PLACES, share, account, client.socket_path().absolute())
+    share = Share(name, path, user, time_machine)
+    prepare = folders.plan_backup_folder(client, path, quota_bytes, exists=exists) if quota_bytes else lambda: None
+    others = sharing.add_share(PLACES, share, account, client.socket_path().absolute(), prepare)
     lines = [f"{_describe(share)} is shared as //{platform.node()}/{name}, for {user} alone."]
-    if not exists:
+    if time_machine:
+        lines.append("This folder keeps no trash and no earlier versions. Whatever is deleted there is gone for good.")
+    elif not exists:
         lines.append("The pool has no such folder yet. It is made when the first file is stored there.")
         lines.append("If a folder of that name was renamed or deleted, clients cannot list the share until then.")
     lines.append(f"Samba has passwords of its own. If {user} has none yet: sudo smbpasswd -a {shlex.quote(user)}")
-    if not is_served:
-        lines.append("Samba is not running. On Debian and Ubuntu: sudo systemctl enable --now smbd")
+    if others:
+        lines.append(f"These files are also shared by {', '.join(others)}. Locks do not hold between machines.")
+    lines += advice.missing_parts(PLACES)
     show(ctx, _status(share), lambda _: "\n".join(lines))
 
 
@@ -102,7 +162,11 @@ def list_shares(ctx: typer.Context) -> None:
     """
     refuse_given(ctx, "--node", "--socket", "--config", because="this lists the shares of this machine")
     shares = [_status(share) for share in installed_shares(PLACES)]
-    show(ctx, {"shares": shares}, lambda _: _format_shares(shares))
+    report = _users_report()
+    parts = [_format_report(report)] if report else []
+    if shares or not report:
+        parts.append(_format_shares(shares))
+    show(ctx, {"shares": shares, "users": report}, lambda _: Group(*parts))
 
 
 @app.command("remove")
@@ -130,9 +194,43 @@ def remove(
     show(ctx, {"removed": shares}, lambda _: "\n".join(lines) or "This machine has no shares.")
 
 
+@app.command("large-streams")
+def large_streams(ctx: typer.Context) -> None:
+    """Give every file more room for alternate data streams.
+
+    `enable` does this too. It cannot be undone, and machines with release 0.3.0 cannot be in the pool afterwards.
+
+    \b
+    Example:
+      ralnode smb large-streams
+    """
+    refuse_given(ctx, "--node", because="this holds for the whole pool")
+    node_client(ctx).command("large_attributes")
+    show(ctx, {"has_large_streams": True}, lambda _: "Every file now has room for at least 4 KiB of streams.")
+
+
+@app.command("helper", hidden=True)
+def run_helper(
+    ctx: typer.Context,
+    close: Annotated[bool, typer.Option("--close", help="Only close the shares of the pool's users.")] = False,
+) -> None:
+    """Keep the shares in step with the pool. The unit ralnode-smb-root-helper runs this.
+
+    \b
+    Example:
+      sudo ralnode smb helper
+    """
+    refuse_given(ctx, "--node", "--socket", "--config", because="each share's unit names its node")
+    _require_root("serving")
+    if close:
+        helper.close(PLACES)
+    else:
+        helper.run(PLACES)
+
+
 @app.command("mend", hidden=True)
 def mend(ctx: typer.Context) -> None:
-    """Bring the shares' units up to date. An upgrade runs this, and then restarts them.
+    """Bring the shares' units and options up to date. An upgrade runs this, and then restarts them.
 
     \b
     Example:
@@ -148,7 +246,8 @@ def _find(shares: list[Share], typed: str) -> Share:
     found = [each for each in shares if comparable(each.name) == comparable(typed)]
     found = found or [each for each in shares if typed and each.folder == typed.strip("/")]
     if not found:
-        raise NotFoundError(f"there is no share {typed!r}. Nothing was changed. See: ralnode smb list")
+        hint = "The users' shares follow `ralnode user set`" if PLACES.pool_unit.exists() else "See: ralnode smb list"
+        raise NotFoundError(f"there is no share {typed!r} from `ralnode smb add`. Nothing was changed. {hint}")
     if len(found) > 1:
         names = ", ".join(each.name for each in found)
         raise UsageError(f"{typed!r} has several shares: {names}. Nothing was changed. Name one of them")
@@ -160,10 +259,48 @@ def _require_root(doing: str) -> None:
         raise RefusedError(f"{doing} a share needs root. Nothing was changed. Run it with sudo")
 
 
+def _check_machine() -> None:
+    samba.check_installed(PLACES.samba_config)
+    device.fusermount()
+    if not PLACES.has_systemd:
+        raise UnavailableError("a share needs systemd, which is not running on this machine. Nothing was changed")
+
+
+def _users_report() -> state.Report | None:
+    """Return the state of the users' shares, or None if SMB is not enabled for them."""
+    if not PLACES.pool_unit.exists():
+        return None
+    if PLACES.report.exists() and not os.access(PLACES.report, os.R_OK):
+        return state.Report(notes=("SMB is enabled for the pool's users. To see their shares, run this with sudo.",))
+    report = state.read_report(PLACES)
+    if not report.closed_because and not is_active(PLACES.pool_unit.name):
+        return state.Report(f"their mount is down. See: systemctl status {PLACES.pool_unit.stem}")
+    return report
+
+
+def _format_report(report: state.Report) -> RenderableType:
+    if report.closed_because:
+        return plain(f"The shares of the pool's users are closed: {report.closed_because}")
+    if not (report.shares or report.notes):
+        return plain("No user has a folder yet. To add one: ralnode user add NAME --write FOLDER")
+    table = grid("SHARE", "FOLDER", "WRITE", "READ")
+    for each in report.shares:
+        table.add_row(*map(plain, (each.name, each.folder or "/", ", ".join(each.write), ", ".join(each.read))))
+    return Group(*([table] if report.shares else []), *map(plain, report.notes))
+
+
 def _status(share: Share) -> ShareStatus:
     mount_point = PLACES.mount_point(share)
     is_mounted = os.path.ismount(mount_point)  # it is false for a dead mount too
-    return ShareStatus(share.name, share.folder, share.user, str(mount_point), PLACES.unit(share).name, is_mounted)
+    return ShareStatus(
+        share.name,
+        share.folder,
+        share.user,
+        str(mount_point),
+        PLACES.unit(share).name,
+        is_mounted,
+        share.is_time_machine,
+    )
 
 
 def _describe(share: Share) -> str:
@@ -172,9 +309,9 @@ def _describe(share: Share) -> str:
 
 def _format_shares(shares: list[ShareStatus]) -> RenderableType:
     if not shares:
-        return "This machine has no shares. To add one: sudo ralnode smb add FOLDER --user NAME"
+        return "This machine has no shares. To serve the pool's users: sudo ralnode smb enable"
     table = grid("SHARE", "FOLDER", "USER", "STATE")
     for each in shares:
-        state = "mounted" if each.is_mounted else f"down; see: systemctl status {each.unit}"
-        table.add_row(*map(plain, (each.name, each.folder or "/", each.user, state)))
+        condition = "mounted" if each.is_mounted else f"down; see: systemctl status {each.unit}"
+        table.add_row(*map(plain, (each.name, each.folder or "/", each.user, condition)))
     return table

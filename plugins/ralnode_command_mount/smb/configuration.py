@@ -7,53 +7,93 @@ ends with one. No setting of ours can then reach another share, and no later lin
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from ralnode_command_mount.smb.share import Share
+from ralnode_command_mount.smb.options import LOOKUP_MODULE, share_options
+from ralnode_command_mount.smb.share import Share, comparable
 
-VFS_MODULES: Final = ("shadow_copy2", "catia", "fruit", "streams_xattr")
-
-# It also states defaults, because a share would otherwise inherit what the administrator has set in [global].
-_SECTION: Final = """\
-# Begin of {id}, from `ralnode smb add`. Changes stay until `ralnode smb remove`.
-[{name}]
-   path = {path}
-   read only = no
-   valid users = "{user}"
-   force user = {user}
-   force group =
-   admin users =
-   guest ok = no
-   guest only = no
-   wide links = no
-   map archive = no
-   vfs objects = {modules}
-   fruit:metadata = stream
-   fruit:resource = file
-   shadow:mountpoint = {path}
-   shadow:snapdir = .snapshots
-   shadow:format = @GMT-%Y.%m.%d-%H.%M.%S
-   shadow:localtime = no
-   shadow:sort = desc
-   shadow:fixinodes = yes
-[global]
-# End of {id}.
-"""
+USERS_BLOCK: Final = "pool-users"
+"""The id of the block that `ralnode smb enable` adds to the shares' file."""
+_CONFINEMENT: Final = {
+    "force group": "",
+    "admin users": "",
+    "guest ok": "no",
+    "guest only": "no",
+    "wide links": "no",
+    "access based share enum": "yes",
+}
+"""These state defaults too, because a share would otherwise inherit what the administrator has set in [global]."""
+_FIRST_MODULES: Final = ("shadow_copy2", "catia", "fruit", "streams_xattr")
+"""The modules of release 0.3.0. If a section lacks one, the administrator has removed it."""
 _INCLUDE: Final = "\n# The shares of `ralnode smb`.\n[global]\n   include = {path}\n"
 
 
-def with_share(text: str, share: Share, mount_point: Path) -> str:
+def section(name: str, settings: Mapping[str, str]) -> str:
+    return f"[{name}]\n{_lines(settings)}"
+
+
+def common_settings(mount_point: Path, *, has_lookup_module: bool, is_time_machine: bool = False) -> dict[str, str]:
+    """Return the settings of every new share, apart from its path and its users."""
+    options = share_options(is_time_machine=is_time_machine, has_native_names=True, has_lookup_module=has_lookup_module)
+    return {**_CONFINEMENT, **options, "shadow:mountpoint": str(mount_point)}
+
+
+def with_share(text: str, share: Share, mount_point: Path, *, has_lookup_module: bool) -> str:
     """Return the shares' file with the section of one more share."""
-    section = _SECTION.format(
-        id=share.id, name=share.name, user=share.user, path=mount_point, modules=" ".join(VFS_MODULES)
+    settings = {
+        "path": str(mount_point),
+        "read only": "no",
+        "valid users": f'"{share.user}"',
+        "force user": share.user,
+        **common_settings(mount_point, has_lookup_module=has_lookup_module, is_time_machine=share.is_time_machine),
+    }
+    remark = "from `ralnode smb add`. Changes stay until `ralnode smb remove`"
+    return _with_block(text, share.id, remark, section(share.name, settings))
+
+
+def with_users(text: str, user_map: Path, users_config: Path) -> str:
+    """Return the shares' file with the block that refers to the root helper's files."""
+    settings = {"username map": str(user_map), "include": str(users_config)}
+    return _with_block(text, USERS_BLOCK, "from `ralnode smb enable`. Do not change it", section("global", settings))
+
+
+def without_block(text: str, block_id: str) -> str:
+    """Return the shares' file without the block of a share, or without `USERS_BLOCK`."""
+    return re.sub(rf"(?ms)^# Begin of {block_id},.*?^# End of {block_id}\.$\n?", "", text)
+
+
+def refreshed(text: str, share: Share, *, has_lookup_module: bool) -> str:
+    """Return the shares' file with today's options and modules in a share's section. All other lines stay.
+
+    New lines go to the top, so the administrator's lines overrule them. The encoding of names never changes.
+    """
+    options = share_options(
+        is_time_machine=share.is_time_machine, has_native_names=False, has_lookup_module=has_lookup_module
     )
-    return text + ("\n" if text and not text.endswith("\n") else "") + section
+    modules = options.pop("vfs objects").split()
+    options["access based share enum"] = "yes"
+
+    def with_modules(line: re.Match[str]) -> str:
+        kept = [name for name in re.findall(r"[^\s,\\]+", line[2]) if name != LOOKUP_MODULE]
+        return " ".join([line[1], *kept, *(name for name in modules if name not in (*kept, *_FIRST_MODULES))])
+
+    def with_options(found: re.Match[str]) -> str:
+        body = re.sub(r"(?mi)^([ \t]*vfs objects?[ \t]*=)((?:.*\\\n)*.*)", with_modules, found[2])
+        present = {comparable(line.partition("=")[0]) for line in body.split("\n")}
+        return found[1] + _lines({key: options[key] for key in options if comparable(key) not in present}) + body
+
+    return re.sub(rf"(?ms)^(\[{re.escape(share.name)}\][ \t\r]*\n)(.*?)(?=^[ \t]*\[|\Z)", with_options, text)
 
 
-def without_share(text: str, share: Share) -> str:
-    """Return the shares' file without the section of a share."""
-    return re.sub(rf"(?ms)^# Begin of {share.id},.*?^# End of {share.id}\.$\n?", "", text)
+def _with_block(text: str, block_id: str, remark: str, body: str) -> str:
+    text += "\n" if text and not text.endswith("\n") else ""
+    return f"{text}# Begin of {block_id}, {remark}.\n{body}[global]\n# End of {block_id}.\n"
+
+
+def _lines(settings: Mapping[str, str]) -> str:
+    return "".join(f"   {key} = {value}".rstrip(" ") + "\n" for key, value in settings.items())
 
 
 def with_include(text: str, path: Path) -> str:

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
-from ralnode.api import NotFoundError, UnavailableError, UsageError
+from ralnode.api import NotFoundError, OccupiedError, UnavailableError, UsageError
 from ralnode.api.paths import check_path
+from ralnode.api.policy_text import SETTINGS
+from ralnode.api.tree_answers import PolicyPreview
 from ralnode.cliapi.node import NodeClient
 from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeConnection, NodeRefusal
@@ -20,6 +24,17 @@ def check_folder(typed: str) -> str:
         return check_path(typed.strip("/"))
     except ValueError as error:
         raise UsageError(f"{typed[:200]!r} cannot be a folder of the pool: {error}. Nothing was changed") from None
+
+
+def plan_backup_folder(client: NodeClient, folder: str, quota_bytes: int, *, exists: bool) -> Callable[[], object]:
+    """Return the call that makes a folder for Time Machine. Raise OccupiedError if it has files or trash to lose."""
+    params = {"path": folder, "settings": {SETTINGS["quota"]: quota_bytes, SETTINGS["keep"]: 0}, "create": True}
+    if exists or client.ask(PolicyPreview, "preview_set", params).version_count:
+        raise OccupiedError(
+            f"Time Machine needs a new folder, because it keeps no trash or earlier versions, and {folder or '/'!r} "
+            f"{'exists' if exists else 'has trash'}. Nothing was changed"
+        )
+    return partial(client.command, "set", params)
 
 
 def look_up(client: NodeClient, folder: str) -> tuple[str, bool]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -35,6 +36,42 @@ class Places:
     @property
     def has_systemd(self) -> bool:
         return (self.root / "run/systemd/system").is_dir()
+
+    @property
+    def helper_unit(self) -> Path:
+        """The root helper's unit. No share has such a name, because an id with a hyphen ends in a hash."""
+        return self.units_dir / "ralnode-smb-root-helper.service"
+
+    @property
+    def pool_unit(self) -> Path:
+        """The unit that mounts the whole pool for its users. SMB is enabled for them while this file exists."""
+        return self.units_dir / "ralnode-smb-pool-users.service"
+
+    @property
+    def pool_mount_point(self) -> Path:
+        return self.mounts_dir / "pool-users/pool"
+
+    @property
+    def users_config(self) -> Path:
+        """The sections of the users' shares. Only root may enter their folder, which systemd removes with the helper."""
+        return self.root / "run/samba/ralnode/shares.conf"
+
+    @property
+    def user_map(self) -> Path:
+        return self.users_config.with_name("users.map")
+
+    @property
+    def setup(self) -> Path:
+        """The file with the private key. It lies beside Samba's password database, which is just as secret."""
+        return self.root / "var/lib/samba/ralnode/setup.json"
+
+    @property
+    def report(self) -> Path:
+        return self.root / "run/ralnode.smb/report.json"
+
+    def file_numbers(self, socket: Path) -> Path:
+        """Return the table that the mounts of one node have in common; see client/file_numbers.py."""
+        return self.root / f"run/ralnode.smb-numbers/{hashlib.sha256(bytes(socket)).hexdigest()[:16]}.db"
 
     def unit(self, share: Share) -> Path:
         return self.units_dir / f"ralnode-smb-{share.id}.service"

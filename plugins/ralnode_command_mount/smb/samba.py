@@ -5,14 +5,23 @@ from __future__ import annotations
 import os
 import re
 import shutil
+import signal
+import subprocess
+import time
+from collections.abc import Collection
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from ralnode.api import ConfigError, UnavailableError
+from ralnode.api import ConfigError, LocalError, UnavailableError
 from ralnode.cliapi import process
-from ralnode_command_mount.smb.configuration import VFS_MODULES
+from ralnode_command_mount.smb.options import LOOKUP_MODULE, VFS_MODULES
 
 INSTALL_COMMAND: Final = "sudo apt install samba samba-vfs-modules fuse3"
+_PROGRAM_SECONDS_MAX: Final = 8.0
+"""The time after which a program counts as hung, so that the helper can still close the shares within ten seconds."""
+_EXIT_SECONDS_MAX: Final = 2.0
+"""The time that a session's process gets to close its files before it is killed."""
 
 Sections = dict[str, dict[str, str]]
 """The settings of each section that differ from their defaults, by the section's name."""
@@ -22,23 +31,32 @@ def program(name: str) -> str:
     """Return the path of one of Samba's programs. Raise UnavailableError if it is not installed."""
     if found := shutil.which(name) or shutil.which(name, path=os.pathsep.join(("/usr/sbin", "/sbin"))):
         return found
-    raise _missing(f"Samba's program {name}")
+    raise _missing(f"the program {name}")
 
 
 def check_installed(config: Path) -> None:
     """Raise UnavailableError unless Samba is installed with its configuration file and the modules that a share needs."""
-    build = process.run([program("smbd"), "--build-options"]).stdout
-    if found := re.search(r"(?m)^\s*MODULESDIR: (.+)$", build):
-        for module in VFS_MODULES:
-            if not Path(found[1], "vfs", f"{module}.so").exists() and f"vfs_{module}_init" not in build:
-                raise _missing(f"Samba's module {module}")
+    if missing := _missing_modules(VFS_MODULES):
+        raise _missing(f"Samba's module {missing[0]}")
     if not config.is_file():
         raise _missing(f"Samba's configuration {config}")
 
 
+def has_lookup_module() -> bool:
+    return not _missing_modules([LOOKUP_MODULE])
+
+
+def _missing_modules(modules: Collection[str]) -> list[str]:
+    build = _run("smbd", "--build-options").stdout
+    if not (found := re.search(r"(?m)^\s*MODULESDIR: (.+)$", build)):
+        return []
+    folder = Path(found[1], "vfs")
+    return [name for name in modules if not (folder / f"{name}.so").exists() and f"vfs_{name}_init" not in build]
+
+
 def read_sections(config: Path, what: str) -> Sections:
     """Return a configuration as Samba understands it. Raise ConfigError, which calls it `what`, if Samba rejects it."""
-    done = process.run([program("testparm"), "--suppress-prompt", config])
+    done = _run("testparm", "--suppress-prompt", str(config))
     if done.returncode:
         raise ConfigError(f"testparm rejects {what}: {' '.join(done.stderr.split())[-400:]} Nothing was changed")
     sections: Sections = {}
@@ -60,9 +78,51 @@ def control_command(config: Path, *message: str) -> list[str]:
 def tell_server(config: Path, *message: str) -> bool:
     """Send a message to the server, and return whether one is running."""
     try:
-        return process.run(control_command(config, *message)).returncode == 0
-    except UnavailableError:
+        return _run(*control_command(config, *message)).returncode == 0
+    except (UnavailableError, LocalError):
         return False
+
+
+def reload(config: Path) -> None:
+    """Have all of Samba's processes read the configuration again, if any run. Raise RalnodeError."""
+    run("smbcontrol", f"--configfile={config}", "all", "reload-config")
+
+
+def end_sessions(config: Path, uids: Collection[int]) -> None:
+    """End the sessions of some system accounts. Each client has a process of its own. Raise RalnodeError."""
+    ending = _processes_of(config, uids)
+    _signal(ending, signal.SIGTERM)
+    deadline = time.monotonic() + _EXIT_SECONDS_MAX
+    while ending and time.monotonic() < deadline:
+        time.sleep(0.1)
+        ending &= _processes_of(config, uids)
+    _signal(ending, signal.SIGKILL)
+
+
+def _processes_of(config: Path, uids: Collection[int]) -> set[int]:
+    listing = run("smbstatus", f"--configfile={config}", "--processes", "--numeric")
+    return {int(pid) for pid, uid in re.findall(r"(?m)^([1-9]\d*) +(\d+) ", listing) if int(uid) in uids}
+
+
+def _signal(pids: Collection[int], number: signal.Signals) -> None:
+    for pid in pids:
+        with suppress(ProcessLookupError):
+            os.kill(pid, number)
+
+
+def run(name: str, *arguments: str) -> str:
+    """Run a program, and return its output. Raise UnavailableError if it is missing, and LocalError if it fails."""
+    done = _run(name, *arguments)
+    if done.returncode:
+        raise LocalError(f"{name} failed: {' '.join(done.stderr.split())[-400:] or f'exit code {done.returncode}'}")
+    return done.stdout
+
+
+def _run(name: str, *arguments: str) -> subprocess.CompletedProcess[str]:
+    try:
+        return process.run([program(name), *arguments], encoding="utf-8", timeout=_PROGRAM_SECONDS_MAX)
+    except subprocess.TimeoutExpired:
+        raise LocalError(f"{name} has not finished within {_PROGRAM_SECONDS_MAX:.0f} s") from None
 
 
 def _missing(what: str) -> UnavailableError:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import pwd
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
@@ -29,6 +30,9 @@ class Share:
     folder: str
     """The path in the pool, which is empty for the whole pool."""
     user: str
+    is_time_machine: bool = False
+    first_folder: str | None = None
+    """The folder with which the share was added, if it has followed a rename since."""
 
     @property
     def id(self) -> str:
@@ -41,7 +45,12 @@ class Share:
 
 def comparable(name: str) -> str:
     """Return the form in which Samba compares the names of shares: without case and spaces."""
-    return "".join(name.split()).casefold()
+    return "".join(name.split()).upper().casefold()
+
+
+def covers(rights: Iterable[str], folder: str) -> bool:
+    """Tell whether a folder is one of `rights`, or lies within one."""
+    return any(not right or f"{folder}/".startswith(f"{right}/") for right in rights)
 
 
 def default_name(folder: str) -> str:

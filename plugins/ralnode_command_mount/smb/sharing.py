@@ -8,45 +8,59 @@ from __future__ import annotations
 
 import os
 import pwd
-import stat
+from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from ralnode.api import ConfigError, LocalError, OccupiedError, RefusedError, UnavailableError
+from ralnode.api import ConfigError, LocalError, OccupiedError
 from ralnode_command_mount import guard
-from ralnode_command_mount.fuse import device
-from ralnode_command_mount.smb import configuration, samba
-from ralnode_command_mount.smb.machine import exclusive, read_text, remove_mount_point, replace_text, try_out
+from ralnode_command_mount.smb import configuration, machine, renames, samba, units
+from ralnode_command_mount.smb.machine import exclusive, read_text, replace_text, try_out
+from ralnode_command_mount.smb.options import LOOKUP_MODULE
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.share import Share, comparable
-from ralnode_command_mount.smb.units import installed_shares, systemctl, unit_text
-from ralnode_command_mount.unit import mended
+from ralnode_command_mount.smb.units import installed_shares, unit_text
 
 
-def add_share(places: Places, share: Share, account: pwd.struct_passwd, socket: Path) -> bool:
-    """Set a share up, and return whether Samba is running. Raise RalnodeError, after which nothing has changed."""
+def add_share(
+    places: Places, share: Share, account: pwd.struct_passwd, socket: Path, prepare_folder: Callable[[], object]
+) -> tuple[str, ...]:
+    """Set a share up, and return the other machines that share its files. After a RalnodeError, nothing has changed.
+
+    `prepare_folder` is called after all checks, just before clients can connect.
+    """
     unit, mount_point = places.unit(share), places.mount_point(share)
     with exclusive(places), ExitStack() as undo:
         before = samba.read_sections(places.samba_config, f"{places.samba_config} as it is")
         _check_name_is_free(places, share, before)
+        _check_user_is_free(places, share.user)
         main_text = configuration.with_include(read_text(places.samba_config), places.shares_config)
-        shares_text = configuration.without_share(read_text(places.shares_config), share)
-        shares_text = configuration.with_share(shares_text, share, mount_point)
-        _check_effect(places, share, before, try_out(places, main_text, shares_text))
-        undo.callback(systemctl, "daemon-reload", may_fail=True)
-        _write(unit, unit_text(places, share, account, socket), undo)
-        undo.callback(remove_mount_point, mount_point)
+        shares_text = configuration.without_block(read_text(places.shares_config), share.id)
+        shares_text = configuration.with_share(
+            shares_text, share, mount_point, has_lookup_module=samba.has_lookup_module()
+        )
+        _check_effect(
+            places, share, before, try_out(places, main_text, shares_text, "the configuration with this share")
+        )
+        renames.try_to_report(places, socket)  # the pool must first forget any earlier share of this name
+        if not places.helper_unit.exists():
+            undo.callback(machine.update_helper, places)
+        undo.callback(machine.remove_unit, places, unit)
+        replace_text(unit, unit_text(places, share, account, socket))
+        undo.callback(machine.remove_mount_point, places, mount_point)
         _make_mount_point(places, mount_point)
-        undo.callback(_stop, places, share, may_fail=True)
+        undo.callback(machine.stop_mount, places, unit, mount_point, may_fail=True)
         try:
-            systemctl("daemon-reload")
-            systemctl("enable", "--now", unit.name)
+            machine.start_unit(unit)
+            machine.update_helper(places)
         except LocalError as error:
-            raise LocalError(f"{error} Nothing was changed. See: journalctl -u {unit.name} -n 20") from None
+            raise LocalError(f"{error}. Nothing was changed") from None
+        prepare_folder()
         _write(places.shares_config, shares_text, undo)
         _write(places.samba_config, main_text, undo)
         undo.pop_all()
-    return samba.tell_server(places.samba_config, "reload-config")
+        samba.tell_server(places.samba_config, "reload-config")
+        return renames.try_to_report(places, socket).other_machines.get(share.name, ())
 
 
 def remove_share(places: Places, share: Share) -> None:
@@ -56,37 +70,56 @@ def remove_share(places: Places, share: Share) -> None:
     """
     unit = places.unit(share)
     with exclusive(places):
-        shares_text = configuration.without_share(read_text(places.shares_config), share)
+        shares_text = configuration.without_block(read_text(places.shares_config), share.id)
         if f"path = {places.mount_point(share)}\n" in shares_text:
             raise ConfigError(
                 f"the comments around the share {share.name!r} in {places.shares_config} were changed. Nothing was "
                 f"changed. Delete its section there, and try again"
             )
-        if shares_text.strip():
-            replace_text(places.shares_config, shares_text)
-        else:
-            replace_text(
-                places.samba_config, configuration.without_include(read_text(places.samba_config), places.shares_config)
-            )
-            places.shares_config.unlink(missing_ok=True)
+        socket = units.socket_of(unit)
+        machine.write_shares_config(places, shares_text)
         samba.tell_server(places.samba_config, "reload-config")
         samba.tell_server(places.samba_config, "close-share", share.name)
-        if places.has_systemd:
-            _stop(places, share)
-        remove_mount_point(places.mount_point(share))
-        (places.units_dir / "multi-user.target.wants" / unit.name).unlink(missing_ok=True)
-        unit.unlink(missing_ok=True)
-        if places.has_systemd:
-            systemctl("daemon-reload")
+        machine.stop_mount(places, unit, places.mount_point(share))
+        machine.remove_unit(places, unit)
+        machine.update_helper(places)
+        renames.try_to_report(places, socket)
 
 
 def mend_shares(places: Places) -> None:
-    """Bring the units that an earlier release has written up to date. Raise LocalError."""
+    """Bring the shares' units and sections up to date. Their mounts need a restart afterwards. Raise RalnodeError."""
     with exclusive(places):
         for unit in map(places.unit, installed_shares(places)):
-            replace_text(unit, mended(read_text(unit)))
-        if places.has_systemd:
-            systemctl("daemon-reload")
+            replace_text(unit, units.refreshed(places, read_text(unit), units.socket_of(unit)))
+        machine.update_helper(places)
+        _refresh_sections(places)
+
+
+def drop_missing_module(places: Places) -> None:
+    """Take the lookup module out of the sections if an upgrade of the system has removed it. Samba would refuse clients."""
+    if LOOKUP_MODULE in read_text(places.shares_config) and not samba.has_lookup_module():
+        with exclusive(places, may_wait=False):
+            _refresh_sections(places)
+
+
+def _refresh_sections(places: Places) -> None:
+    shares, text = installed_shares(places), read_text(places.shares_config)
+    if not (shares and text):
+        return
+    samba.check_installed(places.samba_config)
+    for share in shares:
+        text = configuration.refreshed(text, share, has_lookup_module=samba.has_lookup_module())
+    try_out(places, read_text(places.samba_config), text, "the shares with today's options")
+    replace_text(places.shares_config, text)
+    samba.tell_server(places.samba_config, "reload-config")
+
+
+def _check_user_is_free(places: Places, user: str) -> None:
+    if f'="{comparable(user)}"' in comparable(read_text(places.user_map)):
+        raise OccupiedError(
+            f"whoever signs in to Samba as {user!r} is the pool's user of that name. Nothing was changed. Grant the "
+            "folder with `ralnode user set`, or choose a Unix account with another name"
+        )
 
 
 def _check_name_is_free(places: Places, share: Share, sections: samba.Sections) -> None:
@@ -126,26 +159,12 @@ def _check_effect(places: Places, share: Share, before: samba.Sections, after: s
 def _make_mount_point(places: Places, mount_point: Path) -> None:
     """Make a folder that only root may enter, so that clients get an error whenever nothing is mounted on it."""
     guard.release(mount_point)  # a unit that was deleted by hand has left its guard
-    for folder, mode in ((places.mounts_dir.parent, 0o755), (places.mounts_dir, 0o755), (mount_point, 0o700)):
-        if not folder.exists():
-            folder.mkdir(mode)
-            folder.chmod(mode)  # whatever the umask is
-        if folder != mount_point and not folder.stat().st_mode & stat.S_IXOTH:
-            raise RefusedError(
-                f"users cannot reach a mount below {folder}. Nothing was changed. Run: chmod o+x {folder}"
-            )
+    machine.make_mounts_dir(places)
+    mount_point.mkdir(0o700, exist_ok=True)
     if mount_point.is_mount() or any(mount_point.iterdir()):
         raise OccupiedError(f"{mount_point} is in use. Nothing was changed. Choose another name with --name")
     os.chown(mount_point, os.geteuid(), os.getegid())
     mount_point.chmod(0o700)
-
-
-def _stop(places: Places, share: Share, *, may_fail: bool = False) -> None:
-    unit = places.unit(share)
-    systemctl("disable", "--now", unit.name, may_fail=may_fail)
-    systemctl("reset-failed", unit.name, may_fail=True)
-    with suppress(UnavailableError):  # without fuse3
-        device.unmount(places.mount_point(share))  # a mount that was killed is still there
 
 
 def _write(path: Path, text: str, undo: ExitStack) -> None:

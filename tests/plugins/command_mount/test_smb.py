@@ -17,7 +17,7 @@ from ralnode.cli.main import main
 from ralnode.core.plugins.finder import Where
 from ralnode.core.plugins.host import load as load_plugins
 from ralnode.internal.layout import Layout
-from ralnode_command_mount.smb import command, configuration, samba
+from ralnode_command_mount.smb import command, configuration, node_requests, samba
 from ralnode_command_mount.smb.share import Share, default_name
 from ralnode_command_mount.smb.units import installed_shares
 
@@ -37,6 +37,7 @@ def places(tmp_path, monkeypatch):
     monkeypatch.setattr(command, "_require_root", lambda _doing: None)
     monkeypatch.setattr(command, "node_client", lambda _ctx: SimpleNamespace(socket_path=lambda: Path("/run/a.sock")))
     monkeypatch.setattr(command.folders, "look_up", lambda _client, folder: (folder, True))
+    monkeypatch.setattr(node_requests, "ask", lambda *_: None)
     return places
 
 
@@ -72,7 +73,7 @@ def test_a_share_gets_a_unit_a_closed_mount_point_and_a_section(places, capsys):
     assert main(["smb", "list", "--json"]) == 0
     (listed,) = json.loads(capsys.readouterr().out)["shares"]
     assert listed == {
-        **{"name": "photos", "folder": "family/photos", "user": USER, "is_mounted": False},
+        **{"name": "photos", "folder": "family/photos", "user": USER, "is_mounted": False, "is_time_machine": False},
         **{"mount_point": str(point), "unit": "ralnode-smb-photos.service"},
     }
 
@@ -183,9 +184,8 @@ def test_uninstall_first_removes_the_shares_and_names_them(places, monkeypatch):
     monkeypatch.setattr(Layout, "is_running_system", True)
     assert "SMB" not in uninstall_steps(Layout(places.root), purge_data=False)[0].what
     assert add("photos") == 0
-    assert (
-        uninstall_steps(Layout(places.root), purge_data=False)[0].what == "remove the SMB shares of ralnode-smb-photos"
-    )
+    step = uninstall_steps(Layout(places.root), purge_data=False)[0]
+    assert step.what == "remove the SMB shares and their units (ralnode-smb-photos, ralnode-smb-root-helper)"
 
 
 @pytest.mark.parametrize("is_declared", [False, True])

@@ -1,0 +1,121 @@
+"""The loop of the root helper, which keeps this machine's shares in step with the pool.
+
+The node has no privileges and cannot call the helper. The helper asks the node instead, and checks each answer. Whenever
+it cannot learn or apply the users' rights, it closes their shares.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from typing import Final
+
+import typer
+
+from ralnode.access.nt_hashes import public_key_of
+from ralnode.api import LocalError, RalnodeError
+from ralnode.cliapi.terminal import clean
+from ralnode.core.process.sd_notify import Notifier
+from ralnode_command_mount.smb import node_requests, renames, sharing, state, user_shares
+from ralnode_command_mount.smb.places import Places
+from ralnode_command_mount.smb.units import socket_of, systemctl
+from ralnode_command_mount.smb.user_plan import Plan
+from ralnode_command_mount.smb_accounts.messages import SmbAccounts
+
+_POLL_SECONDS: Final = 1.0
+_ANSWER_SECONDS_MAX: Final = 7.0
+"""The longest wait for the list of users. It leaves time to close the shares within ten seconds of a change."""
+_REVIEW_SECONDS: Final = 60.0
+"""The interval at which unchanged users are applied again, because the administrator may have changed Samba."""
+_RETRY_SECONDS: Final = 5.0
+
+
+def run(places: Places) -> None:
+    """Serve until the process is ended. Its unit then calls `close`."""
+    notifier, last_error = Notifier(os.environ), ""
+    users = UserFollower(places) if places.pool_unit.exists() else None
+    try:
+        sharing.drop_missing_module(places)
+    except RalnodeError as error:
+        _log(f"Cannot check the modules of the shares: {error}")
+    while True:
+        notifier.ping()
+        if users:
+            users.update(time.monotonic())
+        try:
+            renames.follow(places)
+        except RalnodeError as error:
+            if str(error) != last_error:
+                _log(f"The shares of `ralnode smb add` cannot follow renames for now: {error}")
+            last_error = str(error)
+        time.sleep(_POLL_SECONDS)
+
+
+def close(places: Places) -> None:
+    """Close the users' shares, because no helper follows their rights any more."""
+    if places.pool_unit.exists():
+        user_shares.close(places)
+    places.report.unlink(missing_ok=True)
+
+
+class UserFollower:
+    """The state of the users' shares, which begin closed."""
+
+    def __init__(self, places: Places) -> None:
+        self._places = places
+        self._socket = socket_of(places.pool_unit)
+        self._plan: Plan | None = None
+        """The plan that Samba has, or None while the shares are closed."""
+        self._answer: SmbAccounts | None = None
+        self._due_at = 0.0
+        self._report = state.Report()
+        close(places)
+
+    def update(self, now_seconds: float) -> None:
+        """Ask the node for its users, and apply any change."""
+        if self._plan is None and now_seconds < self._due_at:
+            return
+        try:
+            answer = node_requests.ask(self._socket, SmbAccounts, "smb_accounts", {}, _ANSWER_SECONDS_MAX)
+            if answer is None:  # without its node the mount serves nothing, so sessions may wait for a restart
+                if self._plan is None:
+                    self._publish(state.Report("the node is not running"))
+            elif self._plan is None or answer != self._answer or now_seconds >= self._due_at:
+                self._apply(answer)
+                self._answer, self._due_at = answer, now_seconds + _REVIEW_SECONDS
+        except (RalnodeError, OSError) as error:  # any other error ends the process, and its unit closes the shares
+            user_shares.close(self._places)
+            self._plan, self._due_at = None, now_seconds + _RETRY_SECONDS
+            self._publish(state.Report(str(error)[:500].removesuffix(" Nothing was changed") or "the node refuses"))
+
+    def _apply(self, answer: SmbAccounts) -> None:
+        setup = state.read_setup(self._places)
+        if setup is None or answer.public_key != public_key_of(setup.private_key):
+            raise LocalError("the pool does not have this machine's key. Run `sudo ralnode smb enable` again")
+        plan = user_shares.apply(self._places, setup, answer.accounts, self._plan or Plan())
+        if self._plan is None:  # closing may have stopped the mount
+            systemctl("start", "--no-block", self._places.pool_unit.name, may_fail=True)
+        self._plan = plan
+        self._publish(_describe(plan))
+
+    def _publish(self, report: state.Report) -> None:
+        if report.closed_because != self._report.closed_because:
+            _log(f"The users' shares are {f'closed: {report.closed_because}' if report.closed_because else 'open.'}")
+        for note in sorted({*report.notes} - {*self._report.notes}):
+            _log(note)
+        self._report = report
+        state.write_report(self._places, report, self._socket)
+
+
+def _describe(plan: Plan) -> state.Report:
+    shares = []
+    for name, folder in plan.folders.items():
+        writers = tuple(login.name for login in plan.writers(folder))
+        readers = tuple(login.name for login in plan.readers(folder) if login.name not in writers)
+        if readers or writers:
+            shares.append(state.UserShare(name, folder, readers, writers))
+    return state.Report("", tuple(shares), plan.notes)
+
+
+def _log(line: str) -> None:
+    typer.echo(clean(line), err=True)

@@ -1,0 +1,149 @@
+"""Works out the accounts and shares that the pool's users get, from the node's list of users. This module is pure.
+
+Root does not trust that list, because any member of the pool can write it. A user or folder that Samba could misread is
+left out with a note, so it cannot keep the others from being served.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from ralnode.access import nt_hashes
+from ralnode.access.user_names import is_user_name
+from ralnode.api import PeerError, UsageError
+from ralnode.api.paths import check_path
+from ralnode_command_mount.smb.share import check_name, comparable, covers, default_name
+from ralnode_command_mount.smb_accounts.messages import SmbAccount
+
+OWNER: Final = "ralnode-smb"
+"""The system account that owns the mount. The users' system accounts have this prefix."""
+# These bound root's work. They exceed a pool's own limits, because machines that were apart can each have reached those.
+_USERS_MAX: Final = 256
+_RIGHTS_MAX: Final = 4096
+
+
+@dataclass(frozen=True, slots=True)
+class Login:
+    """A user whom Samba lets in."""
+
+    name: str
+    account: str
+    """The name of the system account. It comes from the user's id, so a new user of an old name inherits nothing."""
+    read: tuple[str, ...]
+    """The folders that the user may read, including those of `write`."""
+    write: tuple[str, ...]
+    password_digest: str
+    nt_hash: str = field(repr=False)
+
+    def keeps_all_of(self, earlier: Login) -> bool:
+        """Tell whether sessions that began with the `earlier` password and rights may go on."""
+        return (
+            (self.password_digest, self.nt_hash) == (earlier.password_digest, earlier.nt_hash)
+            and all(covers(self.read, folder) for folder in earlier.read)
+            and all(covers(self.write, folder) for folder in earlier.write)
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """The state that Samba should have. The default lets nobody in."""
+
+    logins: tuple[Login, ...] = ()
+    folders: Mapping[str, str] = field(default_factory=dict)
+    """The folder of each share, by the share's name."""
+    notes: tuple[str, ...] = ()
+
+    def readers(self, folder: str) -> list[Login]:
+        return [login for login in self.logins if covers(login.read, folder)]
+
+    def writers(self, folder: str) -> list[Login]:
+        return [login for login in self.logins if covers(login.write, folder)]
+
+
+def make_plan(
+    users: Sequence[SmbAccount],
+    private_key: str,
+    *,
+    other_users: Collection[str],
+    other_shares: Collection[str],
+    earlier_folders: Mapping[str, str],
+) -> Plan:
+    """Return a plan that leaves Samba's other users and shares alone. Raise PeerError if the list is too long."""
+    if len(users) > _USERS_MAX or sum(len(user.read) + len(user.write) for user in users) > _RIGHTS_MAX:
+        raise PeerError("the node lists more users or rights than a pool can have")
+    logins: list[Login] = []
+    notes = []
+    for user in users:
+        try:
+            logins.append(_login(user, private_key, other_users, logins))
+        except ValueError as error:
+            notes.append(f"The user {user.name[:40]!r} cannot use SMB: {error}.")
+    folders = []
+    for folder in sorted({folder for user in users for folder in (*user.read, *user.write)}):
+        try:
+            folders.append(_check_folder(folder))
+        except ValueError as error:
+            notes.append(f"The folder {folder[:200]!r} has no share of its own: {error}.")
+    taken = {comparable(name) for name in other_shares}
+    if "homes" in taken:
+        taken |= {comparable(name) for name in other_users}
+    return Plan(tuple(logins), _name_shares(folders, taken, earlier_folders), tuple(notes))
+
+
+def _login(user: SmbAccount, private_key: str, other_users: Collection[str], earlier: Sequence[Login]) -> Login:
+    """Return a user's login. Raise ValueError with the reason why there is none."""
+    name, account = comparable(user.name), f"{OWNER}-{user.id}"
+    if not re.fullmatch("[0-9a-f]{16}", user.id) or not is_user_name(user.name) or name.startswith(OWNER):
+        raise ValueError("that name or its id is not allowed")
+    if any(name == comparable(each.name) or account == each.account for each in earlier):
+        raise ValueError("Samba cannot tell this user from another")
+    if name in map(comparable, other_users):
+        raise ValueError(
+            "Samba has an account of that name, which keeps its own password and shares. To free the name, remove "
+            f"those shares and run `sudo smbpasswd -x {user.name}`"
+        )
+    if not user.sealed_hash:
+        raise ValueError("they must first sign in on the page once more, or get a new password")
+    nt_hash = nt_hashes.unseal(private_key, user.sealed_hash, user.id, user.password_digest).hex().upper()
+    return Login(user.name, account, (*user.read, *user.write), user.write, user.password_digest, nt_hash)
+
+
+def _check_folder(folder: str) -> str:
+    """Return a folder if Samba's configuration, which has no escapes, can name it. Raise ValueError."""
+    if not folder:
+        return folder
+    check_path(folder)
+    if odd := [each for each in folder if each in '%"\\' or not each.isprintable()]:
+        raise ValueError(f"Samba would misread the character {odd[0]!r}. Rename the folder")
+    if "  " in folder or folder.endswith(" "):
+        raise ValueError("Samba would drop some of its spaces. Rename the folder")
+    if ".snapshots" in folder.split("/") or "@GMT-" in folder:
+        raise ValueError("Samba would take it for an earlier version. Rename the folder")
+    return folder
+
+
+def _name_shares(folders: Sequence[str], taken: set[str], earlier_folders: Mapping[str, str]) -> dict[str, str]:
+    """Give each folder a free name. A folder keeps its earlier name, because network drives remember that name."""
+    earlier_names = {folder: name for name, folder in earlier_folders.items()}
+    named = {}
+    for folder in sorted(folders, key=lambda each: (each not in earlier_names, each.count("/"))):
+        short = default_name(folder)
+        long = default_name(folder.replace("/", "-") if "/" in folder else f"pool-{short}")
+        unique = f"folder-{hashlib.sha256(folder.encode()).hexdigest()[:8]}"
+        numbered = (f"{unique}-{number}" for number in range(len(taken)))
+        choices = (earlier_names.get(folder, short), short, long, unique)
+        name = next(each for group in (choices, numbered) for each in group if _is_free(each, taken))
+        taken.add(comparable(name))
+        named[name] = folder
+    return dict(sorted(named.items()))
+
+
+def _is_free(name: str, taken: Collection[str]) -> bool:
+    try:
+        return comparable(check_name(name)) not in taken and not comparable(name).startswith(OWNER)
+    except UsageError:
+        return False

@@ -1,0 +1,108 @@
+"""Makes Samba follow the pool's users: their accounts, their shares and their open sessions. The root helper calls this.
+
+The shares' sections lie in /run. They can therefore be withdrawn on a full disk, and old rights never outlast a reboot.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from itertools import starmap
+
+from ralnode.api import ConfigError, RalnodeError
+from ralnode_command_mount.smb import accounts, configuration, samba, state
+from ralnode_command_mount.smb.machine import read_text, replace_text, try_out
+from ralnode_command_mount.smb.places import Places
+from ralnode_command_mount.smb.units import installed_shares, systemctl
+from ralnode_command_mount.smb.user_plan import OWNER, Plan, make_plan
+from ralnode_command_mount.smb_accounts.messages import SmbAccount
+
+
+def apply(places: Places, setup: state.Setup, users: Sequence[SmbAccount], before: Plan) -> Plan:
+    """Bring Samba from the plan `before` to one for these users, and return it. After an error, call `close`."""
+    places.users_config.parent.parent.mkdir(parents=True, exist_ok=True)
+    places.users_config.parent.mkdir(0o700, exist_ok=True)
+    others, hashes = other_sections(places), accounts.read_hashes(places)
+    other_users = [name for name in hashes if not accounts.is_user_account(name)]
+    other_users += [share.user for share in installed_shares(places)]
+    plan = make_plan(
+        users, setup.private_key, other_users=other_users, other_shares=others, earlier_folders=setup.folders
+    )
+    accounts.write_hashes(places, {login.account: login.nt_hash for login in plan.logins})
+    _publish(places, plan, requires_encryption=setup.requires_encryption)
+    if plan != before or not plan.logins:
+        _disconnect(places, plan, before)
+    for name in accounts.user_accounts().keys() - {login.account for login in plan.logins}:
+        with suppress(RalnodeError):  # the account opens nothing any more, and the next call tries again
+            accounts.delete(name)
+    if plan.folders != setup.folders:
+        state.write_setup(places, replace(setup, folders=dict(plan.folders)))
+    return plan
+
+
+def close(places: Places) -> None:
+    """Withdraw the users' shares and end their sessions. If Samba does not obey, stop the mount below the shares."""
+    try:
+        places.users_config.unlink(missing_ok=True)
+        samba.reload(places.samba_config)
+        samba.end_sessions(places.samba_config, accounts.user_accounts().values())
+    except (RalnodeError, OSError):
+        systemctl("stop", "--no-block", places.pool_unit.name, may_fail=True)
+
+
+def other_sections(places: Places) -> samba.Sections:
+    """Return Samba's configuration without the users' shares. Raise ConfigError if it cannot take them."""
+    shares_text = configuration.without_block(read_text(places.shares_config), configuration.USERS_BLOCK)
+    sections = try_out(places, read_text(places.samba_config), shares_text, str(places.samba_config))
+    settings = sections.get("global", {})
+    for name in ("username map", "username map script"):
+        if settings.get(name):
+            raise ConfigError(
+                f"Samba has a `{name}` already, and the pool's users need their own. Remove that setting from "
+                f"{places.samba_config}, or use `ralnode smb add`"
+            )
+    role, security = settings.get("server role", "auto").lower(), settings.get("security", "auto").lower()
+    if role not in ("auto", "standalone server") or security not in ("auto", "user"):
+        raise ConfigError("Samba is part of a domain, and the pool's users need a standalone server")
+    return sections
+
+
+def _publish(places: Places, plan: Plan, *, requires_encryption: bool) -> None:
+    """Write the plan's sections, and raise ConfigError unless Samba understands them as they are meant."""
+    common = configuration.common_settings(places.pool_mount_point, has_lookup_module=samba.has_lookup_module())
+    common |= {"force user": OWNER, "read only": "yes", "read list": ""}
+    if requires_encryption:
+        common["smb encrypt"] = "required"
+    sections = {
+        name: {
+            "path": str(places.pool_mount_point / folder),
+            "valid users": " ".join(sorted(login.account for login in plan.readers(folder))),
+            "write list": " ".join(sorted(login.account for login in plan.writers(folder))),
+            **common,
+        }
+        for name, folder in plan.folders.items()
+        if plan.readers(folder)  # an empty `valid users` would let everybody in
+    }
+    # Otherwise [homes] would offer each system account a share for a home that does not exist.
+    homes = {login.account: {"available": "no", "browseable": "no"} for login in plan.logins}
+    replace_text(places.user_map, "".join(f'!{login.account} = "{login.name}"\n' for login in plan.logins))
+    replace_text(places.users_config, "".join(starmap(configuration.section, (sections | homes).items())))
+    found = samba.read_sections(places.samba_config, "the shares of the pool's users")
+    if found.get("global", {}).get("username map") != str(places.user_map):
+        raise ConfigError(f"Samba does not read {places.shares_config}. Run `sudo ralnode smb enable` again")
+    for name, settings in sections.items():
+        effective = found["global"] | found.get(name, {})
+        if any(effective.get(key, "") != settings[key] for key in ("path", "valid users", "write list")):
+            raise ConfigError(f"Samba would misread the share {name!r}")
+
+
+def _disconnect(places: Places, plan: Plan, before: Plan) -> None:
+    """End whatever the new plan forbids. Samba checks rights only when a client connects, so a reload is not enough."""
+    samba.reload(places.samba_config)
+    logins = {login.account: login for login in plan.logins}
+    lost = {old.account for old in before.logins if old.account in logins and not logins[old.account].keeps_all_of(old)}
+    uids = [uid for name, uid in accounts.user_accounts().items() if name in lost or name not in logins]
+    samba.end_sessions(places.samba_config, uids)
+    for name, _ in before.folders.items() - plan.folders.items():
+        samba.tell_server(places.samba_config, "close-share", name)
