@@ -267,6 +267,8 @@ class Content(NamedTuple):
     It makes the upload safe to repeat: content that has arrived since is not added again, and a version that was
     written since is not replaced.
     """
+    needed_folder: str = ""
+    """A folder above the file that the upload must not create again. If it has gone, `add` raises ChangedError."""
 
 
 class Document(NamedTuple):

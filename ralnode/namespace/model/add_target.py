@@ -45,6 +45,8 @@ class AddTarget:
     """
     since_ms: int | None = None
     """For a single file whose upload may be repeated, the `since_ms` of `ralnode.api.Content`."""
+    needed_folder: str = ""
+    """A folder that must still exist when the add is committed."""
 
     def leaves_out(self, path: str) -> bool:
         """Tell whether a relative path is at or below one of `left_out`."""

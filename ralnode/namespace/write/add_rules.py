@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from ralnode.api import NodeInfo, OccupiedError, RefusedError, numbered_paths
+from ralnode.api import ChangedError, NodeInfo, OccupiedError, RefusedError, numbered_paths
 from ralnode.namespace.model import folders
 from ralnode.namespace.model.add_target import AddOutcome as AddOutcome
 from ralnode.namespace.model.add_target import AddTarget as AddTarget
@@ -85,6 +85,8 @@ def add(batch: WriteBatch, files: Sequence[NewFile], target: AddTarget) -> AddOu
     invalid names.
     """
     batch.check_name(target.path)
+    if target.needed_folder and not batch.table.exists(target.needed_folder):
+        raise ChangedError(f"the folder {target.needed_folder} was moved, renamed or deleted. Nothing was stored")
     if target.since_ms is not None:
         (file,) = files
         if path := _path_of_earlier_attempt(batch.table, target.path, file.content, target.since_ms):
