@@ -140,7 +140,10 @@ class ReadMethods:
         except NotFoundError:  # an admin has moved or deleted the granted folder
             return None
         own = next((each for each in quotas if call.grant.may_read(each.folder)), None)
-        return Room(own.used_bytes, max(0, own.quota_bytes - own.used_bytes)) if own else None
+        if own is None:
+            return None
+        used_bytes = own.used_bytes - own.exempt_bytes
+        return Room(used_bytes, max(0, own.quota_bytes - used_bytes))
 
     async def _described(
         self, call: Call, item: Item, page: Sequence[Item], wanted: PropfindRequest

@@ -97,9 +97,11 @@ def setting_lines(answer: PolicyAnswer) -> list[SettingLine]:
 
 
 def format_quota_use(use: QuotaUse) -> str:
-    trash = f", {format_size(use.trash_bytes)} of it for trash" if use.trash_bytes else ""
+    used_bytes, trash_bytes = use.used_bytes - use.exempt_bytes, use.trash_bytes - use.exempt_bytes
+    trash = f", {format_size(trash_bytes)} of it for trash" if trash_bytes else ""
+    exempt = f", not counting {format_size(use.exempt_bytes)} of trash" if use.exempt_bytes else ""
     names = f", {format_size(use.name_bytes)} of it for names" if use.name_bytes else ""
-    return f"{use.folder} uses {format_size(use.used_bytes)} of its {format_size(use.quota_bytes)}{trash}{names}"
+    return f"{use.folder} uses {format_size(used_bytes)} of its {format_size(use.quota_bytes)}{trash}{names}{exempt}"
 
 
 def format_loss(preview: PolicyPreview) -> str:

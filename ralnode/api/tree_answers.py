@@ -18,13 +18,15 @@ class QuotaUse:
     folder: str
     """The full path of the folder on which the quota is set."""
     quota_bytes: int
-    """The limit for `used_bytes`."""
+    """The limit for `used_bytes`, less `exempt_bytes`."""
     used_bytes: int
     """The size of the files, trash and names together. Copies and equal contents count once."""
     trash_bytes: int
     """The part of `used_bytes` that only deleted files and old versions take up."""
     name_bytes: int = 0
     """The space charged for the names themselves, including former names."""
+    exempt_bytes: int = 0
+    """The part of `trash_bytes` that cannot refuse a write, because users write to the folder."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,6 +187,8 @@ class MovedAnswer:
     new: str
     warning: str = ""
     """A sentence on how many files get fewer copies at the new path, if any do."""
+    notes: tuple[str, ...] = ()
+    """Sentences on what the move means for users, keys, shares and links. Only the command `mv` gives them."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -47,7 +47,7 @@ class PathPolicies:
             table, policies = txn.table, Policies(txn.table)
             own = _settings_path(txn, path)
             quotas = tuple(
-                QuotaUse(folder, settings["quota_bytes"], *retention.usage(table, folder))
+                _quota_use(txn, folder, settings["quota_bytes"])
                 for folder, settings in reversed(policies.along(own).items())
                 if "quota_bytes" in settings
             )
@@ -70,7 +70,7 @@ class PathPolicies:
         elif count < policy.copies:
             yield f"{need}, and the pool has {count}. `ralnode invite` adds one."
         for use in answer.quotas:
-            if use.used_bytes > use.quota_bytes:
+            if use.used_bytes - use.exempt_bytes > use.quota_bytes:
                 advice = retention.trash_advice(use.trash_bytes, use.folder)
                 advice += retention.names_advice(use.name_bytes, use.folder)
                 yield f"{use.folder} is over its quota. Its files stay, but new ones are refused until they fit. {advice}".strip()
@@ -92,7 +92,9 @@ class PathPolicies:
         check_policy_change(change)
         has_key = any(is_within(key.folder, path) for key in self.engine.content_set.keys.values())
         is_there = await self.namespace.read(partial(ReadTransaction.stat, path=path))
-        if not (is_there or makes_folder or has_key or await self.namespace.expander.is_within(path)):
+        # The quota that stays at a moved folder's old path can be removed without making the folder again.
+        is_leftover = set(change.values()) == {None} and (await self.at(path)).set_at.get("quota_bytes") == path
+        if not (is_there or is_leftover or makes_folder or has_key or await self.namespace.expander.is_within(path)):
             raise NotFoundError(f"{await self.namespace.reader.not_found_error(path)}. To make this folder: --create")
         if not (change or makes_folder):
             return await self.describe(path)
@@ -100,7 +102,7 @@ class PathPolicies:
         await self.namespace.prepare(path)
 
         def work(batch: WriteBatch) -> None:
-            if not batch.table.exists(path):
+            if not batch.table.exists(path) and (makes_folder or has_key or not is_leftover):
                 if not (makes_folder or has_key):
                     raise NotFoundError(f"there is no file or folder {path[:200]!r} any more. Nothing was changed")
                 with batch.without_name_charge():  # or the quota of a deleted folder could not be raised
@@ -131,6 +133,12 @@ class PathPolicies:
         except RefusedError:
             if not needs_no_feature(path, change, await self.at(path)):
                 raise
+
+
+def _quota_use(txn: ReadTransaction, folder: str, quota_bytes: int) -> QuotaUse:
+    used = retention.usage(txn.table, folder)
+    exempt_bytes = min(used.trash_bytes, quota_bytes) if retention.exempts_trash(txn.table, folder) else 0
+    return QuotaUse(folder, quota_bytes, *used, exempt_bytes)
 
 
 def _settings_path(txn: ReadTransaction, path: str) -> str:

@@ -13,6 +13,8 @@ This module only reads; `WriteBatch` and files/write/trash.py act on its answers
 6. A quota counts a folder's files, its trash and its names, and evicts only within that folder. It never refuses a
    deletion. A version that was edited in place counts only by its new leaves; see patches.py. Quota that is
    reserved for open files can refuse a write, but evicts nothing.
+7. Users cannot empty the trash, but must be able to make room. So in a folder where a user may write, the trash that
+   may not be evicted yet is *exempt* from the quota, up to the quota's own size.
 
 encodings.py explains how holds and intermediate versions are stored.
 """
@@ -27,11 +29,11 @@ from ralnode.api.paths import path_argument
 from ralnode.api.policy import QuotaError
 from ralnode.api.quantities import format_size
 from ralnode.namespace.model import mount_history, patches
-from ralnode.namespace.model.encodings import HELD, HELD_UNINDEXED, LIVE_OR_HELD
+from ralnode.namespace.model.encodings import HELD, HELD_UNINDEXED, LIVE_OR_HELD, USERS
 from ralnode.namespace.model.hide_markers import marked_row
 from ralnode.namespace.model.name_sizes import NAME_ALLOWANCE_BYTES, NAME_BYTES_SQL, name_bytes
 from ralnode.namespace.model.policy import Policies
-from ralnode.namespace.model.rows import DAY_MS, NEVER, STALE_MS, Content, Row, is_within, split
+from ralnode.namespace.model.rows import DAY_MS, NEVER, STALE_MS, Content, Row, decode_facts, is_within, split
 from ralnode.namespace.model.table import Table, within
 
 ENDED: Final = f"r.until < {NEVER} AND r.root != x''"
@@ -174,19 +176,33 @@ def freeable(
 
     A mount's versions that only a hold still keeps come first. They have no rows to evict, since they go by themselves.
     That may take long, so together they free at most the size of the quota. The `preferred` victims follow, and then the others except `spared`.
+    The exempt trash comes last, as one victim without a root or rows, and shares the limit of the mount's versions.
     """
     policies, held_paths = Policies(table), sorted({row.path for row in held_within(table, folder)})
     leaving = (row.content for each in held_paths for row in mount_history.kept_only_by_hold(table, policies, each))
     found = [Victim(each.root, each.size_bytes, ()) for each in leaving if count_rows(table, each.root, folder, 2) == 1]
     found += sorted(victims(table, now_ms, path, folder), key=lambda victim: victim.root not in preferred)
+    credit_bytes, freed_bytes = policies.at(folder).quota_bytes, 0
     if found:
-        families, credit_bytes = patches.Families(table, folder), policies.at(folder).quota_bytes
+        families = patches.Families(table, folder)
         for victim in (each for each in found if each.root != spared):
             size_bytes = victim.size_bytes - families.remove(victim.root)
             if not victim.rows:
                 size_bytes = min(size_bytes, credit_bytes)
                 credit_bytes -= size_bytes
+            freed_bytes += size_bytes
             yield victim._replace(size_bytes=size_bytes)
+    if exempts_trash(table, folder):
+        yield Victim(b"", max(0, min(credit_bytes, usage(table, folder).trash_bytes - freed_bytes)), ())
+
+
+def exempts_trash(table: Table, folder: str) -> bool:
+    """Tell whether a user who is no admin may write to a folder or to a part of it. users.py describes these rows."""
+    rights = [
+        decode_facts(row.facts).meta for row in table.rows("r.parent = :users AND r.shown IS NOT NULL", users=USERS)
+    ]
+    writable = (each["folder"] for each in rights if each.get("right") == "write" and "folder" in each)
+    return any(is_within(folder, each) or is_within(each, folder) for each in writable)
 
 
 def reserved_bytes(table: Table, folder: str) -> int:
@@ -272,6 +288,8 @@ def _room_in_quota(
         if shortfall_bytes > open_bytes:
             found += victim.rows
         shortfall_bytes -= victim.size_bytes
+        if not victim.root:  # so that the next writes need not add up the exempt trash again
+            table.usage_bounds[folder] -= victim.size_bytes
     if shortfall_bytes > 0:
         used = QuotaUsage(used_bytes, trash_bytes, charged_name_bytes)
         cause = QuotaExcessError(
