@@ -1,5 +1,5 @@
 """This module connects watching to the node, which loads it through the entry point group `ralnode.extensions`. It
-starts and stops the watchers (registry.py), and offers their routes, the `left_out` command and their problems.
+starts and stops the watchers (registry.py), and offers their routes, commands and problems.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from ralnode.internal.extension import NodeAccess, NodeExtension
 from ralnode_watch.folder import FolderWatcher
 from ralnode_watch.left_out_handler import LeftOutParams, left_out
 from ralnode_watch.model import FolderState
+from ralnode_watch.originals import OriginalsParams, watched_originals
 from ralnode_watch.problems import problems_of
 from ralnode_watch.registry import FolderRegistry
 from ralnode_watch.routes import folder_routes
@@ -24,7 +25,10 @@ from ralnode_watch.routes import folder_routes
 class WatchExtension(NodeExtension):
     """The watch plugin's part of a running node."""
 
-    commands = (NodeCommand("left_out", left_out, LeftOutParams, from_peer=True, from_page=True),)
+    commands = (
+        NodeCommand("left_out", left_out, LeftOutParams, from_peer=True, from_page=True),
+        NodeCommand("watched_originals", watched_originals, OriginalsParams, from_peer=True, from_page=True),
+    )
 
     def __init__(self, node: NodeAccess) -> None:
         super().__init__(node)

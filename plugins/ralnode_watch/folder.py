@@ -88,8 +88,21 @@ class FolderWatcher:
     def left_out(self) -> list[LeftOut]:
         """List what is not in the pool, problems first, then by path."""
         session = self._session
-        found = [*session.backlog.left_out(), *session.never_copied, *session.removed] if session else []
+        found = (
+            [*session.backlog.left_out(), *session.never_copied, *session.removed, *session.deleted] if session else []
+        )
         return sorted(found, key=lambda each: (not each.reason.is_problem, each.path))
+
+    async def count_originals(self, pool_paths: set[str], *, accepts: bool) -> int:
+        """Count the files here that deleting these paths would take out of the pool. With `accepts`, that deletion will
+        be no problem.
+        """
+        if (session := self._session) is None:
+            return 0
+        originals = await session.removals.originals_of(pool_paths)
+        if accepts and originals:
+            await session.removals.accept(originals)
+        return len(originals)
 
     async def save_is_new(self) -> None:
         """Record `is_new` in the index, which outlasts a kill and a missing disk but is in no backup."""

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
 
-from ralnode.api.filenames import escape_path
+from ralnode.api.filenames import escape_path, unescape_path
 from ralnode.internal.folder_list import WatchedFolder
 from ralnode.localfs.model import Item
 from ralnode.namespace.model.rows import joined
@@ -40,6 +40,12 @@ class SavedState:
         top, slash, rest = escape_path(path).partition("/")
         return joined(folder.to, self.top_names.get(top, top) + slash + rest)
 
+    def local_path(self, folder: WatchedFolder, pool_path: str) -> bytes:
+        """Return the local path that belongs at a path within the folder's target."""
+        top, slash, rest = pool_path[len(folder.to) :].lstrip("/").partition("/")
+        top = next((local for local, name in self.top_names.items() if name == top), top)
+        return unescape_path(top + slash + rest)
+
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
@@ -61,6 +67,7 @@ class Reason(StrEnum):
     DISK_MISSING = "disk missing"
     NEVER_COPIED = "never copied"
     REMOVED = "removed"
+    DELETED = "deleted"
     NEW_MOUNT = "new mount"
     PRIVATE_KEY = "private key"
     OTHER_USER = "other user"
@@ -70,7 +77,7 @@ class Reason(StrEnum):
     @property
     def is_problem(self) -> bool:
         """Tell whether the owner expects such a file to be stored."""
-        return self not in (Reason.HIDDEN, Reason.EXCLUDED) and not self.is_withheld
+        return self not in (Reason.HIDDEN, Reason.EXCLUDED, Reason.DELETED) and not self.is_withheld
 
     @property
     def is_withheld(self) -> bool:

@@ -26,6 +26,7 @@ from ralnode_watch.folder import FolderWatcher
 from ralnode_watch.folder_checks import check_apart, parse_target, real_path
 from ralnode_watch.messages import UnwatchParams, WatchParams
 from ralnode_watch.reader.client import ReaderAddress
+from ralnode_watch.removals import accepted_key
 
 _FLAG_PREFIX: Final = "sources-"
 """The prefix of the ID of a folder that came from a repeated `--sources`. `--no-sources` forgets such folders."""
@@ -228,6 +229,7 @@ class FolderRegistry:
         if watcher:
             await self._stop(watcher)
         await asyncio.to_thread(self._node.file_index.forget, folder.index_key)
+        await asyncio.to_thread(self._node.file_index.forget, accepted_key(folder))
 
     def _run_watchers(self) -> None:
         """Start a task for each watcher that has none."""

@@ -3,20 +3,22 @@ watch session calls it.
 
 The scanner cannot notice such files, because they still match the index. They are not stored again unasked, or `ralnode
 rm` would undo itself. Instead they are reported until the user stores them again, excludes them or deletes them.
+A removal is *accepted*, and no problem, if a user has confirmed it on the page after being told of the original.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import asyncio
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
-from ralnode.api.filenames import escape_target
-from ralnode.files.ingest.file_index import NO_VERSION, IndexEntry, split_local
+from ralnode.api.filenames import escape_target, unescape_name
+from ralnode.files.ingest.file_index import NO_VERSION, IndexEntry, Presence, split_local
 from ralnode.internal.folder_list import WatchedFolder
 from ralnode.localfs.model import DIRECTORY, SYMLINK
-from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, Writer, decode_facts, folders_above
+from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, Writer, decode_facts, folders_above, is_within
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode_watch.model import SavedState
@@ -25,14 +27,26 @@ from ralnode_watch.scanner import is_within_any
 
 _PAGE_ENTRIES: Final = 2048
 _WITH_ROOT: Final = "r.root = :root AND r.root != x''"
+_ACCEPTANCE_SECONDS: Final = 600.0
+"""The time for which an acceptance waits for its deletion, which may be one of a thousand on another machine."""
+
+
+def accepted_key(folder: WatchedFolder) -> str:
+    """Return the key under which the file index keeps a copy of each entry whose removal was accepted."""
+    return f"accepted removals {folder.id}"
 
 
 class RemovalDetector:
     """Compares the index of one folder with the pool's names."""
 
-    def __init__(self, publisher: Publisher) -> None:
+    def __init__(self, publisher: Publisher, seconds: Callable[[], float]) -> None:
         self.paths: list[bytes] = []
         """The files and links that were removed, as of the last `find`. Some of them may be excluded by now."""
+        self.accepted_paths: list[bytes] = []
+        """The files and links whose removal was accepted. They are not among `paths`."""
+        self._awaited_until: dict[bytes, float] = {}
+        """The deadline of each acceptance whose deletion has not arrived yet."""
+        self._seconds = seconds
         self._directories: set[bytes] = set()
         """The indexed directories that the pool does not have."""
         self._publisher = publisher
@@ -46,17 +60,59 @@ class RemovalDetector:
         """Bring `paths` up to date. Return False if nothing has changed since the last call."""
         publisher, read_names = self._publisher, self._publisher.node.namespace.read
         vector = await read_names(lambda names: names.table.version_vector())
-        if vector == self._vector:
+        awaited = {path: until for path, until in self._awaited_until.items() if until > self._seconds()}
+        has_lapsed, self._awaited_until = len(awaited) < len(self._awaited_until), awaited
+        if vector == self._vector and not has_lapsed:
             return False
         read_page = partial(publisher.node.file_index.page, publisher.folder.index_key)
         comparison, after, absent = _Comparison(publisher.folder, publisher.saved), b"", list[IndexEntry]()
         while page := await publisher.disk.run(partial(read_page, after, _PAGE_ENTRIES)):
             absent += await read_names(partial(comparison.find_absent, page))
             after = page[-1].path
-        self.paths = [each.path for each in absent if each.kind != DIRECTORY]
+        removed = {each.path: each.digest for each in absent if each.kind != DIRECTORY}
+        accepted = await self._accepted_among(removed)
+        self.paths, self.accepted_paths = [path for path in removed if path not in accepted], sorted(accepted)
         self._directories = {each.path for each in absent if each.kind == DIRECTORY}
         self._vector = vector
         return True
+
+    async def _accepted_among(self, removed: dict[bytes, bytes]) -> set[bytes]:
+        """Return the accepted paths among the removed ones, which are given with their digests.
+
+        An acceptance holds for one deletion. It is dropped once its file has returned to the pool, changed or gone.
+        """
+        index, key = self._publisher.node.file_index, accepted_key(self._publisher.folder)
+        accepted, after = set[bytes](), b""
+        while page := await self._publisher.disk.run(partial(index.page, key, after, _PAGE_ENTRIES)):
+            accepted.update(each.path for each in page if removed.get(each.path) == each.digest)
+            if outdated := {each.path for each in page}.difference(accepted, self._awaited_until):
+                await self._publisher.disk.run(partial(index.update, key, removed=outdated))
+            after = page[-1].path
+        self._awaited_until = {path: until for path, until in self._awaited_until.items() if path not in accepted}
+        return accepted
+
+    async def originals_of(self, pool_paths: set[str]) -> list[IndexEntry]:
+        """Return the files and links that would count as removed once these paths of the pool are deleted."""
+        node, folder, saved = self._publisher.node, self._publisher.folder, self._publisher.saved
+        comparison, found = _Comparison(folder, saved), dict[bytes, IndexEntry]()
+        files = await node.namespace.read(
+            lambda names: [(path, _digest_of(row)) for top in pool_paths for path, row in names.below(top)]
+        )
+        # The index is not read in the watcher's own thread, which may hang on its disk.
+        for start in range(0, len(files), _PAGE_ENTRIES):
+            page = files[start : start + _PAGE_ENTRIES]
+            paths = [saved.local_path(folder, path) for path, _ in page if is_within(path, folder.to)]
+            in_place = await asyncio.to_thread(node.file_index.with_paths, folder.index_key, paths)
+            digests = {digest for _, digest in page if digest}
+            moved = await asyncio.to_thread(node.file_index.with_digests, folder.index_key, digests)
+            entries = list({*in_place.values(), *moved})
+            found |= await node.namespace.read(partial(comparison.find_within, pool_paths, entries))
+        return list(found.values())
+
+    async def accept(self, entries: Sequence[IndexEntry]) -> None:
+        """Record that these entries are about to be removed from the pool on purpose."""
+        self._awaited_until |= {each.path: self._seconds() + _ACCEPTANCE_SECONDS for each in entries}
+        await asyncio.to_thread(self._publisher.node.file_index.update, accepted_key(self._publisher.folder), entries)
 
     async def forget(self, paths: Sequence[bytes]) -> None:
         """Drop removed files and their removed directories from the index, so that the next scan finds them as new."""
@@ -76,36 +132,54 @@ class _Comparison:
 
     folder: WatchedFolder
     saved: SavedState
-    _link_dates: dict[str, int] | None = field(default=None, init=False)
-    """The time of the newest live symbolic link to each target. Links have no database index, so they are read once."""
+    _newest_links: dict[str, Row] | None = field(default=None, init=False)
+    """The newest live symbolic link to each target. Links have no database index, so they are read once."""
 
     def find_absent(self, entries: Sequence[IndexEntry], names: ReadTransaction) -> list[IndexEntry]:
         """Return the index entries that have no counterpart in the pool."""
         live = _live_versions(names.table, entries)
-        return [each for each in entries if each.version not in live and not self._is_in_pool(each, names.table)]
+        return [each for each in entries if each.version not in live and not any(self._places(each, names.table))]
 
-    def _is_in_pool(self, entry: IndexEntry, table: Table) -> bool:
-        """Tell whether the pool still has an entry's path, or has its content under a later name."""
+    def find_within(
+        self, paths: set[str], entries: Sequence[IndexEntry], names: ReadTransaction
+    ) -> dict[bytes, IndexEntry]:
+        """Return, by path, the files and links on the disk that the pool has within these paths."""
+        found = {}
+        for entry in entries:
+            if entry.kind != DIRECTORY and entry.presence is Presence.HERE:
+                place = next(self._places(entry, names.table), "")
+                if not paths.isdisjoint((*folders_above(place), place)):
+                    found[entry.path] = entry
+        return found
+
+    def _places(self, entry: IndexEntry, table: Table) -> Iterator[str]:
+        """Yield an entry's path if the pool still has it, and otherwise the later names of its content."""
         row = table.by_id(entry.version) if entry.version != NO_VERSION else None
         path = row.path if row and row.path else self.saved.pool_path(self.folder, entry.path)
-        if table.exists(path) or any(table.kind_at(each) is Kind.DAG for each in folders_above(path)):
-            return True
-        if entry.kind == DIRECTORY:
-            return False
         ended = row.ended if row else 0
-        if entry.kind == SYMLINK:
-            return self._newest_link(table, escape_target(entry.digest)) >= ended
-        if row is not None and row.content.root == entry.digest:
-            return _has_moved(table, row)
-        # The row has expired or was erased, so any later file with its content may be its successor.
-        where = f"{_WITH_ROOT} AND +r.ended = {NEVER} AND +r.born >= :ended LIMIT 1"
-        return bool(list(table.rows(where, root=entry.digest, ended=ended)))
+        if table.exists(path) or any(table.kind_at(each) is Kind.DAG for each in folders_above(path)):
+            yield path
+        elif entry.kind == DIRECTORY:
+            return
+        elif entry.kind == SYMLINK:
+            if (link := self._newest_link(table, escape_target(entry.digest))) and link.born >= ended:
+                yield link.path
+        elif row is not None and row.content.root == entry.digest:
+            yield from _moved_to(table, row)
+        else:  # the row has expired or was erased, so any later file with its content may be its successor
+            where = f"{_WITH_ROOT} AND +r.ended = {NEVER} AND +r.born >= :ended LIMIT 1"
+            yield from [each.path for each in table.rows(where, root=entry.digest, ended=ended)]
 
-    def _newest_link(self, table: Table, target: str) -> int:
-        if self._link_dates is None:
+    def _newest_link(self, table: Table, target: str) -> Row | None:
+        if self._newest_links is None:
             links = table.rows(f"r.kind = {Kind.LINK:d} AND r.ended = {NEVER} ORDER BY r.born")
-            self._link_dates = {decode_facts(row.facts).target: row.born for row in links}
-        return self._link_dates.get(target, -1)
+            self._newest_links = {decode_facts(row.facts).target: row for row in links}
+        return self._newest_links.get(target)
+
+
+def _digest_of(row: Row) -> bytes:
+    """Return the digest that the index has for a row's file or link."""
+    return unescape_name(decode_facts(row.facts).target) if row.content.kind is Kind.LINK else row.content.root
 
 
 def _live_versions(table: Table, entries: Sequence[IndexEntry]) -> set[Dot]:
@@ -124,14 +198,13 @@ def _live_versions(table: Table, entries: Sequence[IndexEntry]) -> set[Dot]:
     }
 
 
-def _has_moved(table: Table, row: Row) -> bool:
-    """Tell whether an ended row goes on under another name. A move ends one row in the instant that it writes the next."""
+def _moved_to(table: Table, row: Row) -> Iterator[str]:
+    """Yield the names under which an ended row goes on. A move ends one row in the instant that it writes the next."""
     instants, followed = [row.ended], {row.ended}
     while instants:
         for each in table.rows(f"{_WITH_ROOT} AND +r.born = :born", root=row.content.root, born=instants.pop()):
             if each.ended == NEVER or table.exists(each.path):
-                return True
-            if each.ended not in followed:
+                yield each.path
+            elif each.ended not in followed:
                 followed.add(each.ended)
                 instants.append(each.ended)
-    return False

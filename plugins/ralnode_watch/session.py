@@ -57,6 +57,8 @@ class WatchSession:
         """The files that left the disk before the pool had replicas of all their blocks."""
         self.removed: Sequence[LeftOut] = ()
         """The files that were removed from the pool, and are neither excluded nor waiting."""
+        self.deleted: Sequence[LeftOut] = ()
+        """The files whose removal a user has confirmed on the page. They are not among `removed`."""
         self.scanning_since: float | None = None
         """The time when the running part of a scan began, or None between scans."""
         self._publisher = publisher
@@ -67,7 +69,7 @@ class WatchSession:
         self.monitor = InotifyMonitor(clock.seconds, wake)
         self._scanner = Scanner(self._folder, self.files, self._saved, self._index, self.monitor, excludes)
         self._replication = ReplicationChecker(self._folder, publisher.node, publisher.disk)
-        self._removals = RemovalDetector(publisher)
+        self.removals = RemovalDetector(publisher, clock.seconds)
         self._compare_at = clock.seconds()
         self._gone: set[bytes] = set()
         self._scan_seconds = 0.0
@@ -106,14 +108,14 @@ class WatchSession:
         """Bring `removed` up to date. Return False if it is too early to know these files."""
         if self._scanner.is_first or self._saved.is_adopting:
             return False
-        await self._removals.find()
+        await self.removals.find()
         self._count()
         return True
 
     async def restore_removed(self) -> int:
         """Have the files of `removed` stored again, and return how many they are."""
         if paths := [each.path for each in self.removed]:
-            await self._removals.forget(paths)
+            await self.removals.forget(paths)
             self._scanner.queue[b""] = None
             self._count()
             self.state = replace(self.state, is_scanning=True)
@@ -162,7 +164,7 @@ class WatchSession:
             return
         failures = {each.path: each for each in await self._publisher.publish(batch)}
         self.monitor.drain()
-        self._removals.invalidate()
+        self.removals.invalidate()
         for path in (each.path for each in batch):
             if path in failures:
                 self.backlog.postpone(failures[path], self._clock.seconds())
@@ -182,7 +184,7 @@ class WatchSession:
             self._saved.is_adopting = False
             self._publisher.untouched.names.clear()
             await self._save()
-        if now >= self._compare_at and await self._removals.find():
+        if now >= self._compare_at and await self.removals.find():
             self._compare_at = now + (self._clock.seconds() - now) / _SCAN_SHARE
             self._count()
         if self._publisher.node.engine.is_away():  # every file that a laptop has handed over would seem to be lost
@@ -203,20 +205,22 @@ class WatchSession:
     async def _mark_gone(self, paths: Collection[bytes]) -> None:
         if paths:
             await self._run(partial(self._index.mark_gone, self._folder.index_key, paths))
-            self._removals.invalidate()
+            self.removals.invalidate()
             self._confirm_at = max(self._may_confirm_at, min(self._confirm_at, self._clock.seconds() + SETTLE_SECONDS))
 
     async def _save(self) -> None:
         await self._run(partial(self._index.update, self._folder.index_key, state=asdict(self._saved)))
 
     def _count(self) -> None:
-        """Recompute `removed` and `state`."""
+        """Recompute `removed`, `deleted` and `state`."""
         waiting_count, counts = self.backlog.counts()
         detail = (
             "it was removed from the pool. Delete it here too, exclude it, or store it again with: "
             f"ralnode watch add {shlex.quote(escape_path(self._folder.local(b'')))}"
         )
-        removed = (path for path in self._removals.paths if not self.backlog.covers(path))
+        removed = (path for path in self.removals.paths if not self.backlog.covers(path))
         self.removed = [LeftOut(path, Reason.REMOVED, detail) for path in removed]
-        counts.update(each.reason for each in (*self.never_copied, *self.removed))
+        deleted = (path for path in self.removals.accepted_paths if not self.backlog.covers(path))
+        self.deleted = [LeftOut(path, Reason.DELETED, "it was deleted on the page") for path in deleted]
+        counts.update(each.reason for each in (*self.never_copied, *self.removed, *self.deleted))
         self.state = FolderState(self._scanner.is_first, waiting_count, counts, polling_reason=self.monitor.failure)

@@ -119,6 +119,10 @@ class FileIndex:
         listed = ",".join(str(inode & _INODE_MASK) for inode in inodes)
         return self._select(folder, f"inode IN ({listed})", source="files INDEXED BY by_inode")
 
+    def with_digests(self, folder: str, digests: Collection[bytes]) -> list[IndexEntry]:
+        """Return the entries with these digests, by one pass over the folder. Pass at most a few thousand."""
+        return self._select(folder, f"digest IN ({','.join('?' * len(digests))})", *digests)
+
     def unconfirmed(self, folder: str) -> list[IndexEntry]:
         return self._select(folder, "presence = 2", source="files INDEXED BY unconfirmed")
 

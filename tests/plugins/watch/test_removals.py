@@ -76,3 +76,29 @@ async def test_removed_files_are_found_and_stored_again_after_the_index_was_lost
     await stored.settle()
     await stored.settle()
     assert (await stored.pool(), stored.left_out()) == (FILES, {})
+
+
+@pytest.mark.parametrize("how", ["delete", "erase"])
+@pytest.mark.parametrize("folder", ["tax", "renamed"])
+async def test_an_accepted_removal_is_no_problem_even_after_a_restart(stored, how, folder):
+    if folder != "tax":
+        await change(stored, "move", "tax", folder)
+    assert await stored.watcher.count_originals({folder}, accepts=True) == 4
+    await stored.store({"other": b"other"})
+    await change(stored, "delete", "other")
+    await change(stored, how, folder)
+    assert stored.left_out() == dict.fromkeys(REMOVED, "deleted") | {"other": "removed"}
+    stored.start(restores=True)
+    await stored.settle()
+    assert (stored.left_out(), list(problems_of(stored.watcher))) == (dict.fromkeys(REMOVED, "deleted"), [])
+
+
+@pytest.mark.parametrize("course", ["only asked", "never deleted", "brought back"])
+async def test_an_acceptance_does_not_hide_a_later_removal(stored, course):
+    assert await stored.watcher.count_originals({"twin"}, accepts=course != "only asked") == 1
+    if course == "brought back":
+        await change(stored, "delete", "twin")
+        await stored.node.tree.restore("twin")
+    await stored.wait(601 if course == "never deleted" else 3)
+    await change(stored, "delete", "twin")
+    assert stored.left_out() == {"twin": "removed"}
