@@ -4,7 +4,9 @@ with which the user consents to a risky change.
 
 from __future__ import annotations
 
+import os
 import sys
+from pathlib import Path
 from typing import Annotated, Any
 
 import typer
@@ -29,6 +31,26 @@ def confirm(description: str, more: str = "", *, yes: bool) -> None:
     if not typer.confirm(f"{description[:1].upper()}{description[1:]}?{more}", err=True):
         typer.echo("Nothing was changed", err=True)
         raise typer.Exit(1)
+
+
+def is_typed_by_hand() -> bool:
+    """Tell whether somebody has typed this command at a prompt, so that a new question holds up no released script.
+
+    A script that runs in a terminal passes that terminal on. But only an interactive shell makes each command the
+    leader of a process group. `sudo` and the executable's own launcher count as part of the command.
+    """
+    if not (sys.stdin.isatty() and sys.stdout.isatty() and sys.stderr.isatty()):
+        return False
+    try:
+        pid, parent = os.getpid(), os.getppid()
+        while parent:
+            name, _, fields = Path(f"/proc/{parent}/stat").read_bytes().partition(b"(")[2].rpartition(b")")
+            if name not in (b"sudo", b"ralnode"):
+                break
+            pid, parent = parent, int(fields.split()[1])
+        return os.getpgid(pid) == pid
+    except OSError:
+        return False
 
 
 def confirm_change(client: NodeClient, action: str, params: dict[str, Any], *, yes: bool) -> None:

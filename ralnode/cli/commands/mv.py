@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from collections.abc import Iterable
+from typing import Annotated, Any
 
 import typer
+from rich.text import Text
 
+from ralnode.api import NotFoundError, RefusedError
 from ralnode.api.tree_answers import MovedAnswer
+from ralnode.cli.client import NodeClient
+from ralnode.cli.confirmation import Yes, confirm, is_typed_by_hand
 from ralnode.cli.console import plain
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
+from ralnode.cli.text import argument, clean
+from ralnode.control.protocol.moves import MovePreview
 
 
 def command(
@@ -18,13 +25,62 @@ def command(
     old: Annotated[str, typer.Argument(metavar="OLD", help="The file or folder.")],
     new: Annotated[str, typer.Argument(metavar="NEW", help="Its new name, or a folder that it goes into.")],
     replace: Annotated[bool, typer.Option("--replace", help="Replace what is there.")] = False,
+    erase_history: Annotated[
+        bool,
+        typer.Option("--erase-history", help="Erase the versions and the trash that would stay under the old name."),
+    ] = False,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only say who would gain or lose access.")] = False,
+    yes: Yes = False,
 ) -> None:
     """It takes its own settings along and inherits the others from its new folder. You are told if files get fewer copies.
+
+    Users' rights, keys and SMB shares follow a folder that stays in its parent and gets a name without history or rights.
+    Otherwise you are first told who gains and loses access. At a prompt you are then asked; a script is not.
 
     \b
     Examples:
       ralnode mv holiday "holiday 2026"
       ralnode mv scan.pdf papers/     makes the folder if it is missing
     """
-    answer = node_client(ctx).ask(MovedAnswer, "mv", {"old": old, "new": new, "replaces": replace})
-    show(ctx, answer, lambda done: plain(f"{done.old} is now {done.new}" + (done.warning and f". {done.warning}")))
+    client, params = node_client(ctx), {"old": old, "new": new, "replaces": replace}
+    preview = _preview(client, {"old": [old], "new": [new], "replaces": replace, "erase_history": erase_history})
+    if preview is None:
+        if erase_history or dry_run:
+            raise RefusedError("that node needs a newer ralnode for --erase-history and --dry-run. Nothing was changed")
+        _say(["The node runs an older ralnode, so no rights follow this move."])
+        show(ctx, client.ask(MovedAnswer, "mv", params), _format)
+        return
+    if dry_run:
+        show(ctx, preview, lambda found: plain(" ".join(found.notes) or "Nobody would gain or lose access."))
+        return
+    _say(preview.notes)
+    if erase_history:
+        confirm(f"erase the history of {clean(old)} from all machines", " This cannot be undone", yes=yes)
+    elif preview.changes_access and not yes and is_typed_by_hand():
+        confirm(f"move {clean(old)}", yes=False)
+        question = f"Also erase the earlier versions and deleted files of {clean(old)}? This cannot be undone"
+        erase_history = bool(preview.exposed) and typer.confirm(question, err=True)
+    done = client.ask(MovedAnswer, "mv", {**params, "with_rights": True, "erase_history": erase_history})
+    show(ctx, done, _format)
+    _say(note for note in done.notes if note not in preview.notes)
+    if preview.exposed and not erase_history:
+        _say([f"To erase that history: ralnode rm --trash {argument(done.old)}"])
+
+
+def _preview(client: NodeClient, params: dict[str, Any]) -> MovePreview | None:
+    """Return the preview of a move, or None if the node's release has none."""
+    try:
+        return client.ask(MovePreview, "preview_mv", params)
+    except NotFoundError as error:
+        if "there is no command 'preview_mv'" in str(error):
+            return None
+        raise
+
+
+def _say(notes: Iterable[str]) -> None:
+    for note in notes:
+        typer.echo(clean(note), err=True)
+
+
+def _format(done: MovedAnswer) -> Text:
+    return plain(f"{done.old} is now {done.new}" + (done.warning and f". {done.warning}"))

@@ -1,4 +1,4 @@
-"""Handles the control commands that inspect, search, move, remove and restore files and folders, or set their policies.
+"""Handles the control commands that inspect, search, remove and restore files and folders, or set their policies.
 
 Most handlers strip the slashes around a path and pass the parameters on to the tree (files/tree/node_tree.py). The
 names of commands are released, so some differ from the methods: `find` calls `search`, and `walk` calls `find`.
@@ -109,12 +109,6 @@ async def empty_trash(tree: NodeTree, params: parameters.EmptyTrashParams) -> tr
 @tree_command("undelete")
 async def undelete(tree: NodeTree, params: parameters.UndeleteParams) -> tree_answers.BroughtBackAnswer:
     return await tree.restore(params.path.strip("/"), trash_later=params.trash_later)
-
-
-@tree_command("mv")
-async def move(tree: NodeTree, params: parameters.MoveParams) -> tree_answers.MovedAnswer:
-    old, new = params.old.strip("/"), params.new.lstrip("/")
-    return await tree.rename(old, new, replaces=params.replaces, into_folder=True)
 
 
 @tree_command("log")

@@ -117,6 +117,12 @@ class MoveParams:
     old: str
     new: str
     replaces: bool = False
+    into_folder: bool = True
+    """Whether a folder at `new` receives the path, as with mv(1)."""
+    with_rights: bool = False
+    """Whether an admin asks for the move, so that rights may follow it."""
+    erase_history: bool = False
+    """Whether to erase the versions and the trash that would stay at the old path."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -64,9 +64,10 @@ from ralnode.files.write.transaction import WritePath
 from ralnode.namespace.model import folders
 from ralnode.namespace.model.attributes import Write, facts_after, mode_of
 from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts, encode_facts, joined, split
+from ralnode.namespace.model.table import Table
 from ralnode.namespace.query import totals
 from ralnode.namespace.query.queries import ReadTransaction
-from ralnode.namespace.write.batch import WriteBatch
+from ralnode.namespace.write.batch import WriteBatch, check_movable
 
 _FOLDER: Final = Content(Kind.FOLDER)
 
@@ -335,6 +336,12 @@ class NodeTree:
     async def rename(
         self, old: str, new: str, *, replaces: bool = False, into_folder: bool = False, may_shorten_keep: bool = True
     ) -> MovedAnswer:
+        old, new = await self.resolve_rename(old, new, into_folder=into_folder)
+        move = partial(WriteBatch.move, old=old, new=new, may_shorten=may_shorten_keep)
+        return await self.commit_rename(old, new, move, replaces=replaces)
+
+    async def resolve_rename(self, old: str, new: str, *, into_folder: bool) -> tuple[str, str]:
+        """Return the stored path that `rename` would move, and the path that it would get."""
         old = await self._namespace.reader.resolve(old)
         if not old:
             raise UsageError("the pool itself cannot be moved; say which file or folder. Nothing was changed")
@@ -347,17 +354,22 @@ class NodeTree:
         new = await self._namespace.reader.resolve_new(new, replaces=not is_respelled)
         if into_folder and await self.is_folder(new):
             new = await self.resolve(joined(new, split(old)[1]))
+        return old, new
+
+    async def commit_rename(
+        self, old: str, new: str, move: Callable[[WriteBatch], None], *, replaces: bool
+    ) -> MovedAnswer:
+        """Finish a rename of resolved paths. `move` moves the rows, and may change more in the same transaction."""
         await self._namespace.prepare(new)
         if replaces:
             await self._namespace.replacements.check_move(old, new)
 
         def work(batch: WriteBatch) -> MovedAnswer:
-            if not replaces and batch.table.exists(new):
-                raise RefusedError(f"{new} is there already. Nothing was changed. To replace it: ralnode mv --replace")
+            check_rename(batch.table, old, new, replaces=replaces)
             tails = {"", *(path[len(top) :] for top in (old, new) for path in batch.policies.within(top))}
             before = _copies_at(batch, old, tails)
             counts = totals.counts_by_nearest(batch.table, (old + tail for tail in tails), "r.root != x''")
-            batch.move(old, new, may_shorten=may_shorten_keep)
+            move(batch)
             after = _copies_at(batch, new, tails)
             fewer = [(counts[old + tail], before[tail], after[tail]) for tail in tails if after[tail] < before[tail]]
             return MovedAnswer(old, new, _fewer_copies(new, [each for each in fewer if each[0]]))
@@ -392,6 +404,13 @@ class _NewFile(NamedTuple):
             facts = decode_facts(data)
         row = batch.put(path, content, data, is_separate=True, is_new=True)
         return Item(path, False, content.size_bytes, facts, content.root, version_of(row), written_ms=batch.clock)
+
+
+def check_rename(table: Table, old: str, new: str, *, replaces: bool) -> None:
+    """Raise RefusedError if the new path is taken or lies in the old one, and NotFoundError if the old one is missing."""
+    if not replaces and table.exists(new):
+        raise RefusedError(f"{new} is there already. Nothing was changed. To replace it: ralnode mv --replace")
+    check_movable(table, old, new)
 
 
 def _copies_at(batch: WriteBatch, path: str, tails: set[str]) -> dict[str, int]:

@@ -32,14 +32,15 @@ from ralnode.namespace.integrity.repair_state import DotSet, missing_runs
 from ralnode.namespace.integrity.verification import check_small_table, count_rows, remaining_numbers
 from ralnode.namespace.model.conflicts import note_paths, resolve_noted
 from ralnode.namespace.model.encodings import ADDED, BLANK, HIDDEN, KEYS, LINKS, POLICIES, USERS
+from ralnode.namespace.model.moved_rights import end_revoked
 from ralnode.namespace.model.policy import path_in
 from ralnode.namespace.model.quota import NamespaceQuota
 from ralnode.namespace.model.rows import (
     AHEAD_MS_MAX,
     AMENDMENT,
     DAY_MS,
-    FACTS_BYTES_MAX,
     KINDS,
+    LARGE_FACTS_BYTES_MAX,
     NEVER,
     STALE_MS,
     WRITER_BYTES,
@@ -310,7 +311,7 @@ def read_row(value: Any, writers: Sequence[tuple[Writer, str, int, int]]) -> tup
         raise ValueError("a row of an unknown kind")
     if fields.binary(root, "the root", _ROOT_BYTES_MAX) and not is_hash(root):
         raise ValueError("the root is the CID of no block")
-    if not _PLAIN_FACTS.fullmatch(fields.binary(facts, "the facts", FACTS_BYTES_MAX)):
+    if not _PLAIN_FACTS.fullmatch(fields.binary(facts, "the facts", LARGE_FACTS_BYTES_MAX)):
         decode_facts(facts)
     for each in (writer, number, size, dag, leaves, leaf_bytes, interiors, interior_bytes, born, ended, until, beside):
         if type(each) is not int or not 0 <= each <= fields.INT_MAX:
@@ -395,6 +396,7 @@ class _Merge:
         self._pending = _PendingWrites()
         self._amendments = OutdatedAmendments(batch, self._vector, (row for row, _ in delta.rows(AMENDMENT)))
         self._policy_paths: set[str] = set()
+        self._has_changed_rights = False
 
     def run(self, quota: NamespaceQuota | None) -> None:
         for frame in batched(self._delta.rows(), _FRAME_ROWS):
@@ -419,6 +421,8 @@ class _Merge:
         self._amendments.settle()
         self._table.set_value("clock", self._latest)
         batch.touched.add_roots(resolve_noted(self._table))
+        if self._has_changed_rights:
+            end_revoked(batch)
         if self._policy_paths:
             batch.policy_changed(())
 
@@ -438,6 +442,8 @@ class _Merge:
         self._pending.paths.append(row.path)
         if row.path.startswith(POLICIES):
             self._policy_paths.add(path_in(row.facts))
+        elif row.path.startswith((KEYS, USERS)):
+            self._has_changed_rights = True
 
     def _merge_frame(self, frame: Sequence[tuple[Row, Sequence[tuple[int, int]]]]) -> None:
         known: dict[Writer, list[int]] = {}

@@ -64,6 +64,15 @@ class WriteRules:
 
 
 DEFAULT_RULES = WriteRules()
+_CHOSEN_TO_ERASE = f"{CHOSEN} AND (+r.root != x'' OR {encodings.HELD_UNINDEXED})"
+
+
+def check_movable(table: Table, old: str, new: str) -> None:
+    """Raise RefusedError for a move of a path into itself, and NotFoundError if the path is missing."""
+    if new == old or new.startswith(old + "/"):
+        raise RefusedError(f"{old} cannot be moved into itself. Nothing was changed")
+    if not table.exists(old):
+        raise NotFoundError(f"there is no file or folder {old!r}. Nothing was changed")
 
 
 class WriteBatch:
@@ -362,12 +371,9 @@ class WriteBatch:
             self._is_keeping_depth = False
 
     def _move(self, old: str, new: str, *, may_shorten: bool, is_rewrite: bool, is_save: bool) -> None:
-        if new == old or new.startswith(old + "/"):
-            raise RefusedError(f"{old} cannot be moved into itself. Nothing was changed")
+        check_movable(self.table, old, new)
         top = self.table.shown_at(old)
         has_below = bulk_move.list_below(self.table, old)
-        if top is None and not has_below:
-            raise NotFoundError(f"there is no file or folder {old!r}. Nothing was changed")
         if is_save and top is not None and (replaced := self.table.shown_at(new)):
             top = replace(top, facts=facts_after(Write.SAVE, top.facts, top.content.kind, replaced))
         if self.policies.along(new):
@@ -390,8 +396,17 @@ class WriteBatch:
         for path, settings in self.policies.within(old).items():
             if self.table.exists(target := new + path[len(old) :]):
                 self.carry_settings(target, settings, may_shorten=may_shorten)
-            if is_folder:  # editors move a file away and write it anew; and `keep` still guards the versions here
-                self._write_settings(path, dict.fromkeys(sorted(settings.keys() - {"keep_seconds"})))
+            # A file's settings all stay, since editors move it away and write it anew. At a folder's old path, `keep`
+            # still guards the versions, and the quota limits the devices that go on writing there.
+            if is_folder:
+                self._write_settings(path, dict.fromkeys(sorted(settings.keys() - {"keep_seconds", "quota_bytes"})))
+
+    def move_without_history(self, old: str, new: str) -> None:
+        """Move a path, and erase all that `erase` would have erased, except for the files at their new path."""
+        twins = self._shown_twins(old)
+        self.move(old, new)
+        self._choose_versions(old, twins)
+        self._blank(f"{_CHOSEN_TO_ERASE} AND +r.ended < {NEVER}", {})
 
     def carry_settings(self, target: str, settings: PolicyChange, *, may_shorten: bool = True) -> None:
         """Give a moved path its settings, except a `keep` that would cut short the trash that is already at the target.
@@ -422,21 +437,28 @@ class WriteBatch:
         The blocks can be freed at once. The blank rows stay as long as other ended rows, so that every node hears of
         the erase. Conflict copies of the path stay.
         """
-        parent, name = split(path)
+        twins = self._shown_twins(path)
+        self._choose_versions(path, twins)
+        self.end(twins)
+        live_count = len(twins) + self._end_below(path, erases=True) + self._end_below(path)
+        self._blank(_CHOSEN_TO_ERASE, {})
+        self._flag_conflict_copies([path, *folders_above(path)])
+        if live_count:
+            self._keep_folder(split(path)[0])
+        return [root for (root,) in self.table.db.execute("SELECT root FROM chosen WHERE root != x''")]
+
+    def _shown_twins(self, path: str) -> list[Row]:
         found = self.table.shown_at(path)
-        twins = twins_of(self.table, found) if found else []
+        return twins_of(self.table, found) if found else []
+
+    def _choose_versions(self, path: str, twins: Sequence[Row]) -> None:
+        """Fill `chosen` with a path's present and former rows, and with their lineage. Raises NotFoundError."""
+        parent, name = split(path)
         former = f"(r.parent = :parent AND r.name = :name AND r.ended < {NEVER}) OR {BELOW}"
         if not lineage.choose(self.table, twins, former, {"parent": parent, "name": name, "path": path}):
             raise NotFoundError(f"there is no file or folder {path!r}, and none was deleted. Nothing was changed")
         lineage.choose_expanded_folders(self.table, path)
         lineage.choose_rows_before_moves(self.table)
-        self.end(twins)
-        live_count = len(twins) + self._end_below(path, erases=True) + self._end_below(path)
-        self._blank(f"{CHOSEN} AND (+r.root != x'' OR {encodings.HELD_UNINDEXED})", {})
-        self._flag_conflict_copies([path, *folders_above(path)])
-        if live_count:
-            self._keep_folder(parent)
-        return [root for (root,) in self.table.db.execute("SELECT root FROM chosen WHERE root != x''")]
 
     def empty_trash(self, folder: str = "") -> int:
         """Erase all ended rows at and below a path, held or not. Return the number of versions erased."""

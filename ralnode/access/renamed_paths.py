@@ -1,0 +1,55 @@
+"""Remembers for a day the renames that rights follow (moves.py), so that a running upload can follow them too.
+
+Each note is a hidden row that has ended at birth. It replicates with the rename, and expires with the trash.
+"""
+
+from __future__ import annotations
+
+import hashlib
+
+from ralnode.api import Facts
+from ralnode.namespace.model.encodings import RENAMES
+from ralnode.namespace.model.rows import (
+    PATH_BYTES_MAX,
+    Content,
+    Kind,
+    decode_facts,
+    encode_facts,
+    folders_above,
+    joined,
+)
+from ralnode.namespace.model.table import Table, within
+from ralnode.namespace.write.batch import WriteBatch
+
+
+def note_rename(batch: WriteBatch, old: str, new: str) -> None:
+    path, facts = _note_path(old), encode_facts(Facts(meta={"new": new}))
+    batch.rows.insert_ended(path, Content(Kind.FOLDER), facts, batch.clock, batch.clock, batch.kept_until(path))
+
+
+def current_path(table: Table, path: str) -> str:
+    """Return a path after the noted renames of it and of the folders above it."""
+    since_ms = 0
+    while len(path) <= PATH_BYTES_MAX and (renames := _renames_after(table, path, since_ms)):
+        since_ms, old, new = min(renames)
+        path = new + path[len(old) :]
+    return path
+
+
+def _renames_after(table: Table, path: str, since_ms: int) -> list[tuple[int, str, str]]:
+    """List the time, old path and new path of each later rename that concerns a path.
+
+    A name that has been used again may stand for another folder with other readers, so its rename is left out.
+    """
+    found = []
+    for old in (*folders_above(path), path):
+        where, values = within(old)
+        for note in table.ever_at(_note_path(old)):
+            is_used_again = list(table.rows(f"{where} AND +r.born > :born LIMIT 1", born=note.born, **values))
+            if note.born > since_ms and not is_used_again and (new := decode_facts(note.facts).meta.get("new")):
+                found.append((note.born, old, new))
+    return found
+
+
+def _note_path(old: str) -> str:
+    return joined(RENAMES, hashlib.sha256(old.encode("utf-8", "surrogatepass")).hexdigest()[:32])

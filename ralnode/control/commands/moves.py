@@ -1,0 +1,105 @@
+"""Handles the control commands that make and preview moves, which both `ralnode mv` and the page use.
+
+access/moves.py has the rule. A move applies it again in its own transaction, so an outdated preview lets nobody in.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Final
+
+from ralnode.access.move_notes import describe_moves, describe_watched_folder
+from ralnode.access.moves import MoveEffect, effect_of, grantees_in, move_rights
+from ralnode.access.renamed_paths import current_path, note_rename
+from ralnode.api import NodeInfo, RalnodeError
+from ralnode.api.tree_answers import MovedAnswer
+from ralnode.control.access import ControlAccess
+from ralnode.control.commands.declaration import command
+from ralnode.control.commands.links import links_of
+from ralnode.control.commands.revocation import describe_unreached
+from ralnode.control.protocol.moves import MovePreview, PreviewMoveParams, RenamedPath
+from ralnode.control.protocol.parameters import MoveParams, PathParams
+from ralnode.dag import cid
+from ralnode.files.tree.node_tree import check_rename
+from ralnode.namespace.model.shared_links import SharedLink
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.write.batch import WriteBatch
+
+_ANSWER_SECONDS: Final = 2.0
+"""The longest wait for a machine's list of watched folders. A hung machine must not hold up a rename."""
+
+
+@command("mv", from_page=True)
+async def move(node: ControlAccess, params: MoveParams) -> MovedAnswer:
+    old, new = await _resolve(node, params.old, params.new, into_folder=params.into_folder)
+    links, machines, effect = await _open_links(node), _machine_names(node), MoveEffect(old, new)
+
+    def work(batch: WriteBatch) -> None:
+        nonlocal effect
+        effect = effect_of(batch.table, grantees_in(batch.table, machines), old, new, is_by_admin=params.with_rights)
+        if params.erase_history:
+            batch.move_without_history(old, new)
+        else:
+            batch.move(old, new)
+        if effect.takes_rights:
+            move_rights(batch, old, new)
+            note_rename(batch, old, new)
+
+    moved = await node.tree.commit_rename(old, new, work, replaces=params.replaces)
+    notes = describe_moves([effect], links, is_erased=params.erase_history)
+    if params.erase_history:
+        notes += await describe_unreached(node)
+    return replace(moved, notes=notes)
+
+
+@command("preview_mv", from_page=True)
+async def preview_move(node: ControlAccess, params: PreviewMoveParams) -> MovePreview:
+    """Say who would gain or lose access by some moves, and which links would end."""
+    user, machines = node.users.named(params.user) if params.user else None, _machine_names(node)
+    typed = zip(params.old, params.new, strict=True)
+    moves = [await _resolve(node, old, new, into_folder=params.into_folder) for old, new in typed]
+
+    def read(txn: ReadTransaction) -> list[MoveEffect]:
+        for old, new in moves:
+            check_rename(txn.table, old, new, replaces=params.replaces)
+        grantees = grantees_in(txn.table, machines)
+        return [effect_of(txn.table, grantees, old, new, is_by_admin=user is None) for old, new in moves]
+
+    effects = await node.namespace.read(read)
+    notes = describe_moves(effects, await _open_links(node), user, is_erased=params.erase_history)
+    if user is None and (folders := [each for each in effects if await node.tree.is_folder(each.old)]):
+        answers = await asyncio.gather(*(_describe_watched(node, each, folders) for each in node.engine.nodes()))
+        notes += tuple(note for answer in answers for note in answer)
+    exposed = tuple(path for path, effect in zip(params.old, effects, strict=True) if effect.history_readers)
+    return MovePreview(notes, any(each.changes for each in effects), exposed)
+
+
+@command("renamed_path", from_page=True)
+async def renamed_path(node: ControlAccess, params: PathParams) -> RenamedPath:
+    """Return what a path is called after an admin's recent renames of folders."""
+    return RenamedPath(await node.namespace.read(lambda txn: current_path(txn.table, params.path)))
+
+
+async def _resolve(node: ControlAccess, old: str, new: str, *, into_folder: bool) -> tuple[str, str]:
+    return await node.tree.resolve_rename(old.strip("/"), new.lstrip("/"), into_folder=into_folder)
+
+
+async def _open_links(node: ControlAccess) -> list[SharedLink]:
+    return [link for link, is_there in await links_of(node).all() if is_there]
+
+
+def _machine_names(node: ControlAccess) -> dict[str, str]:
+    return {each.id.hex(): each.name for each in node.engine.nodes()}
+
+
+async def _describe_watched(node: ControlAccess, machine: NodeInfo, effects: Sequence[MoveEffect]) -> list[str]:
+    """Name the watched folders of one machine that the moves concern, if that machine answers."""
+    try:
+        async with asyncio.timeout(_ANSWER_SECONDS):
+            answer = await node.api.command("left_out", {"limit": 1}, cid.peer_id(machine.id))
+        folders = [(str(each["path"]), str(each["to"])) for each in answer["folders"]]
+    except (RalnodeError, TimeoutError, KeyError, TypeError):
+        return []
+    return [note for folder in folders for note in describe_watched_folder(effects, machine.name, *folder)]
