@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
@@ -16,13 +17,31 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from ralnode.api import READERS_SENTENCES, READERS_SHORT, NodeApi, NodeStatus, NotFoundError, PoolTree, UsageError
+from ralnode.api import (
+    READERS_SENTENCES,
+    READERS_SHORT,
+    NodeApi,
+    NodeStatus,
+    NotFoundError,
+    PoolTree,
+    RalnodeError,
+    UsageError,
+)
 from ralnode.api.policy import PolicyChange
 from ralnode.api.policy_text import SETTINGS, format_change, format_loss, parse_setting
 from ralnode.api.quantities import format_size, parse_size
 from ralnode_ui_web import compat, hashing
+from ralnode_ui_web.filelist import joined
 from ralnode_ui_web.guard import Form
 from ralnode_ui_web.replies import ErrorReply, Views, as_json, go_to, node_of, safe_path, wants_json
+from ralnode_ui_web.side_effects import (
+    ORIGINALS_FIELD,
+    SideEffects,
+    accept_originals,
+    move_params,
+    preview_deletion,
+    preview_moves,
+)
 from ralnode_ui_web.text_format import address, sentence
 
 _RESTART_MINUTES: Final = 5
@@ -60,6 +79,8 @@ class Change:
     """The name that the user must type to confirm, if any."""
     settings: tuple[str, PolicyChange] | None = None
     """The path and its new settings, used to preview how much trash the change would destroy."""
+    original_holders: tuple[str, ...] = ()
+    """The ids of the machines on which, as the user has been told, the originals of deleted files stay."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,6 +134,8 @@ class Actions:
         """Make a change, and return the command's answer and a sentence that reports it. `by` names the user in the
         event log.
         """
+        if change.original_holders:
+            await accept_originals(self._node, change.original_holders, [change.params["path"]])
         if isinstance(change.command, str):
             answer = await self._node.command(change.command, change.params, change.node)
         else:
@@ -141,12 +164,12 @@ class Actions:
         if not now:
             return Change(
                 "remove", f"Delete {path}?", "Delete", "rm", {"path": path}, (("path", path),),
-                preview={"action": "remove", "path": path},
+                preview={"action": "remove", "path": path}, original_holders=form.texts(ORIGINALS_FIELD),
             )  # fmt: skip
         return Change(
             "remove", f"Delete {path} for good?", "Delete for good", "rm", {"path": path, "now": True},
             (("path", path), ("now", "yes")), preview={"action": "remove", "path": path, "now": True},
-            typed_name=path.rpartition("/")[2],
+            typed_name=path.rpartition("/")[2], original_holders=form.texts(ORIGINALS_FIELD),
         )  # fmt: skip
 
     def undelete(self, form: Form) -> Change:
@@ -154,17 +177,15 @@ class Actions:
 
         The time may also follow the path after `@`. `trash_later` moves later files to the trash.
         """
-        path, choice = _path(form), form.text("trash_later", "no")
-        if choice not in ("yes", "no"):
-            raise UsageError(f"trash_later = {choice[:40]!r}: must be yes or no. Nothing was changed")
+        path, trash_later = _path(form), is_ticked(form, "trash_later")
         if form.texts("time"):
             path += f"@{form.text('time').strip()}"
         lines = ["It comes back where it was. A file that is there now is kept as an earlier version."]
-        if trash_later := choice == "yes":
+        if trash_later:
             lines.append("Files and folders that came later are moved to the trash.")
         return Change(
             "undelete", f"Bring back {path}?", "Bring back", lambda tree: tree.restore(path, trash_later=trash_later), {},
-            (("path", path), ("trash_later", choice)), lines=tuple(lines),
+            (("path", path), ("trash_later", "yes" if trash_later else "no")), lines=tuple(lines),
         )  # fmt: skip
 
     def empty(self, form: Form) -> Change:
@@ -201,13 +222,22 @@ class Actions:
         )  # fmt: skip
 
     def move(self, form: Form) -> Change:
-        """Rename or move `path` to `new`."""
-        path, new = _path(form), form.text("new").strip().lstrip("/")
-        if not new:
+        """Give `path` the new `name` in its folder, or move it to the whole path `new`.
+
+        With `erase_history`, an admin erases the versions and the trash that would stay under the old name.
+        """
+        path, field = _path(form), "name" if form.texts("name") else "new"
+        if form.texts("name") and form.texts("new"):
+            raise UsageError("give either name or new. Nothing was changed")
+        if not (new := form.text(field).strip().lstrip("/")):
             raise UsageError("the new name is empty. Nothing was changed")
+        if field == "name" and "/" in form.text(field):
+            raise UsageError("a name cannot contain a slash. To choose another folder, use Move. Nothing was changed")
+        target = joined(path.rpartition("/")[0], new) if field == "name" else new
+        params = move_params(path, target, into_folder=field == "new", erases=is_ticked(form, "erase_history"))
         return Change(
-            "move", f"Rename {path} to {new}?", "Rename", lambda tree: tree.rename(path, new, into_folder=True), {},
-            (("path", path), ("new", new)), lines=("Its earlier versions stay under the old name.",),
+            "move", f"Rename {path} to {new}?", "Rename", "mv", params, (("path", path), (field, new)),
+            lines=("Its earlier versions stay under the old name.",),
         )  # fmt: skip
 
     def capacity(self, form: Form) -> Change:
@@ -291,6 +321,13 @@ class Actions:
         )  # fmt: skip
 
 
+def is_ticked(form: Form, name: str) -> bool:
+    """Tell whether a field says yes. Raises UsageError unless it is yes, no or absent."""
+    if (choice := form.text(name, "no")) not in ("yes", "no"):
+        raise UsageError(f"{name} = {choice[:40]!r}: must be yes or no. Nothing was changed")
+    return choice == "yes"
+
+
 def _path(form: Form) -> str:
     path = form.text("path").strip("/")
     if not path:
@@ -365,17 +402,20 @@ class ActionViews(Views):
         return await self._confirm(request, Form(query))
 
     async def change(self, request: Request) -> Response:
-        """Perform a posted action if it is confirmed, and otherwise show the confirmation page."""
+        """Perform a posted action if it is confirmed, and otherwise show the confirmation page. With `ask`, a confirmed
+        action gets that page too if it has side effects.
+        """
         form: Form = request.state.form
         if form.text("confirmed") != "yes":
             return await self._confirm(request, form)
         if wants_json(request):
             return await self.json(request)
         change, _preview, problem = await self._prepare(request, form)
-        if problem:
+        if problem or (is_ticked(form, "ask") and (await self._side_effects(request, change)).notes):
             return await self._confirm(request, form, problem)
         answer, text = await Actions(node_of(request)).perform(change, request.state.who.name)
-        request.state.who.flash(sentence(text))
+        notes = answer["notes"] if change.action == "move" else ()
+        request.state.who.flash(" ".join([sentence(text), *notes]))
         return go_to(address("files", answer["new"]) if change.action == "move" else form.text("back", "/files"))
 
     async def json(self, request: Request) -> Response:
@@ -395,7 +435,17 @@ class ActionViews(Views):
 
     async def _dry_run(self, request: Request, change: Change, preview: Preview) -> Response:
         figures = await compat.dry_run_keys(node_of(request), change.action, change.params, change.node)
+        with suppress(RalnodeError):  # as released, the dry run of a move does not check its paths
+            preview = replace(preview, warnings=preview.warnings + (await self._side_effects(request, change)).notes)
         return as_json({**dataclasses.asdict(preview), **figures})
+
+    async def _side_effects(self, request: Request, change: Change) -> SideEffects:
+        node, params = node_of(request), change.params
+        if change.action == "move":
+            return await preview_moves(node, {params["old"]: params["new"]}, into_folder=params["into_folder"])
+        if change.action == "remove":
+            return await preview_deletion(node, [params["path"]])
+        return SideEffects()
 
     async def _prepare(self, request: Request, form: Form) -> tuple[Change, Preview, str]:
         """Parse and preview a request. Return the change, its preview, and the reason why it cannot be made, which is
@@ -415,5 +465,5 @@ class ActionViews(Views):
             return await self._dry_run(request, change, preview)
         return self._replies.page(
             request, "confirm.html", 400 if problem else 200, change=change, preview=preview, problem=problem,
-            back=safe_path(form.text("back", "/files")),
+            back=safe_path(form.text("back", "/files")), effects=await self._side_effects(request, change),
         )  # fmt: skip

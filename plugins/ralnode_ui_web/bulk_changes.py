@@ -11,9 +11,10 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 from unicodedata import normalize
 
-from ralnode.api import Condition, PoolTree, RalnodeError, RefusedError, numbered_paths
+from ralnode.api import Condition, NodeApi, PoolTree, RalnodeError, RefusedError, numbered_paths
 from ralnode.api.policy_text import undo_sentence
 from ralnode_ui_web.filelist import joined
+from ralnode_ui_web.side_effects import SideEffects, move_params, preview_moves
 from ralnode_ui_web.text_format import listed, sentence
 
 
@@ -55,17 +56,29 @@ class Transfer:
     is_copy: bool
     keeps_both: bool
     """Whether an entry whose name is taken gets a number, instead of the transfer being refused."""
+    taken: frozenset[str]
+    """The names in the destination, in NFC."""
+    erases_history: bool
+    """Whether a move erases the history that would stay readable for those who lose an entry."""
 
-    async def perform(self, tree: PoolTree, taken: set[str]) -> Outcome:
-        """Transfer the entries. `taken` holds the names in the destination in NFC, and gains the new names."""
-        new_names, fewer, renamed = self._plan(taken), list[str](), list[str]()
+    async def preview(self, node: NodeApi) -> SideEffects:
+        """Return the side effects of a move."""
+        moves = {joined(self.folder, name): joined(self.destination, new) for name, new in self._plan().items()}
+        return await preview_moves(node, moves, into_folder=False)
+
+    async def perform(self, node: NodeApi) -> Outcome:
+        tree, new_names, fewer, renamed = node.tree, self._plan(), list[str](), list[str]()
+        to_erase = (await self.preview(node)).exposed if self.erases_history else ()
+        erased: list[str] = []
 
         async def transfer(name: str) -> None:
             old, new = joined(self.folder, name), joined(self.destination, new_names[name])
             if self.is_copy:
                 await tree.copy(await tree.stat(old), new, only_if=Condition(is_absent=True))
-            elif (await tree.rename(old, new)).warning:
+            elif (await node.command("mv", move_params(old, new, erases=old in to_erase)))["warning"]:
                 fewer.append(new)
+            if old in to_erase:
+                erased.append(old)
             if new_names[name] != name.rpartition("/")[2]:
                 renamed.append(new_names[name])
 
@@ -73,15 +86,17 @@ class Transfer:
         outcome = await _apply(self.names, transfer, verb, f" to {self.destination or 'the top'}")
         if renamed:
             outcome = outcome.with_remark(f"Where a name was taken, both were kept: see {listed(renamed)}")
+        if erased:
+            outcome = outcome.with_remark(f"The history of {listed(erased)} was erased")
         if fewer:
             outcome = outcome.with_remark(f"Fewer copies are now kept of {listed(fewer)}: see the settings there")
         return outcome
 
-    def _plan(self, taken: set[str]) -> dict[str, str]:
+    def _plan(self) -> dict[str, str]:
         """Return each entry's name in the destination. Raises RefusedError for a transfer that cannot succeed."""
         wanted = {name: name.rpartition("/")[2] for name in self.names}
         candidates = {last: numbered_paths(last) for last in wanted.values()}
-        new_names: dict[str, str] = {}
+        new_names, taken = dict[str, str](), set(self.taken)
         for name, last in wanted.items():
             old = joined(self.folder, name)
             if f"{self.destination}/".startswith(f"{old}/"):

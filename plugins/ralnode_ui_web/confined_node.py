@@ -7,6 +7,7 @@ fails, so a forgotten check cannot reveal anything.
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Mapping
+from dataclasses import asdict
 from typing import Any, Final
 
 from ralnode.api import Content, Listed, NodeApi, Reading, UsageError
@@ -61,7 +62,18 @@ class ConfinedNode:
         return content._replace(folder=path.rpartition("/")[0])
 
     async def command(self, name: str, params: Mapping[str, Any], node: str | None = None) -> Mapping[str, Any]:
-        """Run a command for the user's own keys or links, or one that moves a path to the trash or previews that."""
+        """Run a command for the user's own keys or links, or one that moves or deletes their files or previews that."""
+        if name == "mv" and not params["erase_history"] and node is None:  # the tree's rename changes no right
+            return asdict(await self.tree.rename(params["old"], params["new"], into_folder=params["into_folder"]))
+        if name == "preview_mv" and self._user_name and node is None:
+            return await self._preview_moves(params)
+        if name == "renamed_path" and node is None:
+            found = await self._node.command(name, params)
+            return found if self._grant.may_read(found["path"]) else {"path": params["path"]}
+        if name == "watched_originals" and node is None:
+            paths = [await self.tree.check_writable(path) for path in params["paths"]]
+            found = await self._node.command(name, {**params, "paths": paths})
+            return {"originals": [{**each, "folder": ""} for each in found["originals"]]}  # users see no local paths
         if name in _ON_BEHALF_OF_USER and self._user_name and self._grant.has(Right.SHARE) and node is None:
             checked = {"path": await self.tree.check_readable(params["path"])} if name == "link_add" else {}
             return await self._node.command(name, {**params, **checked, "user": self._user_name})
@@ -69,6 +81,12 @@ class ConfinedNode:
         if is_removal and params.keys() <= {"action", "path"} and node is None:
             return await self._node.command(name, {**params, "path": await self.tree.check_writable(params["path"])})
         raise ForbiddenError("only an admin can do that. Nothing was changed")
+
+    async def _preview_moves(self, params: Mapping[str, Any]) -> Mapping[str, Any]:
+        typed = zip(params["old"], params["new"], strict=True)
+        moves = [await self.tree.check_move(old, new, into_folder=params["into_folder"]) for old, new in typed]
+        checked = {"old": [old for old, _ in moves], "new": [new for _, new in moves]}
+        return await self._node.command("preview_mv", {**checked, "into_folder": False, "user": self._user_name})
 
 
 class _Waypoint:

@@ -257,14 +257,20 @@ class ConfinedTree:
         return await self._tree.copy(source, await self.check_writable(new), **options)
 
     @_redacting
-    async def rename(self, old: str, new: str, *, into_folder: bool = False) -> MovedAnswer:
+    async def check_move(self, old: str, new: str, *, into_folder: bool) -> tuple[str, str]:
+        """Return the path that a rename would move and the path that it would get. Raises as `check_writable` does."""
         old, target = await self.check_writable(old), await self.resolve(new.strip("/"))
         is_into_existing = into_folder and target != await self.resolve(old) and await self.is_folder(target)
         if is_into_existing or (new.endswith("/") and not await self.is_folder(old)):
             new = f"{target}/{old.rpartition('/')[2]}"
         if "/" not in new and not self.grant.may_write(new):
             raise ForbiddenError(f"give the whole path, such as {old.rpartition('/')[0]}/{new}. Nothing was changed")
-        moved = await self._tree.rename(old, await self.check_writable(new), may_shorten_keep=False)
+        return old, await self.check_writable(new)
+
+    @_redacting
+    async def rename(self, old: str, new: str, *, into_folder: bool = False) -> MovedAnswer:
+        old, new = await self.check_move(old, new, into_folder=into_folder)
+        moved = await self._tree.rename(old, new, may_shorten_keep=False)
         fewer_copies = moved.warning.partition(". ")[0]  # the second sentence recommends a command
         return replace(moved, warning=fewer_copies and f"{fewer_copies}. An admin can change that.")
 

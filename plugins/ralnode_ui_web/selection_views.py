@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from itertools import islice
+from typing import Final
 from unicodedata import normalize
 from urllib.parse import urlencode
 
@@ -18,15 +19,20 @@ from starlette.routing import Route
 from ralnode.api import NotFoundError, RefusedError, UnavailableError, UsageError
 from ralnode.api.ordering import STEP_ENTRIES
 from ralnode.api.tree_answers import ListingLine
+from ralnode_ui_web.actions import is_ticked
 from ralnode_ui_web.bounds import CHANGED_ENTRIES_MAX
 from ralnode_ui_web.bulk_changes import Outcome, Transfer, delete_all
 from ralnode_ui_web.content import send_zip
 from ralnode_ui_web.filelist import Query, joined, page_of
 from ralnode_ui_web.listings import locate_past, read_listing, read_query
-from ralnode_ui_web.replies import Replies, error_reply_of, go_to, node_of
+from ralnode_ui_web.replies import ForbiddenError, Replies, error_reply_of, go_to, node_of
 from ralnode_ui_web.selection import Selection
+from ralnode_ui_web.side_effects import ORIGINALS_FIELD, SideEffects, accept_originals, preview_deletion
 from ralnode_ui_web.text_format import address, listed, sentence
 from ralnode_ui_web.zip_archive import Member
+
+_REPEATED_FIELDS: Final = ("do", "q", "order", "item", "pick", "all", "to", "name", "keep_both")
+"""The fields that a confirmation page posts again."""
 
 
 class SelectionViews:
@@ -78,23 +84,36 @@ class SelectionViews:
             return f"{address('pick', source.path)}?{urlencode({**fields, 'to': path, 'page': page}, errors='replace')}"
 
         return self._replies.page(
-            request, "pick.html", tab="files", source=source, fields=fields, href=href, what=listed(names),
+            request, "pick.html", tab="files", source=source, fields={**fields, "ask": "yes"}, href=href, what=listed(names),
             listed=page_of(listing, Query(destination, page=source.page), self._files_shown, folder_count),
             selected={joined(source.path, name) for name in names},
         )  # fmt: skip
 
     async def change(self, request: Request) -> Response:
-        """Create a subfolder, or delete, move or copy the selected entries of a folder."""
+        """Create a subfolder, or delete, move or copy the selected entries of a folder.
+
+        The page's own forms say `ask`, and get a confirmation page first if the change has side effects.
+        """
         form, who, node = request.state.form, request.state.who, node_of(request)
         query = await read_query(request, {name: form.text(name) for name in ("q", "order")})
+        asks = is_ticked(form, "ask") or request.query_params.get("ask") == "yes"
         match form.text("do"):
             case "folder" if name := form.text("name").strip().strip("/"):
                 await node.tree.make_folder(await node.tree.resolve(joined(query.path, name)))
                 outcome = Outcome(f"made the folder {name}")
             case "delete":
-                outcome = await delete_all(node.tree, query.path, await _names_to_change(request, query))
+                names = await _names_to_change(request, query)
+                paths = [joined(query.path, name) for name in names]
+                if asks and (effects := await preview_deletion(node, paths)).notes:
+                    return self._confirm(request, query, f"Delete {listed(names)}?", effects)
+                await accept_originals(node, form.texts(ORIGINALS_FIELD), paths)
+                outcome = await delete_all(node.tree, query.path, names)
             case "move" | "copy":
-                outcome = await _transfer(request, query)
+                transfer = await _transfer(request, query)
+                if asks and not transfer.is_copy and (effects := await transfer.preview(node)).notes:
+                    title = f"Move {listed(transfer.names)} to {transfer.destination or 'the top'}?"
+                    return self._confirm(request, query, title, effects)
+                outcome = await transfer.perform(node)
             case _:
                 raise UsageError("tick some files first, and give a name to a new folder. Nothing was changed")
         node.note("warning" if outcome.error else "info", f"{who.name}: {outcome.text}")
@@ -105,6 +124,14 @@ class SelectionViews:
             )
         who.flash(sentence(outcome.text))
         return go_to(query.href())
+
+    def _confirm(self, request: Request, query: Query, title: str, effects: SideEffects) -> Response:
+        form = request.state.form
+        fields = [(name, value) for name in _REPEATED_FIELDS for value in form.texts(name)]
+        return self._replies.page(
+            request, "confirm_selection.html", tab="files", title=title, verb=form.text("do").capitalize(), source=query,
+            fields=fields, effects=effects,
+        )  # fmt: skip
 
 
 async def _refuse_unreadable(lines: Iterator[ListingLine]) -> None:
@@ -146,11 +173,16 @@ async def _names_to_change(request: Request, query: Query) -> list[str]:
     return [line.path for line in lines]
 
 
-async def _transfer(request: Request, query: Query) -> Outcome:
-    """Move or copy the selection to the folder `name` below the folder `to`. Either may be empty."""
+async def _transfer(request: Request, query: Query) -> Transfer:
+    """Read the move or copy of the selection to the folder `name` below the folder `to`. Either may be empty."""
     form, tree = request.state.form, node_of(request).tree
-    if (keep_both := form.text("keep_both", "no")) not in ("yes", "no"):
-        raise UsageError(f"keep_both = {keep_both[:40]!r}: must be yes or no. Nothing was changed")
+    is_copy, keeps_both, erases = (
+        form.text("do") == "copy",
+        is_ticked(form, "keep_both"),
+        is_ticked(form, "erase_history"),
+    )
+    if erases and (is_copy or not request.state.who.is_admin):
+        raise ForbiddenError("only an admin's move can erase history. Nothing was changed")
     names = await _names_to_change(request, query)
     destination = await tree.resolve(joined(form.text("to"), form.text("name").strip().strip("/")).strip("/"))
     taken: set[str] = set()
@@ -158,5 +190,4 @@ async def _transfer(request: Request, query: Query) -> Outcome:
         await tree.stat(destination)  # unlike a listing, stat never reads a new name as PATH@TIME or a CID
         async for _position, name in (await read_listing(request, Query(destination))).names():
             taken.add(normalize("NFC", name))
-    transfer = Transfer(query.path, names, destination, form.text("do") == "copy", keep_both == "yes")
-    return await transfer.perform(tree, taken)
+    return Transfer(query.path, names, destination, is_copy, keeps_both, frozenset(taken), erases)

@@ -29,7 +29,7 @@ from ralnode.api import (
 )
 from ralnode.api.damaged import DamagedPage
 from ralnode.api.policy import Policy
-from ralnode.api.tree_answers import BroughtBackAnswer, LogAnswer, MovedAnswer, PolicyAnswer, RemovedAnswer, TrashAnswer
+from ralnode.api.tree_answers import BroughtBackAnswer, LogAnswer, PolicyAnswer, RemovedAnswer, TrashAnswer
 from ralnode.dag import cid
 from ralnode.testing.fake_identity import FakeIdentity
 from ralnode_ui_web.options import WebOptions
@@ -150,13 +150,6 @@ class Call:
 class RecordingTree(ScriptedTree):
     """Records the page's actions under the names of the commands that do the same."""
 
-    async def rename(self, old: str, new: str, *, into_folder: bool = False) -> MovedAnswer:
-        if into_folder:
-            self.node.calls.append(Call("mv", {"old": old, "new": new}, None))
-        else:
-            await self.move(old, new, Condition(is_absent=True))
-        return MovedAnswer(old, new)
-
     async def remove(self, path: str) -> RemovedAnswer:
         await self.delete(path)
         return RemovedAnswer(path, 1, 1)
@@ -210,12 +203,12 @@ class RecordingNode(ScriptedNode):
     @property
     def changing_calls(self) -> list[Call]:
         calls = (t for t in self.calls if t.params not in ({}, {"action": "progress"}))
-        return [t for t in calls if t.name not in ("preview", "plan", "plan_why", "list")]
+        return [t for t in calls if t.name not in ("preview", "preview_mv", "renamed_path", "plan", "plan_why", "list")]
 
     async def command(self, name: str, params: Mapping[str, Any], node: str | None = None) -> Mapping[str, Any]:
         if name in ("metrics", "sources_page", "usage_history"):
             return await super().command(name, params)
-        if name in ("foresee", "left_out"):
+        if name in ("foresee", "left_out", "watched_originals"):
             raise NotFoundError(f"there is no command {name!r}")  # as a node of 636bb0d answers
         self.calls.append(Call(name, dict(params), node))
         assert self.now is not None
@@ -236,10 +229,20 @@ class RecordingNode(ScriptedNode):
                     "reserved_bytes": 0,
                 }
                 return known | dict(params)
+            case "preview_mv":
+                return {"notes": [], "exposed": []}
+            case "mv":
+                if not params["into_folder"]:
+                    await self.tree.move(params["old"], params["new"], Condition(is_absent=True))
+                return {**params, "warning": "", "notes": []}
+            case "renamed_path":
+                return params
             case "rm":
                 return {"path": params["path"], "keep_seconds": [0 if params.get("now") else 86_400]}
             case "token":
                 return {"secret": "abc", "sign_in": [], "tokens": []}
+            case "user_reset":
+                raise NotFoundError("this link has ended")
             case "user_list":
                 return {"users": []}
             case "user_add" | "user_set" | "user_remove":

@@ -163,7 +163,8 @@ async def test_hostile_names_stay_text_on_the_way_to_a_change(web: Web) -> None:
 async def test_who_renames_a_file_is_led_to_its_new_page(web: Web) -> None:
     admin = await web.admin()
     done = await admin.post("/actions/move", {"path": "a/film", "new": ODD, "confirmed": "yes"})
-    assert (done.status, performed(web)) == (303, [("mv", {"old": "a/film", "new": ODD}, None)])
+    ((name, params, _),) = performed(web)
+    assert (done.status, name, params["old"], params["new"]) == (303, "mv", "a/film", ODD)
     assert unquote(done.headers["location"]) == f"/files/{ODD}"
     assert not set(done.headers["location"]) & set(' "#?\\')
 

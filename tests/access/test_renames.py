@@ -1,0 +1,174 @@
+"""Rights follow an admin's plain rename of a folder. Every other move says who gains and loses, and changes no right."""
+
+import re
+from html import unescape
+
+import pytest
+
+from ralnode.access.shares import report_shares
+from ralnode.api.policy import QuotaError
+
+
+@pytest.fixture
+async def family(house):
+    """`teen` writes to the folder `family`, and `kid` reads a folder in it. Only admins see `papers`."""
+    for path in ("family/salary.txt", "family/kids/game", "papers/taxes/2025.pdf"):
+        await house.put(path, path.encode())
+    house.admin = await house.add_user("parent", admin=True)
+    house.teen = await house.add_user("teen", write=["family"])
+    house.kid = await house.add_user("kid", read=["family/kids"])
+    house.secret = await house.key("phone", "write", folder="family")
+    await share_folder(house)
+    return house
+
+
+async def share_folder(house):
+    shares = {"Family": "family"}
+    return (await report_shares(house.node.namespace, house.node.engine.me.id, shares, shares))["Family"]
+
+
+async def folders(house):
+    users, keys = house.node.users.all(), house.node.program_keys.all()
+    return *users["teen"].grant.write, *users["kid"].grant.read, keys["phone"].folder, await share_folder(house)
+
+
+UNCHANGED = ("family", "family/kids", "family", "family")
+
+
+async def rename(browser, path, name):
+    return await browser.post("/actions/move", {"path": path, "name": name, "confirmed": "yes", "ask": "yes"})
+
+
+async def confirm(browser, question, **ticked):
+    """Press the button of a confirmation page."""
+    action, form = re.search(r'<article.*?action="([^"]+)"(.*?)</form>', question.text, re.DOTALL).groups()
+    fields = {}
+    for name, value in re.findall(r'type="hidden" name="(\w+)" value="([^"]*)"', form):
+        fields.setdefault(name, []).append(unescape(value))
+    return await browser.post(action, fields | ticked)
+
+
+async def test_rights_keys_and_shares_follow_and_the_link_ends(family):
+    await family.put("family2/other")
+    await family.key("neighbour", "read", folder="family2")
+    own_key = await family.key("tablet", "read", folder="family", user="teen")
+    link = await family.link("family/salary.txt")
+    question = await rename(family.admin, "family", "Household")
+    assert re.search("users kid and teen, the keys phone and teen.tablet and the SMB share Family on", question.text)
+    assert "will need the new path" in question.text and "to family/salary.txt ends" in question.text
+    assert await folders(family) == UNCHANGED
+
+    assert (await confirm(family.admin, question)).headers["location"] == "/files/Household"
+    assert await folders(family) == ("Household", "Household/kids", "Household", "Household")
+    assert family.node.program_keys.all()["neighbour"].folder == "family2"
+    assert (await family.teen.get("/content/Household/salary.txt")).status == 200
+    assert (await family.webdav("teen.tablet", own_key, "GET", "/Household/salary.txt")).status == 200
+    assert (await family.webdav("phone", family.secret, "PUT", "/Household/new", b"x")).status == 201
+    assert (await family.webdav("phone", family.secret, "PUT", "/family/new", b"x")).status == 404
+    assert (await family.browser().get(link)).status == 404
+
+
+async def test_rights_stay_if_somebody_could_gain_by_following(family):
+    await family.put("Bu\u0308ro/secret")
+    await family.put("diary/secret")
+    for path in ("diary", "Bu\u0308ro"):
+        await family.tree.remove(path)
+    await family.key("guest", "read", folder="guests/kids")
+    for new, reason in (
+        ("diary", "a history of its own"),
+        ("Büro", "a history of its own"),
+        ("papers@2026", "looks like PATH@TIME"),
+        ("papers/family", "moves to another folder"),
+        ("guests", "rights of its own"),
+    ):
+        question = await family.admin.post("/actions/move", {"path": "family", "new": new})
+        assert reason in question.text and "The user kid will lose access to family/kids." in question.text
+    assert "The key guest will be able to read family/kids." in question.text
+    assert (await confirm(family.admin, question)).status == 303
+    assert await folders(family) == UNCHANGED
+
+
+async def test_a_history_that_arises_after_the_preview_keeps_the_rights_back(family):
+    question = await rename(family.admin, "family", "diary")
+    await family.put("diary/secret")
+    await family.tree.remove("diary")
+    await confirm(family.admin, question)
+    assert await folders(family) == UNCHANGED
+    assert "will lose access" in (await family.admin.get("/files")).text
+
+
+@pytest.mark.parametrize("way", ["user", "webdav", "tree", "released command"])
+async def test_no_other_rename_changes_a_right(family, way):
+    old, new = "family/kids", "family/teens"
+    if way == "user":
+        question = await rename(family.teen, old, "teens")
+        assert "only an admin can move rights" in question.text
+        await confirm(family.teen, question)
+    elif way == "webdav":
+        await family.webdav("phone", family.secret, "MOVE", f"/{old}", Destination=f"/{new}")
+    elif way == "tree":
+        await family.tree.rename(old, new)
+    else:
+        await family.run("mv", old=old, new=new)
+    assert await family.tree.is_folder(new)
+    assert await folders(family) == UNCHANGED
+
+
+async def test_both_names_have_the_quota(house):
+    await house.put("family/a")
+    await house.tree.set_policy("family", {"quota_bytes": 5000})
+    await house.tree.rename("family", "Household")
+    for folder in ("family", "Household"):
+        with pytest.raises(QuotaError):
+            await house.put(f"{folder}/large", bytes(8000))
+    await house.tree.set_policy("family", {"quota_bytes": None})
+    await house.put("family/large", bytes(8000))
+
+
+async def test_the_rename_field_holds_only_a_name(family):
+    assert 'value="2025.pdf"' in (await family.admin.get("/files/papers/taxes/2025.pdf")).text
+    assert (await rename(family.admin, "papers/taxes/2025.pdf", "tax")).headers["location"] == "/files/papers/taxes/tax"
+    assert (await rename(family.teen, "family/salary.txt", "pay")).headers["location"] == "/files/family/pay"
+    for browser in (family.admin, family.teen):
+        for name, status in (("kids/pay", 400), ("/pay", 400), (" ", 400), ("kids", 409)):
+            assert (await rename(browser, "family/pay", name)).status == status, name
+
+
+@pytest.mark.parametrize("erases", ["yes", "no"])
+@pytest.mark.parametrize("way", ["single", "selection"])
+async def test_a_move_out_of_a_shared_folder_names_the_readers_and_can_erase_the_history(family, way, erases):
+    await family.tree.rename("family/salary.txt", "family/pay")
+    await family.put("family/pay", b"raised")
+    await family.tree.remove("family/kids/game")
+    if way == "single":
+        question = await family.admin.post("/actions/move", {"path": "family/pay", "new": "papers"})
+    else:
+        question = await family.admin.post("/files/family", {"do": "move", "item": "pay", "to": "papers", "ask": "yes"})
+    assert "The user teen, the key phone and the SMB share Family on attic can still read it" in question.text
+    assert 'name="erase_history"' in question.text
+    assert (await confirm(family.admin, question, erase_history=erases)).status == 303
+    kept = {each.path for each in (await family.tree.history("family")).versions if each.root}
+    assert kept == {"family/kids/game", *(() if erases == "yes" else ("family/pay", "family/salary.txt"))}
+    assert (await family.admin.get("/content/papers/pay")).text == "raised"
+
+
+async def test_a_user_is_told_who_can_read_the_history_but_cannot_erase_it(family):
+    other = await family.add_user("other", write=["family", "own"])
+    await family.link("family/salary.txt")
+    question = await other.post("/files/family", {"do": "move", "item": "salary.txt", "to": "own", "ask": "yes"})
+    assert "The user teen" in question.text and "An admin can erase" in question.text
+    assert not re.search("key phone|Family on|The link|erase_history", question.text)
+    assert (await confirm(other, question, erase_history="yes")).status == 403
+    fields = {"path": "family/salary.txt", "new": "own", "confirmed": "yes", "erase_history": "yes"}
+    assert (await other.post("/actions/move", fields)).status == 403
+    for path in ("papers/taxes", "papers/missing"):
+        assert (await rename(other, path, "mine")).status == 403
+    assert (await confirm(other, question)).status == 303
+
+
+async def test_a_path_is_traced_through_renames_until_its_name_is_used_again(family):
+    for old, new in (("family", "home"), ("home/kids", "home/teens"), ("home", "Household")):
+        await family.run("mv", old=old, new=new, with_rights=True)
+    assert await family.run("renamed_path", path="family/kids/new") == {"path": "Household/teens/new"}
+    await family.put("family/private")
+    assert await family.run("renamed_path", path="family/kids/new") == {"path": "family/kids/new"}
