@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import stat
 import time
 from dataclasses import dataclass, field, replace
@@ -14,6 +15,7 @@ from ralnode_command_mount.messages import LEAF_BYTES, Attributes
 
 SMB_VARIABLE: Final = "MOUNT_FOR_SMB"
 """The variable with which a share's unit sets `is_for_smb`. Unlike an option, earlier releases ignore it."""
+_PRIVATE_USE: Final = re.compile("[\uf001-\uf027]")
 _SECOND_NS: Final = 1_000_000_000
 
 
@@ -104,7 +106,9 @@ class Presentation:
     def entry_out(self, inode: Inode) -> bytes:
         """Encode the answer to a lookup, and count it: the kernel will forget the inode once for each."""
         inode.lookup_count += 1
-        return abi.ENTRY_OUT.pack(inode.id, 0, CACHE_SECONDS, CACHE_SECONDS, 0, 0) + self.attr(inode)
+        # samba.py gives such a file two names. After a rename, the kernel would still find it by the other one.
+        name_seconds = 0 if self.is_for_smb and _PRIVATE_USE.search(inode.entry.name) else CACHE_SECONDS
+        return abi.ENTRY_OUT.pack(inode.id, 0, name_seconds, CACHE_SECONDS, 0, 0) + self.attr(inode)
 
     def attr_out(self, inode: Inode) -> bytes:
         """Encode the answer to GETATTR or SETATTR."""
