@@ -242,8 +242,8 @@ class Inodes:
             entry = entry._replace(attributes=replace(entry.attributes, mtime_ns=known.entry.attributes.mtime_ns))
         if known is None or not is_same_version(known.entry, entry):
             known = self.add(parent, entry)
-        elif known.entry.attributes != entry.attributes or entry.ctime_ns > known.entry.ctime_ns + 1_000_000_000:
-            known.entry = entry  # otherwise the time of the change stays as programs here have seen it
+        elif known.entry.attributes != entry.attributes:
+            known.entry = entry  # otherwise `st_ctime` stays as programs have seen it, whenever the commit came
         known.checked_at = asked_at
         return known
 

@@ -84,11 +84,12 @@ class Presentation:
         ctime, ctime_rest = divmod(entry.ctime_ns or self.started_ns, _SECOND_NS)
         atime, atime_rest = (mtime, mtime_rest) if inode.atime_ns is None else divmod(inode.atime_ns, _SECOND_NS)
         is_own = inode.parent is None or self.is_for_smb_users
+        # Only a commit counts the holes, and Samba refuses a durable handle if `st_blocks` has changed.
+        hole_bytes = 0 if self.is_for_smb else entry.hole_bytes
         return abi.ATTR.pack(
             inode.ino,
             size_bytes,
-            (max(min(1, size_bytes), size_bytes - entry.hole_bytes) + 511)
-            // 512,  # tar does not read a file with 0 blocks
+            (max(min(1, size_bytes), size_bytes - hole_bytes) + 511) // 512,  # tar does not read a file with 0 blocks
             atime,
             mtime,
             ctime,
