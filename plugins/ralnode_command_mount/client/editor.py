@@ -21,6 +21,7 @@ from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeConnection, NodeRefusal, without_traceback
 from ralnode_command_mount.client.content import EditedContent, Target, leaf_count
 from ralnode_command_mount.client.inodes import Inode, Inodes, is_same_version, refusal
+from ralnode_command_mount.client.presentation import Presentation
 from ralnode_command_mount.client.reader import ContentReader
 from ralnode_command_mount.client.reports import Reports
 from ralnode_command_mount.messages import FILE_BYTES_MAX, LEAF_BYTES, Attributes, Entry, Written
@@ -63,11 +64,14 @@ class _Uncommitted:
 class Editor:
     """The uncommitted changes of one mount."""
 
-    def __init__(self, node: NodeConnection, inodes: Inodes, reader: ContentReader, reports: Reports) -> None:
+    def __init__(
+        self, node: NodeConnection, inodes: Inodes, reader: ContentReader, reports: Reports, presentation: Presentation
+    ) -> None:
         self._node = node
         self._inodes = inodes
         self._reader = reader
         self._reports = reports
+        self._presentation = presentation
         self._uncommitted: dict[Inode, _Uncommitted] = {}
         self._committing: dict[Inode, asyncio.Task[None]] = {}
 
@@ -108,7 +112,7 @@ class Editor:
             state.since = time.monotonic()
         state.is_only_emptied = state.keeps_old_content = False
         state.has_had_content |= content.size_bytes > 0
-        attributes = replace(inode.entry.attributes, mtime_ns=now_ns)
+        attributes = replace(self._presentation.after_write(inode.entry.attributes), mtime_ns=now_ns)
         inode.entry = inode.entry._replace(attributes=attributes, size_bytes=content.size_bytes, ctime_ns=now_ns)
         inode.note_change()
 

@@ -63,6 +63,11 @@ class Presentation:
             attributes = replace(attributes, gid=self.gid)
         return attributes
 
+    def after_write(self, attributes: Attributes) -> Attributes:
+        """Drop setuid and setgid from a file that is written to, if a umask hides them. Otherwise the kernel does that."""
+        hidden = 0 if self.umask is None else attributes.mode & (stat.S_ISUID | stat.S_ISGID)
+        return replace(attributes, mode=attributes.mode & ~hidden) if hidden else attributes
+
     def mode(self, inode: Inode) -> int:
         """Return the `st_mode` to show."""
         mode = inode.entry.attributes.mode

@@ -102,7 +102,10 @@ class FileSystem:
         self._reports = reports
         presentation, reader, invalidate = options.presentation, ContentReader(node), session.invalidate_entry
         inodes = NumberedInodes(invalidate, options.numbers, node.folder) if options.numbers else Inodes(invalidate)
-        self._editor, self._folder_times = Editor(node, inodes, reader, reports), FolderTimes(node, inodes)
+        self._editor, self._folder_times = (
+            Editor(node, inodes, reader, reports, presentation),
+            FolderTimes(node, inodes),
+        )
         node.list_drafts = self._editor.open_drafts
         names = NameHandlers(node, inodes, self._editor, self._folder_times, presentation)
         self._files = FileHandlers(inodes, self._editor, reader, names, presentation, reports, session)

@@ -11,6 +11,7 @@ from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeRefusal, Reply
 from ralnode_command_mount.client.editor import Editor
 from ralnode_command_mount.client.inodes import Inodes
+from ralnode_command_mount.client.presentation import Presentation
 from ralnode_command_mount.client.reports import Reports
 from ralnode_command_mount.messages import Attributes, Entry
 
@@ -55,7 +56,7 @@ class FakeNode:
 class Lab:
     def __init__(self, folder):
         self.node, self.inodes = FakeNode(), Inodes(lambda *_: None)
-        self.editor = Editor(self.node, self.inodes, self.node, Reports(self.node, folder / "note"))
+        self.editor = Editor(self.node, self.inodes, self.node, Reports(self.node, folder / "note"), Presentation(0, 0))
 
     def file(self, name, *stored):
         inode = self.inodes.add(self.inodes.top, Entry(name, FILE, *stored))
