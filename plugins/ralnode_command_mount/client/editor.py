@@ -77,11 +77,11 @@ class Editor:
 
     # --- changes ------------------------------------------------------------------------------------------------------
 
-    async def reserve_new(self, entry: Entry, path: str) -> EditedContent:
-        """Return the empty content for a file that is about to be created. Raise OSError if it could not be stored."""
+    async def reserve(self, entry: Entry, target: Target) -> EditedContent:
+        """Return a file's content, as yet unchanged, for `attach`. Raise OSError if a version of it could not be stored."""
         content = EditedContent(self._node, self._reader, entry)
         try:
-            await content.reserve(Target(path))
+            await content.reserve(target, entry.size_bytes)
         except BaseException:
             content.leaves.abort()
             raise
@@ -182,6 +182,9 @@ class Editor:
     async def set_attributes(self, inode: Inode, attributes: Attributes) -> None:
         """Replace an inode's attributes. They are stored at once, or with its content if that is uncommitted."""
         (edits := inode.editable()).check()
+        if edits.content is None and self._is_being_copied(inode):
+            with suppress(NodeRefusal):  # without a reservation, the program must get the node's answer now
+                self.attach(inode, await self.reserve(inode.entry, self._target(inode)))
         if edits.content is None and not inode.is_unlinked and inode.parent is not None:
             async with self._inodes.paths:
                 request = messages.SetAttributes(
@@ -193,6 +196,12 @@ class Editor:
             state.is_only_emptied = False
         inode.entry = inode.entry._replace(attributes=attributes, ctime_ns=time.time_ns())
         inode.note_change()
+
+    def _is_being_copied(self, inode: Inode) -> bool:
+        """Tell whether an SMB client writes a file that it has just created. Many changes of attributes follow then."""
+        edits = inode.editable()
+        is_new = time.monotonic() - edits.created_at < BRIEF_SECONDS
+        return self._presentation.is_for_smb and is_new and edits.writer_count > 0 and inode.is_current
 
     def _target(self, inode: Inode) -> Target:
         return Target(inode.path(), self.transient(inode), inode.editable().leaves_changed_in_save)

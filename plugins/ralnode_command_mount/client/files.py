@@ -14,7 +14,7 @@ from collections.abc import Collection, Coroutine
 from typing import Any, Final
 
 from ralnode_command_mount.client.connection import NodeAwayError
-from ralnode_command_mount.client.content import leaf_count
+from ralnode_command_mount.client.content import Target, leaf_count
 from ralnode_command_mount.client.editor import Editor
 from ralnode_command_mount.client.inodes import CACHE_SECONDS, Inode, Inodes, refusal
 from ralnode_command_mount.client.names import NameHandlers
@@ -65,7 +65,7 @@ class FileHandlers:
         """Create a file in memory. Its first `close` or `fsync` commits it."""
         attributes = Attributes(stat.S_IFREG | stat.S_IMODE(mode), time.time_ns())
         parent, entry = self._names.new_entry(request, name, attributes)
-        content = await self._editor.reserve_new(entry, parent.path(entry.name))
+        content = await self._editor.reserve(entry, Target(parent.path(entry.name)))
         inode = self._names.add_new(parent, entry)
         self._editor.attach(inode, content)
         return self._presentation.entry_out(inode) + self._opened(inode, _WRITING)
