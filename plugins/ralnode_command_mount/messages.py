@@ -25,7 +25,9 @@ HOLES: Final = "holes"
 """With this feature, the mount may send `FindHoles` and `Commit.holes`, and entries have `hole_bytes`."""
 SPELLINGS: Final = "spellings"
 """With this feature, the mount may send `FindSpellings`."""
-FEATURES: Final[tuple[str, ...]] = (RESERVATIONS, HOLES, SPELLINGS)
+LARGE_XATTRS: Final = "large xattrs"
+"""With this feature, the mount may send `XattrRoom`."""
+FEATURES: Final[tuple[str, ...]] = (RESERVATIONS, HOLES, SPELLINGS, LARGE_XATTRS)
 """The names of the additions to version 1 that this release understands."""
 SOCKET_ROUTE: Final = "/v1/mount"
 """The route of the control socket that makes the node listen for mounts. It answers with `VERSION`."""
@@ -40,6 +42,9 @@ FILE_BYTES_MAX: Final = 2 << 40
 UNSTORED_MAX: Final = 200
 """The most unstored files that a node lists. Their document must fit into a full store."""
 REASON_CHARS_MAX: Final = 500
+XATTR_BYTES_MAX: Final = 1750
+"""The room for a file's encoded extended attributes, within the 2 KiB of facts that every release accepts."""
+_XATTR_OVERHEAD_BYTES: Final = 20
 _SETTABLE: Final = ("mode", "mtime_ns", "uid", "gid")
 
 
@@ -63,6 +68,11 @@ class Attributes:
     @property
     def is_folder(self) -> bool:
         return stat.S_ISDIR(self.mode)
+
+    @property
+    def xattr_bytes(self) -> int:
+        """The most room that the extended attributes take in a row."""
+        return sum(len(name.encode()) + len(value) + _XATTR_OVERHEAD_BYTES for name, value in self.xattrs.items())
 
     def applied_to(self, current: Attributes, before: Attributes | None) -> Attributes:
         """Return `current` with the changes that led from `before` to these attributes, so that others' changes stay."""
@@ -183,6 +193,11 @@ class Space:
     """Asks for the used and the free bytes at a path, within its quotas."""
 
     path: str
+
+
+@dataclass(frozen=True, slots=True)
+class XattrRoom:
+    """Asks for the most `xattr_bytes` that a file of this pool may have. The answer is at least `XATTR_BYTES_MAX`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -408,8 +423,10 @@ def feature_of(request: object) -> str | None:
         return RESERVATIONS
     if isinstance(request, FindSpellings):
         return SPELLINGS
+    if isinstance(request, XattrRoom):
+        return LARGE_XATTRS
     return HOLES if isinstance(request, FindHoles) or (isinstance(request, Commit) and request.holes) else None
 
 
-QUERIES: Final = (Hello, Stat, FindSpellings, List, Read, FindHoles, Space, SnapshotTimes, Pin, Report)
+QUERIES: Final = (Hello, Stat, FindSpellings, List, Read, FindHoles, Space, XattrRoom, SnapshotTimes, Pin, Report)
 CHANGES: Final = (Make, SetAttributes, TouchFolder, Remove, Rename, Reserve, Reclaim, Stage, Commit, Abort)

@@ -38,6 +38,8 @@ PART_CHECKSUMS: Final = f"{_PARTS}checksums"
 _UNDATED: Final = f"{_RESERVED_PREFIX}no mtime"
 """The entry that records the modification time which the gateway chose because the client gave none."""
 _TOKEN: Final = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]+")
+_XATTRS: Final = "posix xattr "
+"""The prefix of a mount's extended attributes, which may have room of their own."""
 _FACTS_BYTES_MAX: Final = 2000
 """The room for metadata: the 2 KiB of facts that every release accepts, less the date and the ETag."""
 _PAIR_BYTES: Final = 3
@@ -73,7 +75,7 @@ def check_facts_size(facts: Facts) -> None:
     """Raise S3Error if the facts cannot fit even without the gateway's additions. This estimate allows a refusal before
     the body is read; the tree makes the exact check.
     """
-    meta = shorter(facts)[-1].meta
+    meta = _without(shorter(facts)[-1], _XATTRS).meta
     text = facts.content_type + "".join(name + value for name, value in meta.items())
     size_bytes = len(text.encode("utf-8", "replace")) + _PAIR_BYTES * len(meta)
     if size_bytes > _FACTS_BYTES_MAX:

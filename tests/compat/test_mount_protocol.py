@@ -24,6 +24,7 @@ ADDITIONS = {
     "reservations": {"Reserve", "Reclaim", "Report", "Remove.draft", "Stage.superseded", "Commit.rewritten_bytes"},
     "holes": {"FindHoles", "Commit.holes"},
     "spellings": {"FindSpellings"},
+    "large xattrs": {"XattrRoom"},
 }
 """The requests and fields that each name in `messages.FEATURES` stands for, as a set of `Request` or `Request.field`."""
 

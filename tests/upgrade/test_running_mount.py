@@ -1,18 +1,20 @@
 """Mounts of 0.3.0 and of today keep working, with their open files, while their node is upgraded from 0.3.0."""
 
+import errno
 import os
 import stat
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from mount_clients import MIB, opened, patched, write_synced
+from mount_clients import MIB, fails_with, opened, patched, write_synced
 from mounts import Mount, describe_tree, needs_fuse, wait_for_tree
 from releases import V0_3, release
 from spawned_node import CURRENT
 from waits import wait_for
 
 from ralnode import __version__
+from ralnode.api import RefusedError
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900), needs_fuse]
 
@@ -44,6 +46,8 @@ def test_mounts_and_their_open_files_outlast_the_upgrade_of_their_node(pool):
             assert machine.status()["version"] == "0.3.0"
             use_every_request(new / "new mount, old node")
             (new / "read").write_bytes(stored := os.urandom(2 * MIB))
+            with fails_with(errno.ENOSPC):
+                os.setxattr(new / "read", "user.large", bytes(4096))
             data, command = os.urandom(48 * MIB), ["dd", f"of={old / 'written'}", "bs=1M", "iflag=fullblock"]
             with (
                 subprocess.Popen(command, stdin=subprocess.PIPE) as writer,
@@ -60,5 +64,19 @@ def test_mounts_and_their_open_files_outlast_the_upgrade_of_their_node(pool):
             assert is_whole
             use_every_request(folder := old / "old mount, new node")
             wait_for_tree(new / folder.name, describe_tree(folder))
+            machine.ask("large_attributes")
+            (new / "tagged").touch()
+            os.setxattr(new / "tagged", "user.large", bytes(4096))
+            (old / "tagged").write_bytes(b"rewritten")
+            assert (new / "tagged").read_bytes() == b"rewritten"
+            assert os.getxattr(new / "tagged", "user.large") == bytes(4096)
             assert (old.stop(), new.stop()) == (0, 0)
     assert "Traceback" not in machine.read_log(), machine.read_log()
+
+
+def test_large_attributes_are_refused_beside_a_machine_of_0_3(pool):
+    new = pool.machine("attic").start()
+    pool.machine("cellar").start(release(V0_3))
+    pool.settle(0)
+    with pytest.raises(RefusedError, match="newer ralnode on cellar"):
+        new.ask("large_attributes")

@@ -23,9 +23,6 @@ from ralnode_command_mount.fuse import abi
 from ralnode_command_mount.fuse.abi import Request
 
 _XATTR_PREFIX: Final = b"user."
-_XATTR_BYTES_MAX: Final = 1750
-"""The room for a file's encoded extended attributes, within the 2 KiB of facts that every release accepts."""
-_XATTR_OVERHEAD_BYTES: Final = 20
 _BLOCK_BYTES: Final = 4096
 _FILES_SHOWN: Final = 1 << 32
 """The number of free inodes that `df -i` shows. Some programs refuse to write where there are none."""
@@ -122,13 +119,18 @@ class MetadataHandlers:
                 del xattrs[name]
             else:
                 xattrs[name] = value
-                if (
-                    sum(len(each.encode()) + len(text) + _XATTR_OVERHEAD_BYTES for each, text in xattrs.items())
-                    > _XATTR_BYTES_MAX
-                ):
-                    raise refusal(errno.ENOSPC)
-            if xattrs != inode.entry.attributes.xattrs:
+            changed = replace(inode.entry.attributes, xattrs=xattrs)
+            if value is not None and not await self._has_room_for(changed.xattr_bytes):
+                raise refusal(errno.ENOSPC)
+            if xattrs != inode.entry.attributes.xattrs:  # a folder's time may have changed meanwhile
                 await self.editor.set_attributes(inode, replace(inode.entry.attributes, xattrs=xattrs))
+
+    async def _has_room_for(self, xattr_bytes: int) -> bool:
+        """Tell whether the node will take extended attributes of this size. It may get them only when a file is closed."""
+        room_bytes: int = messages.XATTR_BYTES_MAX
+        if xattr_bytes > room_bytes and messages.LARGE_XATTRS in self.node.features:
+            room_bytes = (await self.node.ask(messages.XattrRoom())).value
+        return xattr_bytes <= room_bytes
 
     async def statfs(self, request: Request) -> bytes:
         """Answer with the last known figures while the node is away, so that `df` does not wait for it."""

@@ -14,10 +14,20 @@ from dataclasses import replace
 from typing import Final
 
 from ralnode.api import Facts
+from ralnode.engine.cluster.features import LARGE_FACTS
+from ralnode.internal.extension import NodeAccess
 from ralnode.namespace.model import folders
 from ralnode.namespace.model.attributes import HOLE_BYTES, POSIX, XATTR
-from ralnode.namespace.model.rows import Kind, Row, decode_facts, encode_facts
-from ralnode_command_mount.messages import Attributes, Entry
+from ralnode.namespace.model.rows import (
+    FACTS_BYTES_MAX,
+    LARGE,
+    LARGE_FACTS_BYTES_MAX,
+    Kind,
+    Row,
+    decode_facts,
+    encode_facts,
+)
+from ralnode_command_mount.messages import XATTR_BYTES_MAX, Attributes, Entry
 
 _SPECIAL_TYPES: Final = (stat.S_IFIFO, stat.S_IFSOCK, stat.S_IFCHR, stat.S_IFBLK)
 _TYPES: Final = {Kind.FILE: stat.S_IFREG, Kind.LINK: stat.S_IFLNK, Kind.FOLDER: stat.S_IFDIR, Kind.DAG: stat.S_IFDIR}
@@ -61,9 +71,14 @@ def _numbers(meta: Mapping[str, str]) -> dict[str, int]:
     return {name: number for name, number in numbers if number < 1 << 32}
 
 
-def facts_with(attributes: Attributes, others: Facts) -> bytes:
+def xattr_room(node: NodeAccess) -> int:
+    """Return the most `xattr_bytes` that a file may have, so that every member of the pool accepts its row."""
+    return LARGE_FACTS_BYTES_MAX - FACTS_BYTES_MAX if LARGE_FACTS in node.engine.active_features else XATTR_BYTES_MAX
+
+
+def facts_with(attributes: Attributes, others: Facts, room_bytes: int = XATTR_BYTES_MAX) -> bytes:
     """Encode attributes for a row, together with what other entrances have stored in `others`. Raise OSError if they
-    do not fit.
+    do not fit. `room_bytes` is the result of `xattr_room`.
     """
     mtime_ms, remainder_ns = divmod(attributes.mtime_ns, _MS_NS)
     file_type = stat.S_IFMT(attributes.mode)
@@ -78,6 +93,8 @@ def facts_with(attributes: Attributes, others: Facts) -> bytes:
     meta = {name: value for name, value in others.meta.items() if not name.startswith(POSIX)}
     meta |= {POSIX + name: str(number) for name, number in numbers.items() if number is not None}
     meta |= {XATTR + name: value for name, value in attributes.xattrs.items()}
+    if room_bytes > XATTR_BYTES_MAX and attributes.xattrs:  # small ones too, so that they leave room for other metadata
+        meta[LARGE] = ""
     facts = replace(
         others,
         mtime_ms=mtime_ms,

@@ -24,8 +24,8 @@ from ralnode.namespace.model.rows import Content, Kind, Row, joined, split
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode_command_mount import messages
-from ralnode_command_mount.messages import Attributes, Written
-from ralnode_command_mount.node.attributes import entry_of_row, facts_with, other_facts
+from ralnode_command_mount.messages import XATTR_BYTES_MAX, Attributes, Written
+from ralnode_command_mount.node.attributes import entry_of_row, facts_with, other_facts, xattr_room
 from ralnode_command_mount.node.history import History, is_from_draft, is_transient, keep_briefly, next_mark
 
 
@@ -33,6 +33,7 @@ class Changes:
     """The changes of one mount that store no content."""
 
     def __init__(self, node: NodeAccess, history: History) -> None:
+        self._node = node
         self._history = history
         self._namespace = node.namespace
         self._writes = node.writes
@@ -40,7 +41,7 @@ class Changes:
     async def make(self, request: messages.Make) -> list[Any]:
         path, attributes = request.path, request.attributes
         await self._namespace.prepare(path)
-        facts = facts_with(attributes, other_facts(None))
+        facts = facts_with(attributes, other_facts(None), xattr_room(self._node))
 
         def work(content: Content, batch: WriteBatch) -> Written | OSError:
             existing = _stat(batch, path)
@@ -59,6 +60,7 @@ class Changes:
     async def set_attributes(self, request: messages.SetAttributes) -> list[Any]:
         path, attributes = request.path, request.attributes
         await self._namespace.prepare(joined(path, "-") if attributes.is_folder else path)
+        room_bytes = xattr_room(self._node)
 
         def work(batch: WriteBatch) -> Written | OSError:
             if (found := _stat(batch, path)) is None:
@@ -68,7 +70,7 @@ class Changes:
                 return _error(errno.ESTALE)
             changed = attributes.applied_to(current.attributes, request.before)
             try:
-                is_changed = _put_attributes(batch, path, found.row, changed, request.transient)
+                is_changed = _put_attributes(batch, path, found.row, changed, request.transient, room_bytes)
             except OSError as error:
                 return error
             if not is_changed:
@@ -154,15 +156,20 @@ def written_at(batch: WriteBatch, path: str) -> Written:
 
 
 def _put_attributes(
-    batch: WriteBatch, path: str, row: Row | None, attributes: Attributes, transient: Sequence[str] = ()
+    batch: WriteBatch,
+    path: str,
+    row: Row | None,
+    attributes: Attributes,
+    transient: Sequence[str] = (),
+    room_bytes: int = XATTR_BYTES_MAX,
 ) -> bool:
     """Write a row with new attributes and the same content. Return whether they differ from the old ones."""
     others = other_facts(row)
-    if row is not None and has_facts(row, facts_with(attributes, others)):
+    if row is not None and has_facts(row, facts_with(attributes, others, room_bytes)):
         return False
     if mark_of(row) is not None:
         others = replace(others, meta={**others.meta, **next_mark(batch, row, transient).as_meta()})
-    facts = facts_with(attributes, others)
+    facts = facts_with(attributes, others, room_bytes)
     batch.put(path, row.content if row is not None else Content(Kind.FOLDER), facts, may_thin=False)
     if row is not None and row.content.kind is Kind.FOLDER:
         is_only_touched = replace(entry_of_row("", row).attributes, mtime_ns=attributes.mtime_ns) == attributes

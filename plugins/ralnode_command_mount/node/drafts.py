@@ -33,7 +33,7 @@ from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.add_rules import AddTarget
 from ralnode_command_mount import messages
 from ralnode_command_mount.messages import FILE_BYTES_MAX, LEAF_BYTES, Written
-from ralnode_command_mount.node.attributes import facts_with
+from ralnode_command_mount.node.attributes import facts_with, xattr_room
 from ralnode_command_mount.node.history import History
 from ralnode_command_mount.node.leaves import LostContentError, assemble, find_holes
 from ralnode_command_mount.node.versions import VersionWriter, reserve_quota
@@ -237,10 +237,16 @@ class Drafts:
     async def _commit(self, request: messages.Commit, draft: _Draft, data: memoryview) -> Written:
         if not (stat.S_ISREG(request.attributes.mode) and 0 <= request.size_bytes <= FILE_BYTES_MAX):
             raise OSError(errno.EINVAL, "only a regular file of a permitted size can be committed")
-        facts_with(request.attributes, Facts(etag="-" * 32))  # raises now what the change must not raise
+        room_bytes = xattr_room(self._node)
+        facts_with(request.attributes, Facts(etag="-" * 32), room_bytes)  # raises now what the change must not raise
         key = draft.reservation_key if self._is_reserving else None
         version = VersionWriter(
-            request, self._history, self._node.engine.me.name, key, lambda: self._is_reserving and self.is_connected
+            request,
+            self._history,
+            self._node.engine.me.name,
+            room_bytes,
+            key,
+            lambda: self._is_reserving and self.is_connected,
         )
         if request.size_bytes <= LEAF_BYTES:
             return await self._commit_small(version, draft, bytes(data))

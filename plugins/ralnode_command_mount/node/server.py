@@ -26,6 +26,7 @@ from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import joined
 from ralnode_command_mount import messages
 from ralnode_command_mount.frames import Frame, FrameProtocol
+from ralnode_command_mount.node.attributes import xattr_room
 from ralnode_command_mount.node.changes import Changes
 from ralnode_command_mount.node.drafts import Drafts
 from ralnode_command_mount.node.history import History
@@ -185,6 +186,8 @@ class MountConnection(FrameProtocol):
                 return await (self._drafts.read(request) if request.draft else self._queries.read(request))
             case messages.SnapshotTimes():
                 return await self._queries.snapshot_times(folder)
+            case messages.XattrRoom():
+                return xattr_room(self._server.node)
             case messages.Reclaim():
                 return await self._drafts.reclaim(
                     [replace(each, path=_within(folder, each.path)) for each in request.drafts]

@@ -12,7 +12,7 @@ from ralnode.api import Facts, Root
 from ralnode.namespace.model import patches
 from ralnode.namespace.model.attributes import HOLE_BYTES, PATCH, POSIX, surviving
 from ralnode.namespace.model.mount_history import has_user_keep
-from ralnode.namespace.model.rows import Content, Kind, Row, conflict_copy_path, encode_facts
+from ralnode.namespace.model.rows import LARGE, Content, Kind, Row, conflict_copy_path, encode_facts
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write import quota_reservations
 from ralnode.namespace.write.batch import WriteBatch
@@ -56,6 +56,7 @@ class VersionWriter:
     request: messages.Commit
     history: History
     machine: str
+    xattr_room_bytes: int
     reservation_key: str | None
     """The key of the draft's reserved quota. It is None for a mount that reserves nothing, which a quota may refuse."""
     is_latest_attempt: Callable[[], bool]
@@ -74,12 +75,14 @@ class VersionWriter:
             return Written(written_at(batch, path).entry, transient)
         meta |= next_mark(batch, before, request.transient, request.draft).as_meta()
         meta |= {HOLE_BYTES: str(assembly.hole_bytes)} if assembly is not None and assembly.hole_bytes else {}
-        kept = surviving(before, content)
+        kept, room_bytes = surviving(before, content), self.xattr_room_bytes
         try:
-            facts = facts_with(attributes, replace(kept, etag=kept.etag or etag, meta={**kept.meta, **meta}))
+            facts = facts_with(
+                attributes, replace(kept, etag=kept.etag or etag, meta={**kept.meta, **meta}), room_bytes
+            )
         except OSError:  # without its marks, a quota counts this version in full, and the history keeps it
-            facts = facts_with(replace(attributes, xattrs=request.attributes.xattrs), Facts(etag=etag))
-            if not all(name.startswith((POSIX, PATCH, HOLE_BYTES)) for name in kept.meta):
+            facts = facts_with(replace(attributes, xattrs=request.attributes.xattrs), Facts(etag=etag), room_bytes)
+            if not all(name.startswith((POSIX, PATCH, HOLE_BYTES, LARGE)) for name in kept.meta):
                 batch.touched.notes.append(f"{path} lost its metadata from WebDAV or S3, which no longer fits")
         version, key = NewVersion(path, content, facts, is_transient(before, request.transient)), self.reservation_key
         with nullcontext() if key is None else quota_reservations.redeeming(batch, key, version):
