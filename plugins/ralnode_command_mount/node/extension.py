@@ -20,6 +20,7 @@ from ralnode.api.problems import Problem
 from ralnode.engine.cluster.features import LARGE_FACTS
 from ralnode.internal.extension import NodeAccess, NodeExtension
 from ralnode_command_mount.messages import SOCKET_ROUTE, SOCKET_SUFFIX, VERSION, UnstoredAnswer
+from ralnode_command_mount.node.smb_shares import SMB_SHARES
 from ralnode_command_mount.node.unit_monitor import UnitMonitor
 from ralnode_command_mount.node.unstored import UnstoredFiles
 from ralnode_command_mount.smb_accounts.commands import COMMANDS as SMB_COMMANDS
@@ -57,6 +58,7 @@ class MountExtension(NodeExtension):
     commands = (
         NodeCommand("unstored", unstored, UnstoredParams, from_peer=True),
         NodeCommand("large_attributes", allow_large_attributes),
+        SMB_SHARES,
         *SMB_COMMANDS,
     )
 
