@@ -8,7 +8,7 @@ HELIA='node@22 helia@7.1.15 @helia/http@4.0.7 @helia/unixfs multiformats'
 BASIC_PACKAGES='acl binutils ca-certificates gcc git iproute2 libc6-dev libheif1'
 CI_PACKAGES='
     btrfs-progs chromium curl debootstrap default-jdk-headless e2fsprogs exfat-fuse exfatprogs fuse3 jq libfaketime
-    litmus mergerfs ntfs-3g rclone restic rsync systemd unzip xfsprogs
+    libnss3-tools litmus mergerfs ntfs-3g rclone restic rsync systemd unzip xfsprogs
 '
 RELEASE_PACKAGES='lintian samba samba-vfs-modules smbclient syncthing'
 export HOME="${HOME:-$(getent passwd "$(id -u)" | cut -d: -f6)}"
@@ -42,6 +42,10 @@ install_release_tools() { # what any test needs beside the basic tools
     has gateway-conformance || attempt "gateway-conformance $CONFORMANCE" Go \
         from_go gateway-conformance "github.com/ipfs/gateway-conformance@v$CONFORMANCE"
     [ "$(cat "$tools/helia/.made-from" 2>/dev/null)" = "$HELIA" ] || attempt Helia npm install_helia
+    for suite in bookworm trixie; do
+        [ -e "$tools/samba-$suite/.has-samba" ] || attempt "the Samba of Debian $suite" "root and debootstrap" \
+            sh packaging/debian/samba-tree $suite "$tools/samba-$suite"
+    done
 }
 
 python_of() { # VERSION: prints the path of that Python, from the PATH, pyenv or conda-forge
