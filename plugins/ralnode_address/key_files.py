@@ -50,16 +50,20 @@ class KeyFiles:
             self._authority_path.unlink(missing_ok=True)
             self._leaf_path.unlink(missing_ok=True)
         if record.root and not self.intermediate:
-            self.intermediate = _read(self._authority_path, record.root)
+            self.intermediate = CertifiedKey.parse(_read(self._authority_path), record.root)
         if not self.intermediate:
             return
-        if not self._leaf and (stored := _read(self._leaf_path, self.intermediate.certificate)):
-            self._leaf, self.tls = stored, load_tls(self._leaf_path)
+        chain = pem_of(self.intermediate.certificate)
+        if not self._leaf:
+            pem = _read(self._leaf_path)
+            stored = CertifiedKey.parse(pem, self.intermediate.certificate)
+            if stored and pem == stored.pem + chain:
+                self._leaf, self.tls = stored, load_tls(self._leaf_path)
         if now and (not self._leaf or needs_renewal(self._leaf.certificate, now)):
             leaf = make_leaf(record.name, self.intermediate, now)
-            atomic_write(self._leaf_path, leaf.pem + pem_of(self.intermediate.certificate))
+            atomic_write(self._leaf_path, leaf.pem + chain)
             self._leaf, self.tls = leaf, load_tls(self._leaf_path)
 
 
-def _read(path: Path, issuer: x509.Certificate) -> CertifiedKey | None:
-    return CertifiedKey.parse(read_private(path, _FILE_BYTES_MAX) or b"", issuer)
+def _read(path: Path) -> bytes:
+    return read_private(path, _FILE_BYTES_MAX) or b""

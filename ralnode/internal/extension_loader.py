@@ -23,6 +23,7 @@ BUNDLED_COMMANDS: Final = {
     "left_out": "watch",
     "offsite": "offsite",
     "unstored": "mount",
+    "large_attributes": "mount",
     "watched_originals": "watch",
     "smb_register": "mount",
     "smb_withdraw": "mount",
