@@ -25,6 +25,7 @@ BUNDLED_COMMANDS: Final = {
     "unstored": "mount",
     "large_attributes": "mount",
     "watched_originals": "watch",
+    "smb_shares": "mount",
     "smb_register": "mount",
     "smb_withdraw": "mount",
     "smb_accounts": "mount",

@@ -129,7 +129,7 @@ async def test_one_port_serves_both_schemes_and_webdav_gets_the_certificate(star
 
 @pytest.mark.needs_plugin("backup")
 async def test_the_key_goes_only_to_confirmed_machines_and_only_they_hold_the_name(start):
-    from ralnode_backup.collector import _read_small_files
+    from ralnode_backup.collector import _read_small_files  # noqa: PLC0415 - that plugin may be absent
 
     attic, cellar, guest = nodes = [await start(name, n) for n, name in enumerate(("attic", "cellar", "guest"), 1)]
     await until(lambda: know_each_other(*nodes) and all(len(each.engine.nodes()) == 3 for each in nodes))
