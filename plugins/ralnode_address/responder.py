@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager
 from ipaddress import ip_address, ip_network
 from typing import Final
 
-from zeroconf import (
+from zeroconf import (  # type: ignore[attr-defined]  # its `__all__` omits the DNS classes
     DNSAddress,
     DNSOutgoing,
     DNSQuestion,

@@ -83,7 +83,7 @@ class LinkManagementViews(Views):
         )  # fmt: skip
 
 
-def _as_reached(request: Request, who: Visitor, created: Mapping[str, Any], pool_url: str) -> dict[str, str]:
+def _as_reached(request: Request, who: Visitor, created: Mapping[str, Any], pool_url: str = "") -> dict[str, str]:
     """Return the fields that rewrite a new link to the origin that the admin's browser used, or nothing to keep the
     node's own URL.
 
