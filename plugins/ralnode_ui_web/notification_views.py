@@ -57,10 +57,11 @@ class NotificationViews(Views):
             return await self.show(request, error)
 
     async def test(self, request: Request) -> Response:
+        target_id = request.state.form.text("id")
         try:
-            target = await node_of(request).command("notify_test", {"id": request.state.form.text("id")})
+            target = await node_of(request).command("notify_test", {"id": target_id})
         except UnavailableError as error:
-            return await self.show(request, UnavailableError(f"the test of this target failed: {error}"))
+            return await self.show(request, UnavailableError(f"the test of target {target_id} failed: {error}"))
         except RalnodeError as error:
             return await self.show(request, error)
         return _report(request, "sent a test to", target)

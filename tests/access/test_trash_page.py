@@ -46,6 +46,9 @@ async def test_a_search_looks_inside_deleted_folders_and_only_within_the_users_r
     assert (await links(teen, f"/trash?q={words}")).keys() == {deleted}
     assert (await links(teen, "/trash?q=*.txt")).keys() == {deleted}
     assert (await links(teen, "/trash?q=rome")).keys() == {f"{TRIP}/Rome"}
+    await house.put("home/teen/Straße")
+    await house.tree.remove("home/teen/Straße")
+    assert (await links(teen, "/trash/home/teen?q=STRASSE")).keys() == {"Straße"}
     assert await links(teen, "/trash?q=teen") == {}
     assert (await links(teen, f"/files?q={words}")).keys() == {"home/teen/café", deleted}
     assert (await teen.get(f"/trash/home/teen2?q={words}")).status == 404

@@ -98,7 +98,7 @@ class PoolTree(VersionedTree, Protocol):
     async def trash(self, folder: str = "", limit: int = 1000, words: str = "") -> TrashAnswer:
         """List what was deleted in a folder and can be restored, latest first.
 
-        `words` select names as in `search`, also inside deleted folders.
+        `words` select names as in `search`, also inside deleted folders. The trash's total sizes are then left out.
         """
         ...
 

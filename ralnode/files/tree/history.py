@@ -72,12 +72,15 @@ class History:
             return self._listed[1]
 
         def add_up(txn: ReadTransaction) -> TrashAnswer:
-            policies, lines, size_bytes = Policies(txn.table), [], txn.trash_bytes()
+            policies, lines = Policies(txn.table), []
             for each in txn.deleted(folder, limit, words):
                 until_ms = _kept_until(policies, each.path, each.deleted_ms, each.until_ms)
                 lines.append(
                     DeletedLine(each.path, each.is_folder, each.file_count, each.size_bytes, each.deleted_ms, until_ms)
                 )
+            if words:  # the totals would cost more than the search
+                return TrashAnswer(folder, tuple(lines), 0)
+            size_bytes = txn.trash_bytes()
             folder_bytes = retention.usage(txn.table, folder)[1] if folder else size_bytes
             return TrashAnswer(folder, tuple(lines), size_bytes, folder_bytes)
 

@@ -27,6 +27,12 @@ class Pattern:
         self._parts = re.sub(r"[*?]|\[.*\]|\[", " ", _folded(text), flags=re.DOTALL).split()
         """The literal fragments that every match must contain."""
 
+    @property
+    def ascii_fragment(self) -> str:
+        """The longest lower-case ASCII text that every match contains once it is case-folded. It may be empty."""
+        runs: list[str] = re.findall(r"[!-~]+", " ".join(self._parts))
+        return max(runs, key=len, default="")
+
     def matches(self, name: str) -> bool:
         folded = _folded(name)
         if all(map(folded.__contains__, self._words)):

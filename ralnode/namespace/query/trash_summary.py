@@ -42,6 +42,9 @@ in use.
 
 With NOT in place of CASE, SQLite would search the whole list for a NULL each time.
 """
+_MAY_MATCH: Final = """(instr(lower(r.parent || r.name), :fragment)
+    OR length(r.parent || r.name) != length(CAST(r.parent || r.name AS BLOB)))"""
+"""Spares a search most rows. SQLite folds the case of ASCII only, so every other path is left to the pattern."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +78,11 @@ def list_deleted(table: Table, folder: str, limit: int, words: str = "") -> list
     """
     lines: dict[str, dict[int, _Sum]] = {}
     pattern = Pattern(words) if words.strip() else None
-    found = table.db.execute(_LAST_ROWS.format(where=BELOW if folder else EVERYWHERE), {"path": folder})
+    where, values = BELOW if folder else EVERYWHERE, {"path": folder}
+    if pattern:
+        where += f" AND {_MAY_MATCH}"
+        values["fragment"] = pattern.ascii_fragment
+    found = table.db.execute(_LAST_ROWS.format(where=where), values)
     for parent, rows in groupby(found, itemgetter(0)):
         gone = _listed_folders(table, folder, parent, pattern)
         for _, name, ended, size_bytes, until_ms, ends in rows:
