@@ -10,17 +10,19 @@ debian_tree "${RALNODE_SUITE:-trixie}"
 if [ "$1" != inside ]; then
     [ -x dist/ralnode ] || cannot "no executable: sh packaging/build makes one"
     [ -c /dev/fuse ] && [ -c /dev/net/tun ] || cannot "the machines need /dev/fuse and /dev/net/tun"
-    if [ ! -e "$base-lab/.equipped" ]; then # the machines reach no mirror, so what they may install waits in apt's cache
+    # The machines reach no mirror, so what they may install waits in apt's cache.
+    cached='samba ^samba-vfs-(modules|glusterfs)$ fuse3 avahi-daemon wsdd2 restic'
+    if ! grep -qsxF "$cached" "$base-lab/.equipped"; then
         rm -rf "$base-lab"
         cp -a "$base" "$base-lab"
         echo 'APT::Install-Recommends "false"; DPkg::Options { "--force-unsafe-io"; };' >"$base-lab/etc/apt/apt.conf.d/lab"
         chroot "$base-lab" sh -ec 'export DEBIAN_FRONTEND=noninteractive; apt-get update
             apt-get install -y curl jq iputils-ping wireguard-go wireguard-tools smbclient rclone
-            apt-get install -y --download-only samba samba-vfs-modules fuse3 restic
+            apt-get install -y --download-only $1
             useradd --create-home --shell /bin/bash owner
             printf "Defaults !use_pty\nowner ALL=(ALL) NOPASSWD: ALL\n" >/etc/sudoers.d/owner
             : >/etc/machine-id; : >/etc/resolv.conf; rm -f /var/lib/dbus/machine-id
-            touch /.equipped' </dev/null >/dev/null || cannot "the packages could not be fetched"
+            echo "$1" >/.equipped' sh "$cached" </dev/null >/dev/null || cannot "the packages could not be fetched"
     fi
     exec unshare --mount --net --propagation private sh packaging/debian/lab.sh inside "$@"
 fi

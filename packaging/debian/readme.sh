@@ -36,6 +36,12 @@ page_answers() { # PID ADDRESS: whether a browser on that machine gets the form 
     nsenter -t "$1" -n curl -sL --noproxy '*' "http://$2:9080/" | grep -q 'type="password"'
 }
 
+admin_signs_in() { # PID ADDRESS: whether README.md's admin gets from that machine to the Users tab, under the pool's name
+    site=http://ralnode.local:9080
+    nsenter -t "$1" -n curl -sL --noproxy '*' --resolve "ralnode.local:9080:$2" --cookie '' --header "Origin: $site" \
+        --data 'name=parent&password=correct+horse+battery' "$site/sign-in" | grep -q 'href="/account/users"'
+}
+
 follow_readme() { # SUITE
     debian_tree "$1"
     echo "--- README.md on Debian $1"
@@ -46,7 +52,7 @@ follow_readme() { # SUITE
         umask 077; echo private >private.jpg; mkdir "Our holiday"; head -c 5000000 /dev/urandom >"Our holiday/film.mp4"'
 
     readme_commands >"$place/commands" || true
-    for word in 'install --now' invite join 'watch add' password status; do
+    for word in 'install --now' invite join 'watch add' 'user add' 'address set' status; do
         must "README.md gives \`ralnode $word\`" grep -q "ralnode $word" "$place/commands"
     done
     code=CODE
@@ -68,6 +74,7 @@ follow_readme() { # SUITE
     must "... which is read back too" until_true "$patience" is_read_back "$first" "$second"
     must "the status becomes healthy" until_true "$patience" safe "$second"
     must "the page opens on another device" until_true "$patience" page_answers "$second" 192.168.1.20
+    must "the admin signs in on the other machine" until_true "$patience" admin_signs_in "$first" 192.168.1.21
     must "doctor tries the reader, also where nothing is watched" \
         typed "$second" "sudo ralnode doctor | grep 'reader: it confines itself'"
     switch_off
