@@ -205,7 +205,9 @@ class Api:
         )
         announced = uploaded_totals(content.size_bytes, 1, options.profile, content.offset)
         added = await node.ingest.add_tree(content.name, _single_entry(entry), announced, options)
-        target = replace(added.target, keeps_both=content.keeps_both, since_ms=content.since_ms)
+        target = replace(
+            added.target, keeps_both=content.keeps_both, since_ms=content.since_ms, needed_folder=content.needed_folder
+        )
         return await self._publish(replace(added, target=target))
 
     async def resume_offset(self, content: Content) -> int:
