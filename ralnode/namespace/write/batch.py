@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 
 from ralnode.api import NO_FACTS, BadNameError, Facts, NotFoundError, OccupiedError, RefusedError, Root, UsageError
+from ralnode.api.filenames import is_equivalent
 from ralnode.api.policy import PolicyChange, check_policy_change
 from ralnode.api.quantities import format_size
 from ralnode.namespace.model import (
@@ -393,13 +394,14 @@ class WriteBatch:
             for path, row in bulk_move.rows_to_move(self.table, old, new):
                 self.put(path, row.content, row.facts, keeps=True)
         is_folder = top is None or top.content.kind in (Kind.FOLDER, Kind.DAG)
+        # At the old path, `keep` still guards the versions, and the quota limits the devices that go on writing there.
+        # A second spelling of one name must not get a quota of its own, which would double the room.
+        staying = {"keep_seconds"} if is_equivalent(old, new) else {"keep_seconds", "quota_bytes"}
         for path, settings in self.policies.within(old).items():
             if self.table.exists(target := new + path[len(old) :]):
                 self.carry_settings(target, settings, may_shorten=may_shorten)
-            # A file's settings all stay, since editors move it away and write it anew. At a folder's old path, `keep`
-            # still guards the versions, and the quota limits the devices that go on writing there.
-            if is_folder:
-                self._write_settings(path, dict.fromkeys(sorted(settings.keys() - {"keep_seconds", "quota_bytes"})))
+            if is_folder:  # editors move a file away and write it anew
+                self._write_settings(path, dict.fromkeys(sorted(settings.keys() - staying)))
 
     def move_without_history(self, old: str, new: str) -> None:
         """Move a path, and erase all that `erase` would have erased, except for the files at their new path."""
