@@ -34,6 +34,7 @@ from ralnode_ui_web import compat, hashing
 from ralnode_ui_web.filelist import joined
 from ralnode_ui_web.guard import Form
 from ralnode_ui_web.replies import ErrorReply, Views, as_json, go_to, node_of, safe_path, wants_json
+from ralnode_ui_web.selection import name_hash
 from ralnode_ui_web.side_effects import (
     ORIGINALS_FIELD,
     SideEffects,
@@ -415,7 +416,8 @@ class ActionViews(Views):
             return await self._confirm(request, form, problem)
         answer, text = await Actions(node_of(request)).perform(change, request.state.who.name)
         notes = answer["notes"] if change.action == "move" else ()
-        request.state.who.flash(" ".join([sentence(text), *notes]))
+        untold = (note for note in notes if name_hash(note) not in form.text("told"))
+        request.state.who.flash(" ".join([sentence(text), *untold]))
         return go_to(address("files", answer["new"]) if change.action == "move" else form.text("back", "/files"))
 
     async def json(self, request: Request) -> Response:

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from ralnode.api import NodeApi, NotFoundError
+from ralnode_ui_web.selection import name_hash
 
 ORIGINALS_FIELD: Final = "original_on"
 """The field in which a confirmation form repeats `SideEffects.original_holders`."""
@@ -24,6 +25,11 @@ class SideEffects:
     """The moved paths whose history stays readable for somebody who loses them."""
     original_holders: tuple[str, ...] = ()
     """The ids of the machines that have originals of the deleted files in a watched folder."""
+
+    @property
+    def note_hashes(self) -> str:
+        """The value of the field `told`, by which the report of a change leaves out what its confirmation has said."""
+        return ".".join(map(name_hash, self.notes))
 
 
 def move_params(old: str, new: str, *, into_folder: bool = False, erases: bool) -> dict[str, Any]:

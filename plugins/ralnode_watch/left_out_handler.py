@@ -15,6 +15,7 @@ from ralnode.api.left_out import FolderSummary, LeftOutFile, LeftOutPage
 from ralnode.api.problems import WATCH_FAILED, WATCH_MISSING
 from ralnode.internal.extension import NodeAccess
 from ralnode_watch.folder import FolderWatcher
+from ralnode_watch.model import Reason
 from ralnode_watch.problems import problems_of
 
 _PAGE_FILES_MAX: Final = 1000
@@ -67,5 +68,9 @@ def _summarize(watcher: FolderWatcher) -> FolderSummary:
         to=watcher.folder.to,
         state="; ".join(phrases) or "up to date",
         is_up_to_date=not phrases,
-        skipped_count=sum(count for reason, count in watcher.state().left_out.items() if not reason.is_problem),
+        skipped_count=sum(
+            count
+            for reason, count in watcher.state().left_out.items()
+            if not reason.is_problem and reason is not Reason.DELETED
+        ),
     )

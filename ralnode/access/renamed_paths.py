@@ -52,4 +52,4 @@ def _renames_after(table: Table, path: str, since_ms: int) -> list[tuple[int, st
 
 
 def _note_path(old: str) -> str:
-    return joined(RENAMES, hashlib.sha256(old.encode("utf-8", "surrogatepass")).hexdigest()[:32])
+    return joined(RENAMES, hashlib.sha256(old.encode()).hexdigest()[:32])

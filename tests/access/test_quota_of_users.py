@@ -6,14 +6,21 @@ from household import PASSWORD
 from ralnode.api.policy import QuotaError
 
 
-async def test_a_user_at_the_quota_can_upload_after_deleting(house):
+@pytest.mark.parametrize("entrance", ["page", "webdav"])
+async def test_a_user_at_the_quota_can_upload_after_deleting(house, entrance):
     browser = await house.add_user("teen", write=["home/teen"])
     await house.tree.set_policy("home/teen", {"quota_bytes": 100_000})
 
     async def is_stored(name):
-        answer = await house.webdav("teen", PASSWORD, "PUT", f"/home/teen/{name}", name.encode() * 45_000)
-        assert answer.status in (201, 507)
-        return answer.status == 201
+        data = name.encode() * 45_000
+        if entrance == "page":
+            answer = await browser.ask(
+                "PUT", f"/actions/upload?folder=home/teen&name={name}", data, Origin=browser.origin
+            )
+        else:
+            answer = await house.webdav("teen", PASSWORD, "PUT", f"/home/teen/{name}", data)
+        assert answer.status < 300 or "quota" in answer.text
+        return answer.status < 300
 
     for names in ("abc", "def"):
         assert [await is_stored(name) for name in names] == [True, True, False]

@@ -7,6 +7,7 @@ import pytest
 
 from ralnode.access.shares import report_shares
 from ralnode.api.policy import QuotaError
+from ralnode_ui_web.confined_node import ConfinedNode
 
 
 @pytest.fixture
@@ -59,6 +60,7 @@ async def test_rights_keys_and_shares_follow_and_the_link_ends(family):
     assert await folders(family) == UNCHANGED
 
     assert (await confirm(family.admin, question)).headers["location"] == "/files/Household"
+    assert "will need the new path" not in (await family.admin.get("/files")).text
     assert await folders(family) == ("Household", "Household/kids", "Household", "Household")
     assert family.node.program_keys.all()["neighbour"].folder == "family2"
     assert (await family.teen.get("/content/Household/salary.txt")).status == 200
@@ -163,6 +165,7 @@ async def test_a_user_is_told_who_can_read_the_history_but_cannot_erase_it(famil
     assert (await other.post("/actions/move", fields)).status == 403
     for path in ("papers/taxes", "papers/missing"):
         assert (await rename(other, path, "mine")).status == 403
+        assert (await other.post("/files?ask=yes", {"do": "delete", "item": path})).status == 403
     assert (await confirm(other, question)).status == 303
 
 
@@ -170,5 +173,8 @@ async def test_a_path_is_traced_through_renames_until_its_name_is_used_again(fam
     for old, new in (("family", "home"), ("home/kids", "home/teens"), ("home", "Household")):
         await family.run("mv", old=old, new=new, with_rights=True)
     assert await family.run("renamed_path", path="family/kids/new") == {"path": "Household/teens/new"}
+    kid = ConfinedNode(family.node.api, family.node.users.named("kid").grant, "kid", "", lambda: False)
+    for path, found in (("family/kids/new", "Household/teens/new"), ("family/new", "family/new")):
+        assert await kid.command("renamed_path", {"path": path}) == {"path": found}
     await family.put("family/private")
     assert await family.run("renamed_path", path="family/kids/new") == {"path": "family/kids/new"}

@@ -13,16 +13,16 @@ from typing import Final
 from ralnode.access.move_notes import describe_moves, describe_watched_folder
 from ralnode.access.moves import MoveEffect, effect_of, grantees_in, move_rights
 from ralnode.access.renamed_paths import current_path, note_rename
-from ralnode.api import NodeInfo, RalnodeError
+from ralnode.api import BadNameError, NodeInfo, RalnodeError
 from ralnode.api.tree_answers import MovedAnswer
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.links import links_of
-from ralnode.control.commands.revocation import describe_unreached
 from ralnode.control.protocol.moves import MovePreview, PreviewMoveParams, RenamedPath
 from ralnode.control.protocol.parameters import MoveParams, PathParams
 from ralnode.dag import cid
 from ralnode.files.tree.node_tree import check_rename
+from ralnode.namespace.model.rows import check_path
 from ralnode.namespace.model.shared_links import SharedLink
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
@@ -49,8 +49,6 @@ async def move(node: ControlAccess, params: MoveParams) -> MovedAnswer:
 
     moved = await node.tree.commit_rename(old, new, work, replaces=params.replaces)
     notes = describe_moves([effect], links, is_erased=params.erase_history)
-    if params.erase_history:
-        notes += await describe_unreached(node)
     return replace(moved, notes=notes)
 
 
@@ -79,7 +77,11 @@ async def preview_move(node: ControlAccess, params: PreviewMoveParams) -> MovePr
 @command("renamed_path", from_page=True)
 async def renamed_path(node: ControlAccess, params: PathParams) -> RenamedPath:
     """Return what a path is called after an admin's recent renames of folders."""
-    return RenamedPath(await node.namespace.read(lambda txn: current_path(txn.table, params.path)))
+    try:
+        path = params.path and check_path(params.path)
+    except ValueError as error:
+        raise BadNameError(f"{params.path[:200]!r} cannot be a name: {error}") from None
+    return RenamedPath(await node.namespace.read(lambda txn: current_path(txn.table, path)))
 
 
 async def _resolve(node: ControlAccess, old: str, new: str, *, into_folder: bool) -> tuple[str, str]:
