@@ -3,7 +3,7 @@
 #     docker load -i ralnode-VERSION-ARCH.tar
 #     docker compose up -d
 #     docker exec ralnode ralnode invite          # the join code for the other machines
-#     docker exec -it ralnode ralnode password    # then open http://NAS:9080/ on any device
+#     docker exec -it ralnode ralnode user add parent --admin    # then open http://NAS:9080/ on any device
 #     docker exec ralnode ralnode status
 #
 # Nobody has tried these on the devices themselves; names in your version may differ:
