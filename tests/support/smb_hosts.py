@@ -15,6 +15,32 @@ from ralnode_command_mount.smb.places import Places
 
 SMBD = shutil.which("smbd") or shutil.which("smbd", path="/usr/sbin")
 PASSWORD = "only for this test"
+RELEASED_SECTION = """\
+# Begin of {name}, from `ralnode smb add`. Changes stay until `ralnode smb remove`.
+[{name}]
+   path = /mnt/ralnode-smb/{name}
+   read only = no
+   valid users = "{user}"
+   force user = {user}
+   force group =
+   admin users =
+   guest ok = no
+   guest only = no
+   wide links = no
+   map archive = no
+   vfs objects = shadow_copy2 catia fruit streams_xattr
+   fruit:metadata = stream
+   fruit:resource = file
+   shadow:mountpoint = /mnt/ralnode-smb/{name}
+   shadow:snapdir = .snapshots
+   shadow:format = @GMT-%Y.%m.%d-%H.%M.%S
+   shadow:localtime = no
+   shadow:sort = desc
+   shadow:fixinodes = yes
+{added}[global]
+# End of {name}.
+"""
+"""A section as release 0.3.0 wrote it, with the lines that an administrator has `added`."""
 needs_samba = pytest.mark.skipif(
     not (SMBD and shutil.which("smbclient") and os.geteuid() == 0),
     reason="needs root and Samba: apt-get install samba samba-vfs-modules smbclient",

@@ -3,20 +3,26 @@
 Samba keys its locks by device and inode number. It derives the device from `fsname`, which these mounts have in common.
 A file's number is a hash of its name and of its folder's number. A renamed file must keep its number, because it may be
 locked, so the mounts record each rename in a common table. The table lies in /run, since no lock outlasts a reboot.
+Beside it each mount has a socket, on which it hears of renames, because the kernel caches a number for a second.
 """
 
 from __future__ import annotations
 
+import asyncio
 import fcntl
 import hashlib
 import logging
 import secrets
+import socket
 import sqlite3
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from ralnode.api import LocalError
+from ralnode.api.filenames import unescape_name
+from ralnode.api.paths import PATH_BYTES_MAX
 from ralnode_command_mount.client.inodes import Inode, Inodes
 from ralnode_command_mount.messages import Entry
 
@@ -32,8 +38,12 @@ class FileNumbers:
 
     def __init__(self, table: Path) -> None:
         self.fsname = f"ralnode-smb-{table.stem}"
+        self._address = table.with_suffix("") / secrets.token_hex(4)
+        self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
         try:
             table.parent.mkdir(0o700, parents=True, exist_ok=True)
+            self._address.parent.mkdir(0o700, exist_ok=True)
+            self._socket.bind(str(self._address))
             with table.with_suffix(".lock").open("w") as lock:
                 fcntl.flock(lock, fcntl.LOCK_EX)  # SQLite does not wait when two mounts change the journal mode at once
                 self._table = sqlite3.connect(table)
@@ -54,8 +64,29 @@ class FileNumbers:
         try:
             with self._table:
                 self._table.executemany("REPLACE INTO numbers VALUES (?, ?)", rows)
-        except sqlite3.Error as error:
+            for address in set(self._address.parent.iterdir()) - {self._address}:
+                self._tell(address, numbers)
+        except (OSError, sqlite3.Error) as error:
             log.warning("an SMB lock on %s may not hold: %s", " or ".join(numbers), error)
+
+    def listen(self, on_change: Callable[[str], None]) -> None:
+        """Have the running event loop call `on_change` with each path that another mount gives a new number."""
+
+        def receive() -> None:
+            with suppress(BlockingIOError):
+                while True:
+                    on_change(self._socket.recv(PATH_BYTES_MAX).decode(errors="replace"))
+
+        asyncio.get_running_loop().add_reader(self._socket, receive)
+
+    def _tell(self, address: Path, paths: Iterable[str]) -> None:
+        try:
+            for path in paths:
+                self._socket.sendto(path.lstrip("/").encode(), str(address))
+        except (ConnectionRefusedError, FileNotFoundError):  # that mount has ended
+            address.unlink(missing_ok=True)
+        except BlockingIOError:  # that mount is busy, and finds the new numbers when its cache expires
+            return
 
     def _walk(self, path: str) -> tuple[int, int]:
         """Return a path's key in the table, and its number."""
@@ -75,6 +106,15 @@ class NumberedInodes(Inodes):
         self._numbers = numbers
         self._folder = folder
         self.top.ino = numbers.number_of(folder)
+        numbers.listen(self._drop_cached_name)
+
+    def _drop_cached_name(self, path: str) -> None:
+        prefix = f"{self._folder}/".lstrip("/")
+        inode = self.top if path.startswith(prefix) else None
+        for name in path.removeprefix(prefix).split("/"):
+            inode = inode and (inode.children or {}).get(name)
+        if inode and inode.parent:
+            self._invalidate(inode.parent.id, unescape_name(inode.entry.name))
 
     def ino_for(self, parent: Inode, name: str) -> int:
         path = f"{self._folder}/{parent.path(name)}"
