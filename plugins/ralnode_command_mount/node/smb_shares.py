@@ -7,16 +7,24 @@ from typing import Final
 from ralnode.access.shares import report_shares, shares_in
 from ralnode.access.smb_passwords import SmbPasswords, trusted_machines
 from ralnode.api import NodeCommand, UsageError
+from ralnode.api.paths import check_path
 from ralnode.internal.extension import NodeAccess
 from ralnode_command_mount.smb.messages import SharedFolders, SharesParams
-from ralnode_command_mount.smb.share import covers
+from ralnode_command_mount.smb.share import check_name, covers
 
 
 async def smb_shares(node: NodeAccess, params: SharesParams) -> SharedFolders:
     """Record this node's shares, and return the folders that they should serve now."""
-    if params.added.keys() != params.served.keys():
-        raise UsageError("`added` and `served` must name the same shares. Nothing was changed")
-    folders = await report_shares(node.namespace, node.identity.id, params.added, params.served)
+    for share in params.shares:
+        check_name(share.name)
+        try:
+            for folder in filter(None, (share.first_folder, share.folder)):
+                check_path(folder)
+        except ValueError as error:
+            raise UsageError(f"the share {share.name!r} has no valid folder: {error}. Nothing was changed") from None
+    added = {share.name: share.first_folder for share in params.shares}
+    served = {share.name: share.folder for share in params.shares}
+    folders = await report_shares(node.namespace, node.identity.id, added, served)
     shares, passwords = await node.namespace.read(lambda txn: (shares_in(txn.table), SmbPasswords.read(txn)))
     shared = [(share.node, share.folder) for share in shares.values()] + [(each, "") for each in passwords.public_keys]
     others = {each.hex(): name for each, name in trusted_machines(node.engine).items() if each != node.identity.id}

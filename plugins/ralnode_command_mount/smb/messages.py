@@ -7,9 +7,15 @@ from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
+class ReportedShare:
+    name: str
+    first_folder: str
+    folder: str
+
+
+@dataclass(frozen=True, slots=True)
 class SharesParams:
-    added: Mapping[str, str]
-    served: Mapping[str, str]
+    shares: tuple[ReportedShare, ...]
 
 
 @dataclass(frozen=True, slots=True)

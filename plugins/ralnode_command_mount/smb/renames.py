@@ -10,7 +10,7 @@ from typing import Final
 from ralnode.api import OccupiedError, PeerError, RalnodeError
 from ralnode.api.paths import check_path
 from ralnode_command_mount.smb import machine, node_requests, units
-from ralnode_command_mount.smb.messages import SharedFolders, SharesParams
+from ralnode_command_mount.smb.messages import ReportedShare, SharedFolders, SharesParams
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.share import Share
 
@@ -48,10 +48,8 @@ def _shares_of(places: Places, socket: Path) -> list[Share]:
 
 
 def _report(shares: list[Share], socket: Path, seconds_max: float) -> SharedFolders:
-    params = SharesParams(
-        added={share.name: share.first_folder or share.folder for share in shares},
-        served={share.name: share.folder for share in shares},
-    )
+    reported = (ReportedShare(share.name, share.first_folder or share.folder, share.folder) for share in shares)
+    params = SharesParams(tuple(reported))
     return node_requests.ask(socket, SharedFolders, "smb_shares", asdict(params), seconds_max) or _NO_ANSWER
 
 

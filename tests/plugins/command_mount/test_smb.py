@@ -11,13 +11,15 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from smb_hosts import describe_host, make_host, unit_command, write_program
+from smb_hosts import RELEASED_SECTION, describe_host, make_host, unit_command, write_program
 
+from ralnode.api import PeerError
 from ralnode.cli.main import main
 from ralnode.core.plugins.finder import Where
 from ralnode.core.plugins.host import load as load_plugins
 from ralnode.internal.layout import Layout
-from ralnode_command_mount.smb import command, configuration, node_requests, samba
+from ralnode_command_mount.smb import command, configuration, node_requests, renames, samba, sharing
+from ralnode_command_mount.smb.messages import SharedFolders
 from ralnode_command_mount.smb.share import Share, default_name
 from ralnode_command_mount.smb.units import installed_shares
 
@@ -120,6 +122,9 @@ def test_a_folder_with_any_name_stays_text(places, folder):
             (["a", f"--name={name}"], USER, "cannot be called")
             for name in ("", "a]", "%U", "a\nb", "Glo bal", "a" * 81)
         ),
+        (["a", "--time-machine"], USER, "give --quota"),
+        (["a", "--time-machine", "--quota=none"], USER, "give --quota"),
+        (["a", "--quota=1GB"], USER, "needs --time-machine"),
         (["homes"], USER, "meaning for Samba"),
         (["oldmusic"], USER, "already"),
         ([USER], USER, "would hide the home folder"),
@@ -153,7 +158,9 @@ def test_a_failure_changes_nothing(places, program, script, reason, capsys):
     assert describe_host(places) == before
 
 
-@pytest.mark.parametrize("arguments", [["add", "photos", "--user", USER], ["remove", "--all"]])
+@pytest.mark.parametrize(
+    "arguments", [["add", "photos", "--user", USER], ["remove", "--all"], ["enable"], ["disable"], ["helper"]]
+)
 def test_only_root_changes_shares(tmp_path, monkeypatch, arguments, capsys):
     make_host(tmp_path, monkeypatch)
     monkeypatch.setattr(command, "os", SimpleNamespace(geteuid=lambda: 1000))
@@ -226,3 +233,30 @@ def test_an_upgrade_mends_the_unit_of_a_share_once_and_keeps_changes(places):
     text = unit.read_text()
     assert [text.count(each) for each in ("\nAfter=", "Before=smbd", "NotifyAccess=all", "Nice=7")] == [0, 1, 1, 1]
     assert command.installed_shares(places) == [share]
+
+
+def test_an_upgrade_adds_options_to_a_released_section_and_keeps_the_administrators_lines(places, monkeypatch):
+    assert add("photos") == 0
+    old = RELEASED_SECTION.format(name="photos", user=USER, added="hosts allow = 10.\nOpLocks=yes\n")
+    places.shares_config.write_text(old.replace("catia fruit", "recycle \\\n fruit"))
+    assert main(["smb", "mend"]) == 0
+    new = places.shares_config.read_text()
+    assert all(line in new for line in old.split("\n") if "vfs objects" not in line)
+    assert "= shadow_copy2 recycle fruit streams_xattr fileid glusterfs_fuse\n" in new
+    assert "level2 oplocks = no" in new and "  oplocks" not in new and "encoding" not in new
+    assert main(["smb", "mend"]) == 0 and places.shares_config.read_text() == new
+    monkeypatch.setattr(samba, "has_lookup_module", lambda: False)
+    sharing.drop_missing_module(places)
+    assert places.shares_config.read_text() == new.replace(" glusterfs_fuse", "")
+
+
+@pytest.mark.parametrize("bad", ["", "home", "home/..", "home/a\nExecStart=b"])
+def test_a_share_follows_only_what_can_be_a_rename(places, monkeypatch, bad):
+    assert add("home/a") == add("home/b") == 0
+    folders = {"a": bad, "b": 'home/50% "b" $HOME'}
+    monkeypatch.setattr(node_requests, "ask", lambda *_: SharedFolders(folders, {}))
+    with pytest.raises(PeerError):
+        renames.follow(places)
+    kept, moved = installed_shares(places)
+    assert (kept.folder, moved.folder, moved.first_folder) == ("home/a", folders["b"], "home/b")
+    assert f"--folder={folders['b']}" in unit_command(places.unit(moved))
