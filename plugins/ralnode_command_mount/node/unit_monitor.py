@@ -1,4 +1,4 @@
-"""Reports the enabled mounts of this node that are down, and their stray files.
+"""Reports the enabled mounts of this node that are down, their stray files, and closed SMB shares.
 
 The monitor asks systemd, because a mount that has never started cannot report itself, and because the node's sandbox
 hides some mounts from it.
@@ -14,12 +14,14 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api import ConfigError, LocalError
-from ralnode.api.problems import MOUNT_DOWN, STRAY_FILES, Problem
+from ralnode.api.problems import MOUNT_DOWN, SMB_CLOSED, STRAY_FILES, Problem
 from ralnode.control.protocol.socket_path import node_socket
 from ralnode.internal.extension import NodeAccess
 from ralnode.internal.mount_units import MountUnit, enabled_mounts
 from ralnode.localfs.walk import text_of
 from ralnode_command_mount.guard import stray_folders
+from ralnode_command_mount.smb.places import Places
+from ralnode_command_mount.smb.state import read_report
 
 _POLL_SECONDS: Final = 10.0
 GRACE_SECONDS: Final = 30.0
@@ -32,6 +34,7 @@ class UnitMonitor:
     def __init__(self) -> None:
         self.problems: list[Problem] = []
         self._down_since: dict[str, float] = {}
+        self._was_smb_closed = False
 
     async def run(self, node: NodeAccess) -> None:
         """Look at the units until cancelled. While systemd does not answer, the last result stays."""
@@ -43,22 +46,38 @@ class UnitMonitor:
         while True:
             await asyncio.sleep(_POLL_SECONDS)
             try:
-                self.update(*await asyncio.to_thread(_survey, socket), time.monotonic())
+                units, strays = await asyncio.to_thread(_survey, socket)
+                smb_fault = await asyncio.to_thread(find_smb_fault, Places(), units)
+                self.update(units, strays, time.monotonic(), smb_fault)
             except (LocalError, OSError) as error:
                 if not has_warned:
                     node.log_event("warning", f"a mount that is down may go unreported: {error}")
                 has_warned = True
 
-    def update(self, units: Sequence[MountUnit], strays: Sequence[Path], now_seconds: float) -> None:
-        """Work out the problems from the enabled units, and from the folders with stray files."""
+    def update(
+        self, units: Sequence[MountUnit], strays: Sequence[Path], now_seconds: float, smb_fault: str = ""
+    ) -> None:
+        """Work out the problems from the enabled units, the folders with stray files, and `find_smb_fault`."""
         down = [unit for unit in units if not unit.is_up]
         self._down_since = {unit.name: self._down_since.get(unit.name, now_seconds) for unit in down}
         overdue = [unit for unit in down if now_seconds - self._down_since[unit.name] >= GRACE_SECONDS]
         names = {
             MOUNT_DOWN: [f"{unit.name} at {unit.mount_point}" for unit in overdue],
             STRAY_FILES: [text_of(str(folder)) for folder in strays],
+            SMB_CLOSED: [smb_fault] if smb_fault and self._was_smb_closed else [],  # one look may meet a restart
         }
+        self._was_smb_closed = bool(smb_fault)
         self.problems = [Problem(kind, len(found), ", ".join(found)) for kind, found in names.items() if found]
+
+
+def find_smb_fault(places: Places, units: Sequence[MountUnit]) -> str:
+    """Return why the SMB shares of the pool's users are closed, or "" if they are open or not among these units."""
+    if not any(unit.name == places.pool_unit.name for unit in units):
+        return ""
+    try:
+        return read_report(places).closed_because
+    except LocalError as error:
+        return str(error)
 
 
 def _survey(socket: Path) -> tuple[list[MountUnit], list[Path]]:

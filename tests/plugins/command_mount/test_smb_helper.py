@@ -1,0 +1,111 @@
+"""The root helper takes nothing on trust from the node. test_smb_users.py runs it with a real Samba."""
+
+import pwd
+from dataclasses import replace
+
+import pytest
+
+from ralnode.access import nt_hashes
+from ralnode.api import ConfigError, OccupiedError, PeerError
+from ralnode.internal.mount_units import MountUnit
+from ralnode_command_mount.node.unit_monitor import UnitMonitor, find_smb_fault
+from ralnode_command_mount.smb import accounts, samba, user_shares
+from ralnode_command_mount.smb.places import Places
+from ralnode_command_mount.smb.state import Report, write_report
+from ralnode_command_mount.smb.user_plan import make_plan
+from ralnode_command_mount.smb_accounts.messages import SmbAccount
+
+KEY = nt_hashes.new_private_key()
+
+
+def user(name="teen", user_id="a" * 16, read=(), write=("family",)):
+    sealed = nt_hashes.seal(nt_hashes.public_key_of(KEY), "a password", user_id, "digest")
+    return SmbAccount(user_id, name, False, read, write, "digest", sealed)
+
+
+def plan_for(*users, earlier=None):
+    others = {"other_users": ["Otto"], "other_shares": ["homes", "Old Music"]}
+    return make_plan(users, KEY, **others, earlier_folders=earlier or {})
+
+
+@pytest.mark.parametrize(
+    "bad",
+    [
+        *(user(name, "b" * 16) for name in ("*", "@staff", 'a"\nroot = b', "", "otto", "teen", "ralnode-smb")),
+        *(user("other", user_id) for user_id in ("a" * 16, "b" * 16 + "\n", "0:0", "")),
+        replace(user("other"), id="b" * 16),
+        replace(user("other", "b" * 16), password_digest="of a newer password"),
+        replace(user("other", "b" * 16), sealed_hash="not hexadecimal"),
+    ],
+)
+def test_a_bad_user_is_named_and_left_out_and_the_others_stay(bad):
+    plan = plan_for(user(), bad)
+    assert plan.logins == plan_for(user()).logins != () and len(plan.notes) == 1
+
+
+@pytest.mark.parametrize(
+    "folder",
+    ["%U", "a\nroot preexec = b", "a\\", "a ", "a  b", 'a"', "..", "/etc", "a//b", ".snapshots", "a/@GMT-1", "\ud800"],
+)
+def test_a_folder_that_samba_would_misread_gets_no_share(folder):
+    plan = plan_for(user(read=(folder,)))
+    assert plan.folders == {"family": "family"} and len(plan.notes) == 1
+
+
+def test_an_endless_list_of_users_is_refused():
+    with pytest.raises(PeerError):
+        plan_for(*[user()] * 1000)
+
+
+def test_a_right_covers_subfolders_but_not_longer_names():
+    plan = plan_for(user(read=("home",), write=("home/teen",)))
+    rights = [(len(plan.readers(each)), len(plan.writers(each))) for each in ("", "home/teen/a", "home/teen2", "home2")]
+    assert rights == [(0, 0), (1, 1), (1, 0), (0, 0)]
+
+
+def test_sessions_outlast_only_a_change_that_takes_nothing_away():
+    (before,) = plan_for(user()).logins
+    changed = (user(), user(write=("",)), user(read=("family",), write=()), user(write=("family/a",)))
+    assert [plan_for(each).logins[0].keeps_all_of(before) for each in changed] == [True, True, False, False]
+    assert not replace(before, password_digest="new").keeps_all_of(before)
+
+
+def test_a_share_keeps_its_name_and_takes_no_name_that_samba_uses():
+    folders = ("a/photos", "b/photos", "global", "oldmusic", "home/otto")
+    assert plan_for(user(write=folders), earlier={"photos": "b/photos"}).folders == dict(
+        zip(("a-photos", "photos", "pool-global", "pool-oldmusic", "home-otto"), folders, strict=True)
+    )
+
+
+def test_an_account_that_somebody_else_has_made_is_neither_used_nor_deleted(monkeypatch):
+    foreign = pwd.struct_passwd((f"ralnode-smb-{'a' * 16}", "x", 1000, 1000, "Anna", "/home/anna", "/bin/sh"))
+    monkeypatch.setattr(pwd, "getpwnam", lambda _name: foreign)
+    monkeypatch.setattr(pwd, "getpwall", lambda: [foreign])
+    monkeypatch.setattr(samba, "run", lambda *words: pytest.fail(f"it ran {words}"))
+    with pytest.raises(OccupiedError):
+        accounts.create(foreign.pw_name)
+    accounts.delete(foreign.pw_name)
+    assert not accounts.user_accounts()
+
+
+@pytest.mark.parametrize("settings", [{"username map": "/etc/samba/users"}, {"security": "ADS"}])
+def test_a_samba_with_its_own_mapping_of_names_is_refused(tmp_path, monkeypatch, settings):
+    monkeypatch.setattr(samba, "read_sections", lambda *_: {"global": settings})
+    with pytest.raises(ConfigError):
+        user_shares.other_sections(Places(tmp_path))
+
+
+def test_the_status_reports_shares_that_stay_closed(tmp_path):
+    places, monitor = Places(tmp_path), UnitMonitor()
+    units = [MountUnit(places.pool_unit.name, places.pool_mount_point, tmp_path, is_up=True, is_outdated=False)]
+
+    def look():
+        monitor.update(units, [], 0, find_smb_fault(places, units))
+        return [problem.text for problem in monitor.problems]
+
+    assert not find_smb_fault(places, [])
+    assert (look(), look()) == ([], ["ralnode-smb-root-helper is not running"])
+    write_report(places, Report("pdbedit failed"), tmp_path)
+    assert look() == ["pdbedit failed"]
+    write_report(places, Report(), tmp_path)
+    assert look() == []
