@@ -8,6 +8,8 @@ The script repeats an upload until it gets an answer, perhaps from another machi
     id          a random name for the file's upload; see `upload_attempts.py`
     since_ms    the value from the first answer of the GET; see `Content.since_ms`
     base        the folder that the page shows, which an upload never creates again once it is gone
+
+If an admin has renamed `base`, the GET answers only `renamed_to`, and the script continues in that folder.
 """
 
 from __future__ import annotations
@@ -25,6 +27,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from ralnode.api import (
+    ChangedError,
     Content,
     Item,
     NodeApi,
@@ -109,7 +112,9 @@ class UploadViews(Views):
         if query.get("watch") == "yes":
             return as_json({"state": self._attempts.state_of(person, upload_id)})
         async with self._attempts.begin(person, upload_id):
-            content = await _locate(request, _content(query))
+            if (base := _base(request)) and (renamed := await _renamed_path(request, base)) != base:
+                return as_json({"renamed_to": renamed})
+            content = await _with_needed_folder(request, _content(query))
             progress = await self._progress(request, content) if content.size_bytes >= _CHECKED_BYTES_MIN else {}
             return as_json(
                 {**progress, "since_ms": await _last_change_ms(request, content), "instance": self._instance}
@@ -142,7 +147,7 @@ class UploadViews(Views):
             pieces = _pieces(request, attempt)
             try:
                 asked = _content({"size": str(_number(query, "offset", 0) + int(length)), **query})
-                content = await _locate(request, asked)
+                content = await _with_needed_folder(request, asked)
                 answer = await self._add(request, attempt, content, pieces)
             except RalnodeError as error:
                 if not await _drain(pieces) and content is not None and isinstance(error, StorageFullError):
@@ -239,7 +244,7 @@ class UploadViews(Views):
             _check_allowed(request.state.who, content, await self._stat_or_none(request, _path(content)))
             if request.state.who.only_adds:  # another file may take the name during the upload
                 content = content._replace(keeps_both=True)
-            added = await node_of(request).add(content, _while_in_place(request, attempt, content, pieces))
+            added = await node_of(request).add(content, pieces)
         finally:
             self._slots.leave(ticket)
         node_of(request).note(
@@ -265,27 +270,30 @@ async def _await_slot(attempt: Attempt, admitted: asyncio.Event) -> None:
     attempt.state = "running"
 
 
-async def _locate(request: Request, content: Content) -> Content:
-    """Return the upload with the folder that it goes into now. Raises RefusedError if the page's folder is gone."""
-    base, tree = escape_typed(request.query_params.get("base", "").strip("/")), node_of(request).tree
+def _base(request: Request) -> str:
+    base = escape_typed(request.query_params.get("base", "").strip("/"))
+    if base and request.state.who.only_adds:
+        raise ForbiddenError("a key that only adds cannot use base. Nothing was stored")
+    return base
+
+
+async def _renamed_path(request: Request, path: str) -> str:
+    return str((await node_of(request).command("renamed_path", {"path": path}))["path"])
+
+
+async def _with_needed_folder(request: Request, content: Content) -> Content:
+    """Tie an upload to the folder that the page shows. Raises RefusedError if that folder is gone."""
+    base, tree = _base(request), node_of(request).tree
     if not base:
         return content
     if not request.state.who.grant.may_read(base):
-        raise ForbiddenError(f"the folder {base} was renamed, or you may no longer write to it. Nothing was stored")
-    if not await tree.is_folder(await tree.resolve(base)):
-        raise RefusedError(_GONE.format(base))
-    return content
-
-
-async def _while_in_place(
-    request: Request, attempt: Attempt, content: Content, pieces: AsyncIterator[bytes]
-) -> AsyncIterator[bytes]:
-    """Yield an upload's content, and then make sure that its folder has not moved meanwhile."""
-    async for piece in pieces:
-        yield piece
-    if await _locate(request, content) != content:
-        attempt.is_interrupted = True
-        raise RefusedError("the folder was renamed during the upload. Nothing was stored; send the file again")
+        raise ForbiddenError(f"you no longer have access to the folder {base}. Nothing was stored")
+    with suppress(NotFoundError):
+        return content._replace(needed_folder=(await tree.stat(await tree.resolve(base))).path)
+    # A user's own folder is shown as empty after an admin has deleted it, and the next upload creates it.
+    if base in request.state.who.grant.write and await _renamed_path(request, base) == base:
+        return content
+    raise ChangedError(_GONE.format(base))
 
 
 async def _last_change_ms(request: Request, content: Content) -> int:

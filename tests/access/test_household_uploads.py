@@ -7,6 +7,7 @@ from urllib.parse import urlencode
 import pytest
 from waits import until
 
+from ralnode.api import UnavailableError
 from ralnode_ui_web import upload_slots, upload_views
 from ralnode_ui_web.upload_slots import UploadSlots
 
@@ -177,3 +178,24 @@ async def test_an_upload_learns_nothing_about_a_folder_that_it_may_not_read(hous
         for base in ("private", "missing", ""):
             upload = Upload(client, base=base, folder="private", since_ms=0)
             assert ((await upload.ask()).status, (await upload.send()).status) == (403, 403)
+
+
+async def test_an_upload_is_told_the_new_name_of_its_folder(house, ann):
+    admin = await house.add_user("parent", admin=True)
+    async with Upload(ann).stalled() as finish, Upload(admin).stalled() as finish_as_admin:
+        await house.run("mv", old="family", new="home", with_rights=True)
+        assert "201 Created" not in await finish() + await finish_as_admin()
+    for client in (ann, admin):
+        assert (await Upload(client).ask()).json == {"renamed_to": "home"}
+    assert not await house.tree.is_folder("family")
+    assert (await Upload(await house.add_user("bob", write=["own"])).ask()).status == 403
+
+
+async def test_a_stored_file_that_cannot_be_read_is_asked_for_again(house, ann, monkeypatch):
+    async def fail(_node, _reference):
+        raise UnavailableError("its only machine is off")
+
+    await (upload := Upload(ann, data=bytes(2_000_000))).send()
+    assert (await upload.ask()).json["is_there"]
+    monkeypatch.setattr(type(house.node.api), "open", fail)
+    assert not (await upload.ask()).json["is_there"]

@@ -131,6 +131,26 @@ def test_uploads_wait_for_a_new_sign_in_and_name_a_file_that_has_gone(person, tm
     page.get_by_text("1 added, 1 failed").wait_for()
 
 
+def test_uploads_follow_an_admins_rename_of_their_folder(person, cluster, tmp_path):
+    page, paths = person("family", PHONE), photos(tmp_path, 40, 300_000)
+    renamed = []
+
+    def rename_before_the_tenth_file(route):
+        if route.request.method == "PUT" and not renamed:
+            renamed.append(
+                cluster.first.client.command("mv", {"old": "family", "new": "Our #1 home", "with_rights": True})
+            )
+        route.continue_()
+
+    page.route(lambda url: "/actions/upload" in url and paths[9].name in url, rename_before_the_tenth_file)
+    page.set_input_files("#add-files", paths)
+    page.locator(".uploads .done", has_text="40 added").wait_for(timeout=FAILOVER_MS)
+    page.screenshot(path=tmp_path / "renamed.png")
+    page.click(".uploads a:text('Our #1 home')")
+    wait_for(lambda: page.locator("#list .file").count() == 40)
+    assert "family" not in [entry["name"] for entry in cluster.status()["entries"]]
+
+
 def test_five_people_upload_200_photos_each(person, tmp_path):
     chosen = {person(f"user{number}"): photos(tmp_path / str(number), 200, 20_000) for number in range(5)}
     for page, paths in chosen.items():
@@ -161,6 +181,8 @@ def test_a_stalled_upload_continues_and_starts_again_if_its_checkpoint_is_gone(p
 def test_uploads_finish_on_another_machine_after_an_answer_was_lost(person, address, cluster, tmp_path):
     page, paths, answers = person("cy"), photos(tmp_path, 12, 2_500_000), []
     successor = cluster.demo.nodes[2]
+    (cookie,) = page.context.cookies()  # its name has the node's port, which real machines have in common
+    page.context.add_cookies([{**cookie, "name": f"ralnode-{successor.ports.page}"}])
     wait_for(lambda: "/sign-in" not in page.request.get(f"http://127.0.0.1:{successor.ports.page}/files").url)
 
     def is_sixth_answer(data):

@@ -21,6 +21,7 @@
   const arrived = new Set();
   const total = { files: 0, done: 0, renamed: 0, bytes: 0, sent: 0, startedAt: 0 };
   let busy = 0;
+  let base = here; // the path of this page's folder, which an admin may rename
   let instance = ""; // identifies the node's process that answered last
 
   // --- the list ---
@@ -53,6 +54,7 @@
   const summed = make("span", "");
   const whole = bar(1, "progress of all files");
   const retryAll = button("Retry all", "Retry all", () => retry([...failures]));
+  const renameNote = make("li", "");
   summary.append(summed);
 
   const showInSummary = (element, isShown) => {
@@ -152,8 +154,10 @@
   // Sends a request without a time limit, since a slot or a disk may take long. A machine that was switched off never closes the
   // connection, so the request is abandoned once the machine at this address no longer confirms it.
   const ask = async (upload, method, offset = 0) => {
-    const { id, file, folder, replace, since } = upload;
-    const query = { id, name: file.name, size: file.size, mtime_ms: Math.max(0, file.lastModified), folder, base: here, replace, offset };
+    const { id, file, replace, since } = upload;
+    const folder = upload.base + upload.folder.slice(here.length);
+    const mtime_ms = Math.max(0, file.lastModified);
+    const query = { id, name: file.name, size: file.size, mtime_ms, folder, base: upload.base, replace, offset };
     if (since !== undefined) query.since_ms = since;
     const body = method === "PUT" ? file.slice(offset) : null;
     const missesMax = body ? 3 : 1; // abandoning a body loses everything after its last checkpoint
@@ -178,10 +182,24 @@
     return { ...await answer, wasQueued, wasAbandoned: misses >= missesMax };
   };
 
+  const followRename = (path) => {
+    base = path;
+    const href = form.dataset.filesUrl + path.split("/").map(encodeURIComponent).join("/");
+    const text = make("span", "This folder was renamed. Your files go to ");
+    text.append(Object.assign(make("a", path), { href }), ".");
+    renameNote.replaceChildren(text);
+    list.append(renameNote);
+  };
+
   // Asks where to continue, and sends the rest.
   const attempt = async (upload) => {
+    upload.base = base;
     const found = await ask(upload, "GET");
     if (!found.isOk) return { ...found, isUnreachable: !found.error && [0, 502, 503, 504].includes(found.status) };
+    if (found.renamed_to) {
+      followRename(found.renamed_to);
+      return attempt(upload);
+    }
     noteInstance(found.instance);
     upload.since ??= found.since_ms ?? 0;
     if (found.is_there) return found;
@@ -205,6 +223,7 @@
   // Repeats an upload until it has arrived or is refused. Returns a `problem`, or a `note` if the file got another name.
   const bring = async (upload) => {
     if (upload.entry) return { problem: "this cannot be read on your device" };
+    let refusals = 0;
     for (upload.setbacks = 0; ; await pause(RETRY_SECONDS * Math.max(1, upload.setbacks))) {
       const answer = await attempt(upload);
       const { status } = answer;
@@ -218,7 +237,8 @@
         showPause(upload, NO_CONNECTION);
       } else if (!(answer.wasQueued && [0, 503].includes(status))) {
         const isTemporary = answer.mayRetry || upload.distrustsCheckpoint || [0, 408, 429, 500, 502, 503, 504].includes(status);
-        if (!isTemporary || ++upload.setbacks === SETBACKS_MAX) return { problem: reasonOf(answer) };
+        const mayBeRename = (status === 403 || answer.class === "ChangedError") && !refusals++; // the next attempt will tell
+        if (!(isTemporary || mayBeRename) || ++upload.setbacks === SETBACKS_MAX) return { problem: reasonOf(answer) };
         showPause(upload, `${sentence(reasonOf(answer))} Trying again.`);
       }
     }
@@ -289,7 +309,7 @@
     }
     if (!busy) {
       Object.assign(total, { files: failures.size, done: 0, renamed: 0 });
-      list.replaceChildren(...[...failures].map((upload) => upload.line));
+      list.replaceChildren(...(base === here ? [] : [renameNote]), ...[...failures].map((upload) => upload.line));
       arrived.clear();
     }
     append(found);
