@@ -20,12 +20,13 @@ from chaos.household.doors import Reason
 from chaos.household.story import PHASES
 from mounts import needs_fuse
 from releases import V0_3
+from smb_hosts import needs_samba
 
 SEED = int(os.environ.get("RALNODE_HOUSEHOLD_SEED", "0"))
 MINUTES = float(os.environ.get("RALNODE_HOUSEHOLD_MINUTES", "0"))
 RELEASE = os.environ.get("RALNODE_HOUSEHOLD_RELEASE", "")
 
-pytestmark = [pytest.mark.slow, pytest.mark.needs_plugin("watch"), needs_fuse]
+pytestmark = [pytest.mark.slow, pytest.mark.needs_plugin("watch"), needs_fuse, needs_samba]
 
 
 @pytest.fixture(autouse=True)
@@ -51,7 +52,7 @@ def check(tally):
     programs = ("logger", "recorder", "database", "random writer")
     audited += ["clips deleted for the quota", *(f"times that the {each}'s bytes were stored" for each in programs)]
     assert [each for each in audited if not tally.audit[each]] == []
-    asked = [f"write through {door}" for door in ("page", "webdav", "s3", "mount", "watcher")]
+    asked = [f"write through {door}" for door in ("page", "webdav", "s3", "smb", "mount", "watcher")]
     asked += [f"refused for {each}" for each in (Reason.QUOTA, Reason.ROOM, Reason.MACHINE_OFF, Reason.RIGHTS)]
     assert [each for each in asked if not tally.requests[each]] == []
 

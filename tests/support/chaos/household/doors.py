@@ -59,12 +59,12 @@ def _exchange(port, method, target, headers, body=b""):
         return answer.headers, content
     text = f"{answer.status} {content.decode(errors='replace')}"
     # A path that a user may not see gets the same answer as a missing one.
-    reasons = {403: Reason.RIGHTS, 404: Reason.RIGHTS, 503: Reason.MACHINE_OFF, 507: _lack_of_space(text)}
+    reasons = dict.fromkeys((401, 403, 404), Reason.RIGHTS) | {503: Reason.MACHINE_OFF, 507: _lack_of_space(text)}
     raise Refusal(reasons.get(answer.status, Reason.OTHER), text)
 
 
 class Page:
-    """A browser. It signs in once for each start of a node."""
+    """A browser. Its sign-in holds on all nodes. With release 0.3.0, it signs in once for each start of a node."""
 
     name = "page"
 
@@ -94,14 +94,19 @@ class Page:
         body = json.dumps(fields).encode()
         self._ask(node, "POST", f"/api/v1/actions/{action}", body, {"content-type": "application/json"})
 
+    def cookie(self, node):
+        """Return the cookie for a node, signing in if necessary. The cookie's name includes the node's port."""
+        port, scope = node.gateway_ports["page"], node.process if node.is_old else "pool"
+        if scope not in self._cookies:
+            headers = {"origin": f"http://127.0.0.1:{port}", "content-type": "application/x-www-form-urlencoded"}
+            answer, _ = _exchange(port, "POST", "/sign-in", headers, self._form)
+            self._cookies[scope] = re.search(rf"ralnode-{port}=([^;]+)", str(answer.get_all("set-cookie")))[1]
+        return f"ralnode-{port}={self._cookies[scope]}"
+
     def _ask(self, node, method, target, body=b"", headers=()):
-        port, process = node.gateway_ports["page"], node.process
-        origin = {"origin": f"http://127.0.0.1:{port}"}
-        if process not in self._cookies:
-            form = {"content-type": "application/x-www-form-urlencoded"}
-            answer, _ = _exchange(port, "POST", "/sign-in", origin | form, self._form)
-            self._cookies[process] = "; ".join(line.partition(";")[0] for line in answer.get_all("set-cookie"))
-        return _exchange(port, method, target, {**origin, **dict(headers), "cookie": self._cookies[process]}, body)[1]
+        port = node.gateway_ports["page"]
+        headers = {"origin": f"http://127.0.0.1:{port}", **dict(headers), "cookie": self.cookie(node)}
+        return _exchange(port, method, target, headers, body)[1]
 
 
 class WebDav:
@@ -220,6 +225,56 @@ def mount_refusal(mount, path, error):
     if words and re.match("SQLITE_(FULL|IOERR|CANTOPEN|CORRUPT)", error):
         reason = Reason.ROOM if "no room" in words else Reason.MACHINE_OFF
     return Refusal(reason, f"{words} {error}")
+
+
+class Smb:
+    """A user's smbclient. It reaches only `node`, on whose `smb_machines.SmbMachine` SMB is enabled."""
+
+    name = "smb"
+
+    def __init__(self, machine, node, user, password):
+        self._machine, self.node, self._user, self._password = machine, node, user, password
+        self._local_file = machine.folder / user
+
+    def write(self, _node, path, content):
+        """Save a file as an office program does: under another name, and then with a rename."""
+        folder = path.rpartition("/")[0]
+        part = f"{folder}/saving.part"
+        self._local_file.write_bytes(content)
+        try:
+            self._run(f"mkdir {{}}; put {self._local_file} {{}}", folder, part)
+            self._run("rename {} {} -f", part, path)
+        except Refusal:
+            with suppress(Refusal):
+                self._run("del {}", part)
+            raise
+
+    def read(self, _node, path):
+        self._run(f"get {{}} {self._local_file}", path)
+        return self._local_file.read_bytes()
+
+    def list(self, _node, path):
+        self._run("ls {}/*", path)
+
+    def delete(self, _node, path):
+        self._run("del {}", path)
+
+    def move(self, _node, path, new):
+        self._run("rename {} {}", path, new)
+
+    def _run(self, commands, *paths):
+        """Run commands in the innermost share that holds the paths. Only the mount's log tells a quota from a full pool."""
+        names = {each["folder"]: each["name"] for each in self._machine.report()["shares"]}
+        top = max((each for each in names if not each or is_within(paths[0], each)), key=len)
+        commands = commands.format(*(path.removeprefix(top).lstrip("/") or "." for path in paths))
+        output = self._machine.smb(names[top], self._user, self._password, commands)
+        if not (status := re.search(r"NT_STATUS_(?!OBJECT_NAME_COLLISION making)(\w+)", output)):
+            return
+        lines = reversed(self._machine.read_logs().splitlines())
+        words = next((line for line in lines if top in line and re.search("quota|room", line)), "")
+        reasons = dict.fromkeys(("ACCESS_DENIED", "LOGON_FAILURE", "BAD_NETWORK_NAME"), Reason.RIGHTS)
+        reasons |= {"DISK_FULL": _lack_of_space(words), "IO_DEVICE_ERROR": Reason.MACHINE_OFF}
+        raise Refusal(reasons.get(status[1], Reason.OTHER), f"{output} {words}")
 
 
 class Watched:

@@ -11,7 +11,7 @@ from itertools import count
 from random import Random
 
 from chaos.auditor import COPIES
-from chaos.household.doors import S3, Mounted, Page, Refusal, Watched, WebDav
+from chaos.household.doors import S3, Mounted, Page, Refusal, Smb, Watched, WebDav
 from chaos.household.referee import Request
 from chaos.ledger import ABSENT, Change, digest_of, is_within
 
@@ -58,7 +58,7 @@ class Member:
         """Return a door that has this verb, and a node. A mount is also used while its node is off."""
         door = self.dice.choice([each for each in self.doors if hasattr(each, verb)])
         answering = [node for node in self.nodes if self.trial.auditor.statuses[node.name]]
-        return door, self.dice.choice(answering or self.nodes)
+        return door, door.node if isinstance(door, Smb) else self.dice.choice(answering or self.nodes)
 
     def files(self, folders, node):
         """Return the changes of the files in these folders that have their copies, and that the node knows."""
@@ -198,6 +198,8 @@ def move_in(trial, mounts):
     def user(name, folders, readable):
         command("user_add", {"name": name, "password": PASSWORD, "write": folders, "read": readable})
         doors = [Page(name, PASSWORD), WebDav(name, PASSWORD), s3(folders, readable, name)]
+        if trial.smb:
+            doors.append(Smb(trial.smb, nodes[0], name, PASSWORD))
         return Member(trial, name, doors, nodes, folders, _USER, readable)
 
     def daemon(mount):
@@ -219,4 +221,7 @@ def move_in(trial, mounts):
         Member(trial, "backup", [s3(["backups"])], nodes, ["backups"], _PROGRAM),
         Member(trial, "scanner", [Watched(trial.auditor)], laptops, ["scans"], {save_new: 1}, is_told_all=True),
     ]
+    for member in members:
+        if isinstance(member.doors[0], Page):
+            member.doors[0].cookie(nodes[0])
     return {member.name: member for member in members}

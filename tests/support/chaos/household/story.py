@@ -7,7 +7,8 @@ happen, so no phase can pass without having occurred. Members act in `house.act`
 from contextlib import suppress
 
 from chaos.auditor import Complaint
-from chaos.household.doors import Reason, Refusal
+from chaos.household.doors import Page, Reason, Refusal, Smb, WebDav
+from chaos.household.members import PASSWORD, Member
 from chaos.household.programs import Logger, Recorder
 from chaos.household.referee import OVERHEAD_BYTES
 
@@ -89,6 +90,35 @@ def a_quota_refuses_and_moves_with_its_folder(house):
     house.act("owner", fill_first)
     house.settle()
     house.act("owner", rename)
+
+
+def a_guests_rights_follow_a_rename_and_end_with_the_guest(house):
+    """One name and password hold for the page, WebDAV and SMB."""
+    if not house.smb:
+        return
+    attic, name = house.attic, f"guest{house.round_number}"
+    old, new = f"papers/visit{house.round_number}", f"papers/holiday{house.round_number}"
+    doors = [Page(name, PASSWORD), WebDav(name, PASSWORD), Smb(house.smb, attic, name, PASSWORD)]
+    guest = Member(house, name, doors, [attic], [], {})
+
+    def write(folder, is_allowed=True):
+        for door in doors:
+            with suppress(Refusal):  # the referee judges the answer
+                guest.write(door, attic, f"{folder}/album/{next(guest.numbers)}", 5_000, is_allowed=is_allowed)
+
+    def shared_folders():
+        return [each["folder"] for each in house.smb.report()["shares"] if name in each["write"]]
+
+    attic.client.command("user_add", {"name": name, "password": PASSWORD, "write": [old]})
+    house.until(lambda: shared_folders() == [old], "a new user gets no share")
+    house.act("owner", lambda _: write(old))
+    house.settle()
+    house.act("owner", lambda owner: owner.move(owner.doors[0], attic, old, new))
+    house.until(lambda: shared_folders() == [new], "the share does not follow its folder")
+    house.act("owner", lambda _: (write(new), write(old, is_allowed=False)))
+    attic.client.command("user_remove", {"name": name})
+    house.until(lambda: not shared_folders(), "a removed user keeps a share")
+    house.act("owner", lambda _: write(new, is_allowed=False))
 
 
 def repair_fills_the_smallest_machine(house):
@@ -188,6 +218,7 @@ PHASES = (
     a_machine_is_killed_during_uploads,
     a_node_is_killed_under_an_open_log,
     the_recorder_meets_its_quota,
+    a_guests_rights_follow_a_rename_and_end_with_the_guest,
     a_quota_refuses_and_moves_with_its_folder,
     repair_fills_the_smallest_machine,
     the_laptop_gets_more_than_it_can_hand_over,

@@ -10,6 +10,7 @@ from itertools import count
 from random import Random
 
 from mounts import Mount
+from smb_machines import SmbMachine
 
 from chaos.auditor import COPIES, Complaint, is_green
 from chaos.clocks import History
@@ -47,6 +48,8 @@ class Household(Trial):
         self._mounts = [Mount(self.attic), Mount(self.laptop)]
         self._history = History(self.nodes, lambda path: any(is_within(path, each) for each in _KEPT_FOLDERS))
         self._is_killed = False
+        self.smb = None
+        """The Samba of `attic`. Release 0.3.0 has none for its users."""
         self.members = {}
         self.programs = []
         """The members that hold files open. There are none on release 0.3.0, which does not keep what it accepts."""
@@ -229,8 +232,12 @@ class Household(Trial):
         self._resources.watch("the node on attic", self.attic.process)
         for mount in self._mounts:
             self._resources.watch(f"the mount on {mount.node.name}", mount.start().process)
+        if not self.attic.is_old:
+            self.smb = SmbMachine(self.attic.socket).__enter__()
+            self.smb.ralnode("smb", "enable")
         self.members = members.move_in(self, self._mounts)
         if not self.attic.is_old:
+            self.smb.wait_for_share("home/teen", "teen")
             self.programs = programs.install(self, *self._mounts)
             self.members |= {each.name: each for each in self.programs}
         for folder in _KEPT_FOLDERS:
@@ -261,12 +268,14 @@ class Household(Trial):
         self.complaints += self._resources.complaints()
         self.complaints += [f"{mount.log} has a traceback" for mount in self._mounts if "Traceback" in mount.read_log()]
         self.complaints += [f"{node.log} has a traceback" for node in self.nodes if "Traceback" in node.read_log()]
+        if self.smb and "Traceback" in self.smb.read_logs():
+            self.complaints.append(f"a unit of SMB has a traceback: {self.smb.read_logs()}")
 
     def kill(self):
         self.is_resting = self._is_killed = True
-        for mount in self._mounts:
+        for each in filter(None, (*self._mounts, self.smb)):
             with suppress(AssertionError):  # `finish` reports a traceback in its log
-                mount.__exit__()
+                each.__exit__()
         for program in self.programs:
             program.kill()
         super().kill()
