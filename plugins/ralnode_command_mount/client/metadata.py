@@ -18,12 +18,11 @@ from ralnode_command_mount.client.editor import Editor
 from ralnode_command_mount.client.files import FileHandlers
 from ralnode_command_mount.client.inodes import CACHE_SECONDS, Inode, Inodes, refusal
 from ralnode_command_mount.client.names import NameHandlers
-from ralnode_command_mount.client.presentation import Presentation
+from ralnode_command_mount.client.presentation import BLOCK_BYTES, Presentation
 from ralnode_command_mount.fuse import abi
 from ralnode_command_mount.fuse.abi import Request
 
 _XATTR_PREFIX: Final = b"user."
-_BLOCK_BYTES: Final = 4096
 _FILES_SHOWN: Final = 1 << 32
 """The number of free inodes that `df -i` shows. Some programs refuse to write where there are none."""
 
@@ -142,8 +141,8 @@ class MetadataHandlers:
             known.clear()
             known |= {"": top, inode.path(): space}
         used_bytes, free_bytes = known.get(inode.path(), known[""])
-        total, free = (used_bytes + free_bytes) // _BLOCK_BYTES, free_bytes // _BLOCK_BYTES
-        sizes = (_BLOCK_BYTES, FILE_NAME_BYTES_MAX, _BLOCK_BYTES)
+        total, free = (used_bytes + free_bytes) // BLOCK_BYTES, free_bytes // BLOCK_BYTES
+        sizes = (BLOCK_BYTES, FILE_NAME_BYTES_MAX, BLOCK_BYTES)
         return abi.STATFS_OUT.pack(total, free, free, _FILES_SHOWN, _FILES_SHOWN, *sizes)
 
 

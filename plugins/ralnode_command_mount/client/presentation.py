@@ -15,6 +15,7 @@ from ralnode_command_mount.messages import LEAF_BYTES, Attributes
 
 SMB_VARIABLE: Final = "MOUNT_FOR_SMB"
 """The variable with which a share's unit sets `is_for_smb`. Unlike an option, earlier releases ignore it."""
+BLOCK_BYTES: Final = 4096
 _PRIVATE_USE: Final = re.compile("[\uf001-\uf027]")
 _SECOND_NS: Final = 1_000_000_000
 
@@ -89,12 +90,10 @@ class Presentation:
         ctime, ctime_rest = divmod(entry.ctime_ns or self.started_ns, _SECOND_NS)
         atime, atime_rest = (mtime, mtime_rest) if inode.atime_ns is None else divmod(inode.atime_ns, _SECOND_NS)
         is_own = inode.parent is None or self.is_for_smb_users
-        # Only a commit counts the holes, and Samba refuses a durable handle if `st_blocks` has changed.
-        hole_bytes = 0 if self.is_for_smb else entry.hole_bytes
         return abi.ATTR.pack(
             inode.ino,
             size_bytes,
-            (max(min(1, size_bytes), size_bytes - hole_bytes) + 511) // 512,  # tar does not read a file with 0 blocks
+            self._sector_count(size_bytes, entry.hole_bytes),
             atime,
             mtime,
             ctime,
@@ -108,6 +107,14 @@ class Presentation:
             attributes.device,
             LEAF_BYTES,
         )
+
+    def _sector_count(self, size_bytes: int, hole_bytes: int) -> int:
+        """Return `st_blocks`. SMB clients expect whole blocks. Holes are not subtracted for them, because only a commit
+        counts those, and Samba refuses a durable handle if this number has changed.
+        """
+        if self.is_for_smb:
+            return -(-size_bytes // BLOCK_BYTES) * (BLOCK_BYTES // 512)
+        return (max(min(1, size_bytes), size_bytes - hole_bytes) + 511) // 512  # tar does not read a file with 0 blocks
 
     def entry_out(self, inode: Inode) -> bytes:
         """Encode the answer to a lookup, and count it: the kernel will forget the inode once for each."""
