@@ -8,9 +8,9 @@ HELIA='node@22 helia@7.1.15 @helia/http@4.0.7 @helia/unixfs multiformats'
 BASIC_PACKAGES='acl binutils ca-certificates gcc git iproute2 libc6-dev libheif1'
 CI_PACKAGES='
     btrfs-progs chromium curl debootstrap default-jdk-headless e2fsprogs exfat-fuse exfatprogs fuse3 jq libfaketime
-    libnss3-tools litmus mergerfs ntfs-3g rclone restic rsync systemd unzip xfsprogs
+    libnss3-tools litmus mergerfs ntfs-3g rclone restic rsync samba samba-vfs-modules smbclient systemd unzip xfsprogs
 '
-RELEASE_PACKAGES='lintian samba samba-vfs-modules smbclient syncthing'
+RELEASE_PACKAGES='lintian syncthing'
 export HOME="${HOME:-$(getent passwd "$(id -u)" | cut -d: -f6)}"
 tools=${RALNODE_INTEROP:-${XDG_CACHE_HOME:-$HOME/.cache}/ralnode-check}
 mkdir -p "$tools/bin"
