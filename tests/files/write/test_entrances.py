@@ -177,6 +177,8 @@ def test_files_get_the_configured_copies_and_no_write_resets_a_setting(case):
 
 def test_an_overwrite_keeps_the_owner_and_the_attributes_of_other_entrances(case):
     kept = {"posix gid": "1234", "posix xattr user.tag": "cmVk", "dav properties": "{}"}
+    kept |= {"large facts": "", "posix xattr user.address": "A" * 4800}
+    case.pool.run(case.node.admin.require_feature("large facts", "this test"))
     dropped = {"colour": "red", "=tag a": "b", "patch of": "x", "mount version": "x"}
     if case.entrance != "mount":  # there the kernel decides who may write, and whether setuid stays
         kept["posix uid"], dropped["posix bits"] = "1234", str(0o6000)

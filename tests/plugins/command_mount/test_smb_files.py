@@ -9,7 +9,7 @@ from itertools import count
 
 import pytest
 import smb_client as smb
-from mount_clients import MIB, a_moment_ago
+from mount_clients import MIB, a_moment_ago, versions
 from mounts import needs_fuse
 from smb_lab import SUITES, samba_tree, smb_lab
 from waits import wait_for
@@ -147,3 +147,13 @@ def test_a_durable_handle_outlasts_a_stalled_connection(lab, folder, offset):
     with lab.connect("backup") as client, client.opened(path, context=(b"DHnC", handle.id)) as again:
         client.write(again, b" and after", offset + 6)
     assert lab.mount.node.run("cat", path)[offset:] == b"before and after"
+
+
+def test_a_save_by_rename_keeps_the_old_version_and_leaves_no_temporary_file_in_the_trash(lab, client, folder):
+    lab.mount.node.add(name := f"{folder}.docx", f"the first text of {name}".encode())
+    client.put("~WRD0001.tmp", f"the second text of {name}".encode())
+    client.rename(name, "~WRL0002.tmp")
+    client.rename("~WRD0001.tmp", name)
+    client.delete("~WRL0002.tmp")
+    assert len({each["size_bytes"] for each in versions(lab.mount.node, name)}) == 2
+    assert b"~WR" not in lab.mount.node.run("ls", "--deleted")

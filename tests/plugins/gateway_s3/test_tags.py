@@ -10,6 +10,7 @@ from botocore.exceptions import ClientError
 from home_nodes import Home, know_each_other
 from waits import until
 
+from ralnode.api import Facts
 from ralnode.testing.tree_contract import write
 
 FILE = {"Bucket": "b", "Key": "k"}
@@ -109,3 +110,13 @@ async def test_tags_and_cors_rules_reach_other_machines_and_go_with_the_bucket(c
         await s3.create_bucket(Bucket="b")
         with pytest.raises(ClientError, match="NoSuchTagSet"):
             await s3.get_bucket_tagging(Bucket="b")
+
+
+async def test_a_file_with_large_extended_attributes_can_be_tagged_and_copied(s3, node) -> None:
+    streams = {"large facts": "", "posix xattr user.address": "A" * 8000}
+    await s3.put_object(**FILE, Body=b"1")
+    await node.tree.set_facts("{Bucket}/{Key}".format(**FILE), Facts(meta=streams))
+    await s3.put_object_tagging(**FILE, **tagging(("a", "1")))
+    await s3.copy_object(Bucket="b", Key="c", CopySource=FILE)
+    assert await tags(s3, "c") == {"a": "1"}
+    assert (await node.tree.stat("b/c")).facts.meta.items() >= streams.items()
