@@ -81,7 +81,7 @@ def mounted(
         with running(arguments, path.parent, variables) as process:
             process.wait_until(lambda: bool(_file_system_type(path)), 0.05)
             path.stat()  # this returns once the file system answers
-            yield Mounted(path, _family(process.process.pid), server_pid)
+            yield Mounted(path, family(process.process.pid), server_pid)
     finally:
         subprocess.run(["fusermount3", "-u", "-z", path], capture_output=True, check=False)
 
@@ -92,7 +92,8 @@ def _file_system_type(path: Path) -> str:
     return next((fields[2] for fields in mounts if fields[1] == str(path)), "")
 
 
-def _family(pid: int) -> list[int]:
+def family(pid: int) -> list[int]:
+    """Return a process and its children."""
     children = []
     for each in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):  # it has ended

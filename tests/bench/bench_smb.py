@@ -1,0 +1,87 @@
+"""Measures the CPU time that SMB takes in a folder of 5,000 files, beside the same Samba on a local folder.
+
+The time is that of smbd, the mount and one node. The requests follow those of Windows and macOS in outline; neither
+system takes part. This needs root, fuse3, and Samba with its module glusterfs_fuse.
+"""
+
+from __future__ import annotations
+
+import os
+import statistics
+import sys
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).parents[1] / "support"))
+
+from mounted import Mounted, family
+from pairs import Figure, has_programs, leave_out, options, report, sized
+from smb_client import CREATE, SmbClient
+from smb_lab import Lab, smb_lab
+
+FILE_COUNT, NEW_COUNT, ROUNDS = sized((5000, 40, 3), (20, 2, 1))
+RATIO_MAX = 2
+
+
+def fill(lab: Lab) -> None:
+    for folder in ("full", *(f"empty{each}" for each in range(ROUNDS))):
+        for top in (lab.local, lab.mount.path):
+            (top / folder).mkdir()
+            (top / folder).chmod(0o777)
+    for number in range(FILE_COUNT):
+        for top in (lab.local, lab.mount.path):
+            (top / "full" / f"IMG_{number:04}.jpg").write_text(str(number))
+
+
+def cpu_ms(lab: Lab, share: str, work: Callable[[SmbClient], object], *, is_mac: bool = False) -> float:
+    with lab.connect(share, is_mac=is_mac) as client:
+        time.sleep(sized(1.5, 0.5))  # the last connection's smbd ends, and the kernel forgets its names
+        pids = [lab.mount.process.pid, *family(lab.samba.process.pid)]
+        return (
+            Mounted(lab.mount.path, pids, lab.mount.node.process.pid).measure(partial(work, client)).cpu_seconds * 1000
+        )
+
+
+def copy_files(folder: str, turn: int, client: SmbClient) -> None:
+    for number in range(NEW_COUNT):
+        client.put(f"{folder}/IMG_{number:04}-{turn}.jpg", os.urandom(50_000), CREATE)
+
+
+def list_all(client: SmbClient) -> None:
+    assert len(client.names("full")) == FILE_COUNT
+
+
+def ratio(what: str, pairs: list[list[float]], bar: float | None) -> Figure:
+    one, other = map(statistics.median, zip(*pairs, strict=True))
+    value = statistics.median(first / second for first, second in pairs)
+    return Figure(what, value, "×", bar, at_least=False, detail=f"CPU {one:.1f} ms against {other:.1f} ms")
+
+
+def measure(lab: Lab, place: str, share: str, bar: float | None) -> list[Figure]:
+    listings = [[cpu_ms(lab, share, list_all, is_mac=is_mac) for is_mac in (True, False)] for _ in range(ROUNDS)]
+    copies = [
+        [cpu_ms(lab, share, partial(copy_files, folder, turn)) / NEW_COUNT for folder in ("full", f"empty{turn}")]
+        for turn in range(ROUNDS)
+    ]
+    return [
+        ratio(f"SMB, {place}: a new file among {FILE_COUNT:,}, against an empty folder", copies, bar),
+        ratio(f"SMB, {place}: a Mac's listing, against that of Windows", listings, bar),
+    ]
+
+
+def main() -> int:
+    options(__doc__).parse_args()
+    figures = []
+    if os.geteuid():
+        leave_out("all figures, since Samba needs root")
+    elif has_programs("smbd", "fusermount3"):
+        with smb_lab() as lab:
+            fill(lab)
+            figures = measure(lab, "pool", "ordinary", RATIO_MAX) + measure(lab, "local disk", "local-ordinary", None)
+    return report(figures)
+
+
+if __name__ == "__main__":
+    raise SystemExit(main())
