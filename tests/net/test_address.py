@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 from lan_nodes import LanNodes, Recipe
+from releases import V0_3, release
 from spawned_node import CURRENT
 from waits import wait_for
 
@@ -23,9 +24,10 @@ PHONE, PRINTER = 4, 5
 class House:
     """A pool with a user, and a phone that keeps looking its name up."""
 
-    def __init__(self, lan, folder, count):
+    def __init__(self, lan, folder, count, last_program=CURRENT):
         self.lan, self.folder = lan, folder
         self.nodes = LanNodes(lan, count, folder, Recipe(CURRENT))
+        self.nodes[count].program = last_program
         self.nodes.start()
         self.nodes.await_whole()
         self.nodes[1].ask("user_add", name="ann", password="correct horse battery", admin=True)
@@ -124,3 +126,31 @@ def test_a_taken_name_is_refused_and_a_later_conflict_raises_an_alarm(make_lan, 
     lan.kill(printer)
     house.await_holder(node)
     node.wait_for(lambda: alarm not in node.ask("status")["sentence"], pause_seconds=0.5)
+
+
+@pytest.mark.release
+def test_a_machine_of_release_0_3_0_stays_in_the_pool_and_is_no_candidate(make_lan, tmp_path):
+    house = House(make_lan(4), tmp_path, 2, last_program=release(V0_3))
+    house.ralnode("address", "set", "home")
+    wait_for(lambda: "cellar cannot take over: it needs a newer ralnode" in house.ralnode("address"))
+    assert "did not reach cellar" in house.ralnode("https", "enable", "cellar", "--yes", code=69)
+    house.await_holder(house.nodes[1])
+    house.nodes.await_whole()
+
+
+@pytest.mark.release
+def test_the_name_has_one_holder_on_a_lan_without_ipv4(make_lan, tmp_path):
+    lan = make_lan(4)
+    for number in (1, 2):
+        script = f"ip -4 addr flush dev eth0 && ip addr add fd77::{number}/64 dev eth0 nodad"
+        assert lan.wait(lan.spawn(number, ["sh", "-c", script])) == 0
+    house = House(lan, tmp_path, 2)
+    house.ralnode("address", "set", "home")
+
+    def holders():
+        return [node for node in house.nodes.all if node.ask("address_candidacy")["held_url"]]
+
+    lan.split([1], [2])
+    wait_for(lambda: len(holders()) == 2)
+    lan.heal()
+    wait_for(lambda: len(holders()) == 1)
