@@ -54,7 +54,7 @@
   const summed = make("span", "");
   const whole = bar(1, "progress of all files");
   const retryAll = button("Retry all", "Retry all", () => retry([...failures]));
-  const renameNote = make("li", "");
+  const renameNote = make("li", "", "new-folder");
   summary.append(summed);
 
   const showInSummary = (element, isShown) => {
