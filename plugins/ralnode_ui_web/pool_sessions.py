@@ -96,14 +96,19 @@ class PoolSessions:
     async def end(self, cookie: str) -> bool:
         """Sign a cookie out. Return False if that holds only on this machine so far; `follow` then keeps trying."""
         name = self._name(cookie)
-        if name not in self._rows:
+        if not name:
             return True
+        if name not in self._rows:
+            with suppress(RalnodeError):  # rows that cannot be read may hold the sign-in
+                await self._read()
+                if name not in self._rows:
+                    return True
         self._close(name)
         with suppress(LocalError):  # the sign-out is then remembered until a restart
             await self._accounts.set_signed_out(self._accounts.signed_out | {name})
         with suppress(RalnodeError):
             await self._store_sign_outs()
-        return name not in self._rows
+        return name not in self._rows and name not in self._accounts.signed_out
 
     async def follow(self, now: float) -> None:
         """Close the sessions that have ended anywhere, and store the sign-outs and uses that the pool lacks."""

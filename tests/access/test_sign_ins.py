@@ -185,3 +185,17 @@ async def test_the_form_keeps_the_name_and_warns_as_the_commands_do(tmp_path):
     assert "unencrypted" in password._format(PageAnswer("http://nas/"), "admin", [], removed=False)
     assert not clear_text_notes("http://127.0.0.1:9080/") and not clear_text_notes("https://nas/")
     assert "WebDAV" in clear_text_notes("https://nas/", opens_webdav=True)[0]
+
+
+async def test_a_sign_out_holds_although_the_rows_could_not_be_read(tmp_path, monkeypatch):
+    async def fail(_owner):
+        raise UnavailableError("the disk has stalled")
+
+    home = Home(tmp_path)
+    async with household(home) as house:
+        (cookie,) = (await house.add_user("teen", write=["own"])).cookies.values()
+    async with household(home) as house:
+        with monkeypatch.context() as patch:
+            patch.setattr(house.node.api, "pool_settings", fail)
+            await browser_with(house, cookie).post("/sign-out")
+        assert not await admits(house, cookie)
