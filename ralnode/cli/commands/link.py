@@ -73,7 +73,7 @@ def _format_added(answer: NewLinkAnswer) -> RenderableType:
     """Print the notes about a new link to standard error, and return only its URL, which scripts read."""
     until = _format_time(answer.expires_unix_ms)
     notice = f"This link opens {answer.path} as it is now, until {until}. To revoke it: ralnode link remove {answer.id}"
-    for line in filter(None, (notice, answer.warning)):
+    for line in filter(None, (notice, answer.warning, *answer.notes)):
         typer.echo(clean(line), err=True)
     return plain(answer.url)
 

@@ -54,9 +54,8 @@ async def add(node: ControlAccess, params: AddLinkParams) -> NewLinkAnswer:
     node.log_event("info", f"the link {link.id} shares {link.path}")
     host = urlsplit(page_url).hostname or ""
     warning = _LOOPBACK.format(host=host) if is_loopback(host) else ""
-    if params.password and not warning:
-        warning = " ".join(clear_text_notes(page_url))
-    return NewLinkAnswer(link.id, link.path, link.expires_unix_ms, f"{page_url.rstrip('/')}/s/{secret}", warning)
+    notes = tuple(clear_text_notes(page_url)) if params.password else ()
+    return NewLinkAnswer(link.id, link.path, link.expires_unix_ms, f"{page_url.rstrip('/')}/s/{secret}", warning, notes)
 
 
 @command("link_list", from_page=True)

@@ -51,6 +51,8 @@ class NewLinkAnswer:
     url: str
     warning: str = ""
     """An explanation and a remedy if other devices cannot open the URL."""
+    notes: tuple[str, ...] = ()
+    """Further sentences for the link's maker, such as that its password will travel unencrypted."""
 
 
 @dataclass(frozen=True, slots=True)
