@@ -37,7 +37,8 @@ def is_typed_by_hand() -> bool:
     """Tell whether somebody has typed this command at a prompt, so that a new question holds up no released script.
 
     A script that runs in a terminal passes that terminal on. But only an interactive shell makes each command the
-    leader of a process group. `sudo` and the executable's own launcher count as part of the command.
+    leader of a process group. `sudo` and the executable's own launcher count as part of the command. A command that
+    leads its whole session was started by a program such as `ssh -t`, which may be in a script.
     """
     if not (sys.stdin.isatty() and sys.stdout.isatty() and sys.stderr.isatty()):
         return False
@@ -48,7 +49,7 @@ def is_typed_by_hand() -> bool:
             if name not in (b"sudo", b"ralnode"):
                 break
             pid, parent = parent, int(fields.split()[1])
-        return os.getpgid(pid) == pid
+        return os.getpgid(pid) == pid and os.getsid(pid) != pid
     except OSError:
         return False
 

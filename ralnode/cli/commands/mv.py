@@ -14,6 +14,7 @@ from ralnode.cli.client import NodeClient
 from ralnode.cli.confirmation import Yes, confirm, is_typed_by_hand
 from ralnode.cli.console import plain
 from ralnode.cli.context import node_client
+from ralnode.cli.option_checks import refuse_together
 from ralnode.cli.output import show
 from ralnode.cli.text import argument, clean
 from ralnode.control.protocol.moves import MovePreview
@@ -29,6 +30,9 @@ def command(
         bool,
         typer.Option("--erase-history", help="Erase the versions and the trash that would stay under the old name."),
     ] = False,
+    leave_rights: Annotated[
+        bool, typer.Option("--leave-rights", help="Leave all rights, keys and shares with the old name.")
+    ] = False,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only say who would gain or lose access.")] = False,
     yes: Yes = False,
 ) -> None:
@@ -43,6 +47,11 @@ def command(
       ralnode mv scan.pdf papers/     makes the folder if it is missing
     """
     client, params = node_client(ctx), {"old": old, "new": new, "replaces": replace}
+    if leave_rights:
+        refuse_together(ctx, "--leave-rights", "--erase-history")
+        refuse_together(ctx, "--leave-rights", "--dry-run")
+        show(ctx, client.ask(MovedAnswer, "mv", params), _format)
+        return
     preview = _preview(client, {"old": [old], "new": [new], "replaces": replace, "erase_history": erase_history})
     if preview is None:
         if erase_history or dry_run:
