@@ -49,8 +49,8 @@ class ConfinedNode:
     async def open_link(self, secret: str, path: str = "") -> Reading:
         return await self._node.access.open_link(secret, path, self._link_ticket)
 
-    async def add(self, content: Content, pieces: AsyncIterator[bytes]) -> Mapping[str, Any]:
-        return await self._node.add(await self._check_upload(content), pieces)
+    async def add(self, content: Content, pieces: AsyncIterator[bytes], **conditions: Any) -> Mapping[str, Any]:
+        return await self._node.add(await self._check_upload(content), pieces, **conditions)
 
     async def resume_offset(self, content: Content) -> int:
         return await self._node.resume_offset(await self._check_upload(content))

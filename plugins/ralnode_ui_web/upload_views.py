@@ -6,7 +6,7 @@ multipart form with one file, which `multipart.py` parses. Both wait their turn 
 The script repeats an upload until it gets an answer, perhaps from another machine. For that it adds to the query:
 
     id          a random name for the file's upload; see `upload_attempts.py`
-    since_ms    the value from the first answer of the GET; see `Content.since_ms`
+    since_ms    the value from the first answer of the GET; see `NodeApi.add`
     base        the folder that the page shows, which an upload never creates again once it is gone
 
 If an admin has renamed `base`, the GET answers only `renamed_to`, and the script continues in that folder.
@@ -114,7 +114,8 @@ class UploadViews(Views):
         async with self._attempts.begin(person, upload_id):
             if (base := _base(request)) and (renamed := await _renamed_path(request, base)) != base:
                 return as_json({"renamed_to": renamed})
-            content = await _with_needed_folder(request, _content(query))
+            await _needed_folder(request)
+            content = _content(query)
             progress = await self._progress(request, content) if content.size_bytes >= _CHECKED_BYTES_MIN else {}
             return as_json(
                 {**progress, "since_ms": await _last_change_ms(request, content), "instance": self._instance}
@@ -146,8 +147,7 @@ class UploadViews(Views):
         async with self._attempts.begin(_person(request.state.who), query.get("id", "")) as attempt:
             pieces = _pieces(request, attempt)
             try:
-                asked = _content({"size": str(_number(query, "offset", 0) + int(length)), **query})
-                content = await _with_needed_folder(request, asked)
+                content = _content({"size": str(_number(query, "offset", 0) + int(length)), **query})
                 answer = await self._add(request, attempt, content, pieces)
             except RalnodeError as error:
                 if not await _drain(pieces) and content is not None and isinstance(error, StorageFullError):
@@ -225,7 +225,7 @@ class UploadViews(Views):
             mtime_ns = existing.facts.mtime_ms * 1_000_000
             is_same = (existing.size_bytes, mtime_ns) == (content.size_bytes, content.mtime_ns)
             if is_same or existing.is_folder or not content.keeps_both:
-                return is_same and await _is_readable(node_of(request), existing, content.since_ms)
+                return is_same and await _is_readable(node_of(request), existing, _since_ms(request))
         return False
 
     async def _stat_or_none(self, request: Request, path: str) -> Item | None:
@@ -244,7 +244,7 @@ class UploadViews(Views):
             _check_allowed(request.state.who, content, await self._stat_or_none(request, _path(content)))
             if request.state.who.only_adds:  # another file may take the name during the upload
                 content = content._replace(keeps_both=True)
-            added = await node_of(request).add(content, pieces)
+            added = await node_of(request).add(content, pieces, **await _conditions(request))
         finally:
             self._slots.leave(ticket)
         node_of(request).note(
@@ -281,23 +281,39 @@ async def _renamed_path(request: Request, path: str) -> str:
     return str((await node_of(request).command("renamed_path", {"path": path}))["path"])
 
 
-async def _with_needed_folder(request: Request, content: Content) -> Content:
-    """Tie an upload to the folder that the page shows. Raises RefusedError if that folder is gone."""
+def _since_ms(request: Request) -> int | None:
+    if "since_ms" not in request.query_params:
+        return None
+    if request.state.who.only_adds:  # the answer would confirm the content of a deleted file
+        raise ForbiddenError("a key that only adds cannot use since_ms. Nothing was stored")
+    return _number(request.query_params, "since_ms", None)
+
+
+async def _conditions(request: Request) -> Mapping[str, Any]:
+    """Return the keywords of `NodeApi.add` that the request asks for."""
+    conditions = {"since_ms": _since_ms(request), "needed_folder": await _needed_folder(request)}
+    return {name: value for name, value in conditions.items() if value is not None}
+
+
+async def _needed_folder(request: Request) -> str | None:
+    """Return the stored path of the folder that the page shows, if the upload depends on it. Raises RefusedError if
+    that folder is gone.
+    """
     base, tree = _base(request), node_of(request).tree
     if not base:
-        return content
+        return None
     if not request.state.who.grant.may_read(base):
         raise ForbiddenError(f"you no longer have access to the folder {base}. Nothing was stored")
     with suppress(NotFoundError):
-        return content._replace(needed_folder=(await tree.stat(await tree.resolve(base))).path)
+        return (await tree.stat(await tree.resolve(base))).path
     # A user's own folder is shown as empty after an admin has deleted it, and the next upload creates it.
     if base in request.state.who.grant.write and await _renamed_path(request, base) == base:
-        return content
+        return None
     raise ChangedError(_GONE.format(base))
 
 
 async def _last_change_ms(request: Request, content: Content) -> int:
-    """Return the value for `Content.since_ms`. It comes from the versions, since the machines' clocks may differ."""
+    """Return the value for `since_ms`. It comes from the versions, since the machines' clocks may differ."""
     tree, latest_ms = node_of(request).tree, 0
     path = await tree.resolve(_path(content))
     if not request.state.who.grant.may_read(path):  # a key that only adds must not learn of deleted files
@@ -331,8 +347,6 @@ def _check_allowed(who: Visitor, content: Content, existing: Item | None) -> Non
         raise RefusedError(_FOLDER.format(content.name))
     if who.only_adds and existing and not content.keeps_both:
         raise ForbiddenError(f"replacing {content.name} needs a key with the scope admin. Nothing was stored")
-    if content.since_ms is not None and not who.grant.may_read(content.folder):  # it would confirm deleted content
-        raise ForbiddenError("since_ms needs the right to read the folder. Nothing was stored")
     if who.only_adds and content.copies is not None:  # the setting would also govern the trash and later files there
         raise ForbiddenError("setting copies needs a key with the scope admin; leave copies out. Nothing was stored")
 
@@ -400,10 +414,9 @@ def _content(query: Mapping[str, str]) -> Content:
     size_bytes, mtime_ms = _number(query, "size", None), _number(query, "mtime_ms", 0)
     origin = f"upload of {folder}/{name} ({size_bytes} bytes, dated {mtime_ms}) to the page" if mtime_ms else ""
     copies = _number(query, "copies", 0)
-    since_ms = _number(query, "since_ms", None) if "since_ms" in query else None
     return Content(
         name, size_bytes, origin, mtime_ms * 1_000_000, _number(query, "offset", 0), copies or None,
-        folder, keeps_both=query.get("replace") != "yes", since_ms=since_ms,
+        folder, keeps_both=query.get("replace") != "yes",
     )  # fmt: skip
 
 

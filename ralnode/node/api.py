@@ -189,7 +189,9 @@ class Api:
     async def stored(self, keys: Sequence[BlockKey]) -> Sequence[bytes | None]:
         return await self._node.finder.stored(keys)
 
-    async def add(self, content: Content, pieces: AsyncIterator[bytes]) -> Mapping[str, Any]:
+    async def add(
+        self, content: Content, pieces: AsyncIterator[bytes], *, since_ms: int | None = None, needed_folder: str = ""
+    ) -> Mapping[str, Any]:
         node, options = self._node, await self._options(content)
         existing = await node.namespace.read(partial(ReadTransaction.stat, path=options.target.path))
         if existing is not None and existing.is_folder:
@@ -205,9 +207,7 @@ class Api:
         )
         announced = uploaded_totals(content.size_bytes, 1, options.profile, content.offset)
         added = await node.ingest.add_tree(content.name, _single_entry(entry), announced, options)
-        target = replace(
-            added.target, keeps_both=content.keeps_both, since_ms=content.since_ms, needed_folder=content.needed_folder
-        )
+        target = replace(added.target, keeps_both=content.keeps_both, since_ms=since_ms, needed_folder=needed_folder)
         return await self._publish(replace(added, target=target))
 
     async def resume_offset(self, content: Content) -> int:

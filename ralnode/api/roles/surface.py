@@ -153,13 +153,19 @@ class NodeApi(Protocol):
         """Run a control command on this node, or on the node named. Raises RalnodeError."""
         ...
 
-    async def add(self, content: Content, pieces: AsyncIterator[bytes]) -> Mapping[str, Any]:
+    async def add(
+        self, content: Content, pieces: AsyncIterator[bytes], *, since_ms: int | None = None, needed_folder: str = ""
+    ) -> Mapping[str, Any]:
         """Add a streamed file, or a new version of it. Return its root (a CID as text), name, size_bytes and
         leaf_count.
 
         `pieces` holds the bytes from `content.offset` on, in any sizes; memory use is bounded. Raises StorageFullError
         before the first piece is taken, and UsageError if the length differs from the stated one. The bytes received by
         then stay for `resume_offset`.
+
+        `since_ms` makes an upload safe to repeat: content that has arrived since is not added again, and a version
+        that was written since is not replaced. Pass the latest `written_ms` that the timelines of the file's numbered
+        paths had before the first attempt, or 0. If `needed_folder` has gone by the commit, ChangedError is raised.
         """
         ...
 
@@ -261,14 +267,6 @@ class Content(NamedTuple):
     """The path of the folder that it goes into; empty is the top."""
     keeps_both: bool = False
     """Whether it takes the first free path of `numbered_paths` if its name is taken, instead of replacing that file."""
-    since_ms: int | None = None
-    """The latest `written_ms` in the timelines of its numbered paths before the first attempt, or 0 if they were empty.
-
-    It makes the upload safe to repeat: content that has arrived since is not added again, and a version that was
-    written since is not replaced.
-    """
-    needed_folder: str = ""
-    """A folder above the file that the upload must not create again. If it has gone, `add` raises ChangedError."""
 
 
 class Document(NamedTuple):

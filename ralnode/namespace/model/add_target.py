@@ -44,7 +44,7 @@ class AddTarget:
     version.
     """
     since_ms: int | None = None
-    """For a single file whose upload may be repeated, the `since_ms` of `ralnode.api.Content`."""
+    """For a single file whose upload may be repeated, the `since_ms` of `NodeApi.add`."""
     needed_folder: str = ""
     """A folder that must still exist when the add is committed."""
 

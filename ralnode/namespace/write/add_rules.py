@@ -86,7 +86,7 @@ def add(batch: WriteBatch, files: Sequence[NewFile], target: AddTarget) -> AddOu
     """
     batch.check_name(target.path)
     if target.needed_folder and not batch.table.exists(target.needed_folder):
-        raise ChangedError(f"the folder {target.needed_folder} was moved, renamed or deleted. Nothing was stored")
+        raise ChangedError(f"the folder {target.needed_folder} has gone during the upload. Nothing was stored")
     if target.since_ms is not None:
         (file,) = files
         if path := _path_of_earlier_attempt(batch.table, target.path, file.content, target.since_ms):
