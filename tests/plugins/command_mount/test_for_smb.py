@@ -3,12 +3,13 @@
 import errno
 import os
 import stat
+import subprocess
 import time
 
 import pytest
 from mount_clients import MIB, RawMount, a_moment_ago, fails_with, opened, snapshot
 from mounts import Mount, needs_fuse
-from waits import wait_for
+from waits import LIMIT_SECONDS, wait_for
 
 from ralnode_command_mount import messages
 
@@ -122,3 +123,22 @@ def test_large_attributes_need_the_feature_and_then_reach_peers_and_outlast_othe
     node.run("mv", "download", "moved")
     wait_for(lambda: (home.there / "moved").read_bytes() == b"second", tolerated=(OSError,))
     assert [os.getxattr(home.there / each, "user.address") for each in ("moved", "open")] == [value, value]
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as another user")
+def test_another_user_cannot_ask_for_spellings(served, name):
+    top = os.open(served.path, os.O_RDONLY)
+    os.seteuid(1234)
+    try:
+        with fails_with(errno.EOPNOTSUPP):
+            real_name(top, name)
+    finally:
+        os.seteuid(0)
+        os.close(top)
+
+
+def test_the_mount_for_the_pools_users_never_falls_back_to_rclone(home):
+    invocation = home.here.node.invocation("mount", home.here.node.folder / "other", "--for-smb-users")
+    invocation["env"] |= {"RCLONE_EXCLUDE": "*.tmp"}
+    done = subprocess.run(**invocation, capture_output=True, timeout=LIMIT_SECONDS)
+    assert done.returncode and b"cannot use rclone" in done.stderr
