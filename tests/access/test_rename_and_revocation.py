@@ -94,3 +94,12 @@ def test_the_old_name_can_be_granted_and_revoked_on_its_own(pool):
         grant(cellar, *folders)
         pool.meet()
         assert access(attic)[0] == folders
+
+
+def test_a_new_right_on_the_old_name_does_not_save_the_moved_one(pool):
+    attic, cellar, _ = pool.nodes
+    revoke(cellar)
+    rename(attic, "family", "last year")
+    grant(attic, "family", "last year", "own")
+    pool.meet()
+    assert list(map(access, pool.nodes)) == [(("family", "own"), [])] * 3

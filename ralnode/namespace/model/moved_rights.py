@@ -37,6 +37,16 @@ def move_row(batch: WriteBatch, row: Row, new_name: str, folder: str) -> None:
     resolve_one(batch.table, row.path)
 
 
+def put_row(batch: WriteBatch, path: str, fields: Mapping[str, str]) -> None:
+    """Write a user's row. A cover and its original stay below it, because a revocation may still be on its way."""
+    shown, facts = batch.table.shown_at(path), encode_facts(Facts(meta=fields))
+    if shown is not None and _MOVED_TO in _fields(shown):
+        batch.rows.insert_live(path, Content(Kind.FOLDER), facts)
+        resolve_one(batch.table, path)
+    else:
+        batch.put(path, Content(Kind.FOLDER), facts)
+
+
 def end_revoked(batch: WriteBatch) -> None:
     """End the moved rights and keys whose originals have ended, and the originals of those that have ended themselves."""
     for parent in (USERS, KEYS):
@@ -56,7 +66,8 @@ def _next_to_end(batch: WriteBatch, parent: str) -> list[Row]:
         for cover in covers:
             # The salt tells a key from a later one of the same name. Rights have none.
             salt, new_name = _fields(cover).get("salt"), _fields(cover)[_MOVED_TO]
-            if not any(row not in covers and _fields(row).get("salt") == salt for row in rows):
+            earlier = (row for row in rows if row not in covers and row.born <= cover.born)
+            if not any(_fields(row).get("salt") == salt for row in earlier):
                 moved = live.get(new_name, []) if new_name != name else []
                 ending += [cover, *(row for row in moved if _MOVED_TO not in _fields(row))]  # its covers end next
         if covers and not any(_fields(cover)[_MOVED_TO] in live for cover in covers):

@@ -12,10 +12,11 @@ from collections import defaultdict
 from collections.abc import Mapping
 from typing import Final
 
-from ralnode.api import Facts, NotFoundError, RefusedError
+from ralnode.api import NotFoundError, RefusedError
 from ralnode.api.access import FULL_CONTROL, Grant, Right, User
 from ralnode.namespace.model.encodings import USERS
-from ralnode.namespace.model.rows import Content, Kind, decode_facts, encode_facts, joined
+from ralnode.namespace.model.moved_rights import put_row
+from ralnode.namespace.model.rows import decode_facts, joined
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
@@ -100,7 +101,7 @@ def _replace_rows(batch: WriteBatch, user: User, wanted: Mapping[str, _Fields]) 
             batch.delete(joined(USERS, name))
     for name, fields in wanted.items():
         if stored.get(name) != fields:
-            batch.put(joined(USERS, name), Content(Kind.FOLDER), encode_facts(Facts(meta=fields)))
+            put_row(batch, joined(USERS, name), fields)
 
 
 def _rows(table: Table) -> dict[str, _Fields]:
