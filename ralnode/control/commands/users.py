@@ -53,10 +53,8 @@ async def add(node: ControlAccess, params: AddUserParams) -> UserAnswer:
     user = await node.users.add(params.name, params.password, change)
     node.log_event("info", f"the user {user.name} was added")
     shown = await _refresh_page(node)
-    if page := page_of(node):
-        notes.insert(
-            0, f"The name and password work for WebDAV and the page of every machine: {getattr(page, 'url', '')}"
-        )
+    if page_of(node):
+        notes.insert(0, f"The name and password work for WebDAV and the page of every machine: {_page_url(node)}")
         notes += [_VIEWER] if "viewer" in shown.get("accounts", ()) else []
     notes += [_SHARED_WITH_LAN] if node.readers() == "lan" else []
     notes += _clear_text_notes(node)
