@@ -27,7 +27,9 @@ SPELLINGS: Final = "spellings"
 """With this feature, the mount may send `FindSpellings`."""
 LARGE_XATTRS: Final = "large xattrs"
 """With this feature, the mount may send `XattrRoom`."""
-FEATURES: Final[tuple[str, ...]] = (RESERVATIONS, HOLES, SPELLINGS, LARGE_XATTRS)
+RENAMES: Final = "renames"
+"""With this feature, the node honours `Hello.follows_renames`."""
+FEATURES: Final[tuple[str, ...]] = (RESERVATIONS, HOLES, SPELLINGS, LARGE_XATTRS, RENAMES)
 """The names of the additions to version 1 that this release understands."""
 SOCKET_ROUTE: Final = "/v1/mount"
 """The route of the control socket that makes the node listen for mounts. It answers with `VERSION`."""
@@ -126,6 +128,8 @@ class Hello:
     is_read_only: bool
     features: tuple[str, ...] = ()
     """The features that the mount offers. A node of 0.3.0 ignores this field, and so agrees on none."""
+    follows_renames: bool = False
+    """Whether changes follow a folder that an administrator renames, even out of `folder`; see node/renames.py."""
 
 
 class Welcome(NamedTuple):

@@ -1,4 +1,4 @@
-"""Remembers for a day the renames that rights follow (moves.py), so that a running upload can follow them too.
+"""Remembers for a day the renames that rights follow (moves.py), so that a running write can follow them too.
 
 Each note is a hidden row that has ended at birth. It replicates with the rename, and expires with the trash.
 """
@@ -10,6 +10,7 @@ import hashlib
 from ralnode.api import Facts
 from ralnode.namespace.model.encodings import RENAMES
 from ralnode.namespace.model.rows import (
+    NEVER,
     PATH_BYTES_MAX,
     Content,
     Kind,
@@ -27,16 +28,18 @@ def note_rename(batch: WriteBatch, old: str, new: str) -> None:
     batch.rows.insert_ended(path, Content(Kind.FOLDER), facts, batch.clock, batch.clock, batch.kept_until(path))
 
 
-def current_path(table: Table, path: str) -> str:
-    """Return a path after the noted renames of it and of the folders above it."""
-    since_ms = 0
-    while len(path) <= PATH_BYTES_MAX and (renames := _renames_after(table, path, since_ms)):
+def current_path(table: Table, path: str, since_ms: int = 0, begun_ms: int = NEVER) -> str:
+    """Return a path after the renames of it and of the folders above it that were noted after `since_ms`.
+
+    A write that began at `begun_ms` follows every later rename, even if the old name is in use again.
+    """
+    while len(path) <= PATH_BYTES_MAX and (renames := _renames_after(table, path, since_ms, begun_ms)):
         since_ms, old, new = min(renames)
         path = new + path[len(old) :]
     return path
 
 
-def _renames_after(table: Table, path: str, since_ms: int) -> list[tuple[int, str, str]]:
+def _renames_after(table: Table, path: str, since_ms: int, begun_ms: int) -> list[tuple[int, str, str]]:
     """List the time, old path and new path of each later rename that concerns a path.
 
     A name that has been used again may stand for another folder with other readers, so its rename is left out.
@@ -45,8 +48,11 @@ def _renames_after(table: Table, path: str, since_ms: int) -> list[tuple[int, st
     for old in (*folders_above(path), path):
         where, values = within(old)
         for note in table.ever_at(_note_path(old)):
-            is_used_again = list(table.rows(f"{where} AND +r.born > :born LIMIT 1", born=note.born, **values))
-            if note.born > since_ms and not is_used_again and (new := decode_facts(note.facts).meta.get("new")):
+            if note.born <= since_ms:
+                continue
+            later = f"{where} AND +r.born > :born LIMIT 1"
+            is_used_again = note.born <= begun_ms and list(table.rows(later, born=note.born, **values))
+            if not is_used_again and (new := decode_facts(note.facts).meta.get("new")):
                 found.append((note.born, old, new))
     return found
 

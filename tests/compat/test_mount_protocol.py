@@ -25,6 +25,7 @@ ADDITIONS = {
     "holes": {"FindHoles", "Commit.holes"},
     "spellings": {"FindSpellings"},
     "large xattrs": {"XattrRoom"},
+    "renames": {"Hello.follows_renames"},
 }
 """The requests and fields that each name in `messages.FEATURES` stands for, as a set of `Request` or `Request.field`."""
 

@@ -180,7 +180,8 @@ def run_mount(options: MountOptions, find_socket: Callable[[], Path], on_ready: 
 
 
 async def _serve(options: MountOptions, find_socket: Callable[[], Path], on_ready: Callable[[], None]) -> None:
-    node = NodeConnection(find_socket, messages.Hello(options.folder, options.is_read_only))
+    hello = messages.Hello(options.folder, options.is_read_only, follows_renames=options.presentation.is_for_smb)
+    node = NodeConnection(find_socket, hello)
     try:
         await node.connect()
     except NodeRefusal as error:

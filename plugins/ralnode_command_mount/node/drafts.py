@@ -36,6 +36,7 @@ from ralnode_command_mount.messages import FILE_BYTES_MAX, LEAF_BYTES, Written
 from ralnode_command_mount.node.attributes import facts_with, xattr_room
 from ralnode_command_mount.node.history import History
 from ralnode_command_mount.node.leaves import LostContentError, assemble, find_holes
+from ralnode_command_mount.node.renames import RenameFollower
 from ralnode_command_mount.node.versions import VersionWriter, reserve_quota
 
 T = TypeVar("T")
@@ -67,6 +68,8 @@ class Drafts:
         """The features of the connection, once it has agreed on them."""
         self.is_connected = True
         """Whether the mount still waits for answers. Otherwise it may have sent later commits on a new connection."""
+        self.renames: RenameFollower | None = None
+        """The renames that this mount follows, if it has asked for that."""
         self._node = node
         self._history = history
         self._writes = node.writes
@@ -90,6 +93,17 @@ class Drafts:
             WriteOptions(reserves_in_steps=True, owner=f"{number:x}") if self._is_reserving else WriteOptions()
         )
 
+    async def followed(self, request: T) -> T:
+        """Return a request with the present names of its folders, if this mount follows renames."""
+        if (renames := self.renames) is None:
+            return request
+        return await self._node.namespace.read(lambda txn: renames.follow(txn.table, request))
+
+    def _remove(self, number: int) -> _Draft | None:
+        if self.renames is not None:
+            self.renames.forget(number)
+        return self._drafts.pop(number, None)
+
     async def reclaim(self, opened: Sequence[messages.OpenDraft]) -> None:
         """Protect the leaves of these drafts again, and then renew their room as far as it is free."""
         drafts = [(each, self._draft(each.draft)) for each in opened]
@@ -109,6 +123,7 @@ class Drafts:
     async def reserve(self, request: messages.Reserve) -> int:
         draft, ahead_bytes = self._draft(request.draft), request.ahead_bytes
         async with self._using(draft):
+            request = await self.followed(request)
             await self._node.namespace.check_write(request.path)
             transaction = await self._transaction_at(draft, request.path)
             await self._free_superseded(draft, transaction, request.superseded)
@@ -217,6 +232,7 @@ class Drafts:
         may_be_repeated = False
         try:
             async with self._using(draft):
+                request = await self.followed(request)
                 written = await self._commit(request, draft, data)
         except RalnodeError as error:
             if self._is_reserving and isinstance(error, LostContentError):
@@ -225,7 +241,7 @@ class Drafts:
             raise
         finally:
             if not may_be_repeated:
-                self._drafts.pop(request.draft, None)
+                self._remove(request.draft)
                 await self._end(draft, keeps_leaves=_is_cancelled())
         folder, name = split(request.path)
         self._writes.trash.release_soon(joined(folder, written.entry.name))
@@ -247,6 +263,7 @@ class Drafts:
             room_bytes,
             key,
             lambda: self._is_reserving and self.is_connected,
+            self.renames,
         )
         if request.size_bytes <= LEAF_BYTES:
             return await self._commit_small(version, draft, bytes(data))
@@ -319,7 +336,7 @@ class Drafts:
                 await self._writes.committer.discard(cids.short_keys(list(unused)))
 
     async def abort(self, request: messages.Abort) -> None:
-        if (draft := self._drafts.pop(request.draft, None)) is not None:
+        if (draft := self._remove(request.draft)) is not None:
             await self._end(draft, keeps_leaves=False)
 
     async def close(self, *, keeps_leaves: bool) -> None:

@@ -32,6 +32,7 @@ from ralnode_command_mount.node.drafts import Drafts
 from ralnode_command_mount.node.history import History
 from ralnode_command_mount.node.pins import Pins
 from ralnode_command_mount.node.queries import Queries
+from ralnode_command_mount.node.renames import RenameFollower
 from ralnode_command_mount.node.space import measure_space
 from ralnode_command_mount.node.unstored import UnstoredFiles
 from ralnode_command_mount.node.validation import check_values
@@ -160,16 +161,21 @@ class MountConnection(FrameProtocol):
             self.send(frame.number, [0, None if is_data else result], result if is_data else ())
             self.recycle(frame)  # the handlers copy what they keep
 
+    async def _greet(self, request: Any) -> Any:
+        if not isinstance(request, messages.Hello):
+            raise OSError(errno.EPROTO, "a connection must begin with Hello")
+        folder = await self._queries.mounted_folder(request.folder, is_read_only=request.is_read_only)
+        features = tuple(each for each in messages.FEATURES if each in request.features)
+        if request.follows_renames and messages.RENAMES in features:
+            self._drafts.renames = await self._server.node.namespace.read(lambda txn: RenameFollower(txn.table))
+        self._hello = replace(request, folder=folder, features=features)
+        self._drafts.features = self._queries.features = features
+        return messages.Welcome(folder, features).to_wire()
+
     async def _run(self, request: Any, data: memoryview) -> Any:
         check_values(request)
         if self._hello is None:
-            if not isinstance(request, messages.Hello):
-                raise OSError(errno.EPROTO, "a connection must begin with Hello")
-            folder = await self._queries.mounted_folder(request.folder, is_read_only=request.is_read_only)
-            features = tuple(each for each in messages.FEATURES if each in request.features)
-            self._hello = replace(request, folder=folder, features=features)
-            self._drafts.features = self._queries.features = features
-            return messages.Welcome(folder, features).to_wire()
+            return await self._greet(request)
         if self._hello.is_read_only and isinstance(request, messages.CHANGES):
             raise OSError(errno.EROFS, "this mount is read-only")
         if (feature := messages.feature_of(request)) and feature not in self._hello.features:
@@ -179,6 +185,8 @@ class MountConnection(FrameProtocol):
             if isinstance(request, messages.CHANGES) and not all(paths.values()):
                 raise OSError(errno.EBUSY, "the mounted folder itself cannot be changed")
             request = replace(request, **{name: _within(folder, path) for name, path in paths.items()})
+        if isinstance(request, messages.Make | messages.SetAttributes | messages.Rename):
+            request = await self._drafts.followed(request)
         match request:
             case messages.Hello():
                 raise OSError(errno.EPROTO, "a connection cannot change its folder")

@@ -23,6 +23,7 @@ from ralnode_command_mount.node.attributes import entry_of_row, facts_with
 from ralnode_command_mount.node.changes import written_at
 from ralnode_command_mount.node.history import History, is_from_draft, is_transient, next_mark
 from ralnode_command_mount.node.leaves import Assembly, LostContentError
+from ralnode_command_mount.node.renames import RenameFollower
 
 
 def reserve_quota(request: messages.Reserve, key: str, batch: WriteBatch) -> int:
@@ -61,9 +62,13 @@ class VersionWriter:
     """The key of the draft's reserved quota. It is None for a mount that reserves nothing, which a quota may refuse."""
     is_latest_attempt: Callable[[], bool]
     """Tells whether the request may replace what another commit of its draft has stored."""
+    renames: RenameFollower | None
 
     def write(self, etag: str, assembly: Assembly | None, content: Content, batch: WriteBatch) -> Written:
         """Write the new version, beside the file at its path if that is no longer the base."""
+        if self.renames is not None:  # the folder may have been renamed while the blocks were stored
+            followed = replace(self, request=self.renames.follow(batch.table, self.request), renames=None)
+            return followed.write(etag, assembly, content, batch)
         request, meta = self.request, self._patch_mark(assembly, content, batch)
         path, attributes = self._free_path(content, batch), request.attributes
         before = batch.table.shown_at(path)

@@ -131,6 +131,15 @@ def test_other_shares_than_time_machines_grant_no_caching(lab, folder, share):
         assert not handle.oplock and b"DHnQ" not in handle.contexts
 
 
+def test_an_open_file_follows_the_rename_of_its_folder(lab, client, folder):
+    with client.opened(f"{folder}/letter", smb.READ_WRITE, smb.CREATE) as handle:
+        client.write(handle, b"before")
+        lab.mount.node.run("mv", folder, f"renamed {folder}")
+        client.write(handle, b" and after", 6)
+    assert lab.mount.node.run("cat", f"renamed {folder}/letter") == b"before and after"
+    assert folder not in client.names("")
+
+
 def open_durably(client, path):
     return client.open(path, smb.READ_WRITE, smb.CREATE, oplock=smb.BATCH_OPLOCK, context=(b"DHnQ", bytes(16)))
 
