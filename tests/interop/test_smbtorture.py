@@ -1,6 +1,6 @@
 """Samba's own tests pass on a mount wherever they pass on a local folder, except those that docs/smb-files.md explains.
 
-With `-s`, each group prints its counts.
+With `-s`, each first attempt prints its result, and each group its counts.
 """
 
 import re
@@ -67,6 +67,10 @@ def compare(lab, name, shares):
     for share in shares:
         with ThreadPoolExecutor() as threads:
             local, ours = threads.map(partial(failure_of, lab, name), (f"local-{share}", share))
+        print(
+            f"{name} on {share}: local {'fails' if local else 'passes'}, mount {'fails' if ours else 'passes'}",
+            flush=True,
+        )
         if not local:
             for _ in range(ATTEMPTS - 1):
                 ours = ours and failure_of(lab, name, share)
