@@ -51,6 +51,8 @@ connect() { # PID NAME ADDRESS
     ip link set "to-$2" master "$site" up
     plug "$1" wire "$3"
     on "$1" ip route add default via "$site.1"
+    # A full Debian 13 lets users ping through linux-sysctl-defaults, which this minimal tree lacks.
+    nsenter -t "$1" -n sh -c 'echo 0 65535 >/proc/sys/net/ipv4/ping_group_range'
 }
 
 mkdir -p "$entrances"
