@@ -19,7 +19,7 @@ from ralnode.core.process.sd_notify import Notifier
 from ralnode_command_mount.smb import node_requests, renames, sharing, state, user_shares
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.units import socket_of, systemctl
-from ralnode_command_mount.smb.user_plan import Plan
+from ralnode_command_mount.smb.user_plan import SambaPlan
 from ralnode_command_mount.smb_accounts.messages import SmbAccounts
 
 _POLL_SECONDS: Final = 1.0
@@ -64,7 +64,7 @@ class UserFollower:
     def __init__(self, places: Places) -> None:
         self._places = places
         self._socket = socket_of(places.pool_unit)
-        self._plan: Plan | None = None
+        self._plan: SambaPlan | None = None
         """The plan that Samba has, or None while the shares are closed."""
         self._answer: SmbAccounts | None = None
         self._due_at = 0.0
@@ -92,7 +92,7 @@ class UserFollower:
         setup = state.read_setup(self._places)
         if setup is None or answer.public_key != public_key_of(setup.private_key):
             raise LocalError("the pool does not have this machine's key. Run `sudo ralnode smb enable` again")
-        plan = user_shares.apply(self._places, setup, answer.accounts, self._plan or Plan())
+        plan = user_shares.apply(self._places, setup, answer.accounts, self._plan or SambaPlan())
         if self._plan is None:  # closing may have stopped the mount
             systemctl("start", "--no-block", self._places.pool_unit.name, may_fail=True)
         self._plan = plan
@@ -107,7 +107,7 @@ class UserFollower:
         state.write_report(self._places, report, self._socket)
 
 
-def _describe(plan: Plan) -> state.Report:
+def _describe(plan: SambaPlan) -> state.Report:
     shares = []
     for name, folder in plan.folders.items():
         writers = tuple(login.name for login in plan.writers(folder))

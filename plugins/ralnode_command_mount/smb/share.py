@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from ralnode.api import NotFoundError, UsageError
+from ralnode.namespace.model.rows import is_within
 
 _NAME_LENGTH_MAX: Final = 80
 """SMB's limit for the name of a share."""
@@ -50,7 +51,7 @@ def comparable(name: str) -> str:
 
 def covers(rights: Iterable[str], folder: str) -> bool:
     """Tell whether a folder is one of `rights`, or lies within one."""
-    return any(not right or f"{folder}/".startswith(f"{right}/") for right in rights)
+    return any(is_within(folder, right) for right in rights)
 
 
 def default_name(folder: str) -> str:

@@ -49,7 +49,7 @@ class Login:
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class SambaPlan:
     """The state that Samba should have. The default lets nobody in."""
 
     logins: tuple[Login, ...] = ()
@@ -71,7 +71,7 @@ def make_plan(
     other_users: Collection[str],
     other_shares: Collection[str],
     earlier_folders: Mapping[str, str],
-) -> Plan:
+) -> SambaPlan:
     """Return a plan that leaves Samba's other users and shares alone. Raise PeerError if the list is too long."""
     if len(users) > _USERS_MAX or sum(len(user.read) + len(user.write) for user in users) > _RIGHTS_MAX:
         raise PeerError("the node lists more users or rights than a pool can have")
@@ -91,7 +91,7 @@ def make_plan(
     taken = {comparable(name) for name in other_shares}
     if "homes" in taken:
         taken |= {comparable(name) for name in other_users}
-    return Plan(tuple(logins), _name_shares(folders, taken, earlier_folders), tuple(notes))
+    return SambaPlan(tuple(logins), _name_shares(folders, taken, earlier_folders), tuple(notes))
 
 
 def _login(user: SmbAccount, private_key: str, other_users: Collection[str], earlier: Sequence[Login]) -> Login:

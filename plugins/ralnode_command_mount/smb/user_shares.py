@@ -15,11 +15,11 @@ from ralnode_command_mount.smb import accounts, configuration, samba, state
 from ralnode_command_mount.smb.machine import read_text, replace_text, try_out
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.units import installed_shares, systemctl
-from ralnode_command_mount.smb.user_plan import OWNER, Plan, make_plan
+from ralnode_command_mount.smb.user_plan import OWNER, SambaPlan, make_plan
 from ralnode_command_mount.smb_accounts.messages import SmbAccount
 
 
-def apply(places: Places, setup: state.Setup, users: Sequence[SmbAccount], before: Plan) -> Plan:
+def apply(places: Places, setup: state.Setup, users: Sequence[SmbAccount], before: SambaPlan) -> SambaPlan:
     """Bring Samba from the plan `before` to one for these users, and return it. After an error, call `close`."""
     places.users_config.parent.parent.mkdir(parents=True, exist_ok=True)
     places.users_config.parent.mkdir(0o700, exist_ok=True)
@@ -68,7 +68,7 @@ def other_sections(places: Places) -> samba.Sections:
     return sections
 
 
-def _publish(places: Places, plan: Plan, *, requires_encryption: bool) -> None:
+def _publish(places: Places, plan: SambaPlan, *, requires_encryption: bool) -> None:
     """Write the plan's sections, and raise ConfigError unless Samba understands them as they are meant."""
     common = configuration.common_settings(places.pool_mount_point, has_lookup_module=samba.has_lookup_module())
     common |= {"force user": OWNER, "read only": "yes", "read list": ""}
@@ -97,7 +97,7 @@ def _publish(places: Places, plan: Plan, *, requires_encryption: bool) -> None:
             raise ConfigError(f"Samba would misread the share {name!r}")
 
 
-def _disconnect(places: Places, plan: Plan, before: Plan) -> None:
+def _disconnect(places: Places, plan: SambaPlan, before: SambaPlan) -> None:
     """End whatever the new plan forbids. Samba checks rights only when a client connects, so a reload is not enough."""
     samba.reload(places.samba_config)
     logins = {login.account: login for login in plan.logins}
