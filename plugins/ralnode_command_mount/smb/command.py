@@ -142,6 +142,7 @@ def add(
     lines = [f"{_describe(share)} is shared as //{platform.node()}/{name}, for {user} alone."]
     if time_machine:
         lines.append("This folder keeps no trash and no earlier versions. Whatever is deleted there is gone for good.")
+        lines.append("Samba announces it to Macs after a restart. When no files are open: sudo systemctl restart smbd")
     elif not exists:
         lines.append("The pool has no such folder yet. It is made when the first file is stored there.")
         lines.append("If a folder of that name was renamed or deleted, clients cannot list the share until then.")

@@ -10,7 +10,7 @@ from pathlib import Path
 from ralnode.api import NotFoundError, OccupiedError, UnavailableError, UsageError
 from ralnode.api.paths import check_path
 from ralnode.api.policy_text import SETTINGS
-from ralnode.api.tree_answers import PolicyPreview
+from ralnode.api.tree_answers import PolicyAnswer, PolicyPreview
 from ralnode.cliapi.node import NodeClient
 from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeConnection, NodeRefusal
@@ -27,14 +27,25 @@ def check_folder(typed: str) -> str:
 
 
 def plan_backup_folder(client: NodeClient, folder: str, quota_bytes: int, *, exists: bool) -> Callable[[], object]:
-    """Return the call that makes a folder for Time Machine. Raise OccupiedError if it has files or trash to lose."""
+    """Return the call that makes a folder for Time Machine. Raise OccupiedError if it has files or trash to lose.
+
+    The folder of an earlier such share is accepted, so that backups can go on through another machine.
+    """
     params = {"path": folder, "settings": {SETTINGS["quota"]: quota_bytes, SETTINGS["keep"]: 0}, "create": True}
-    if exists or client.ask(PolicyPreview, "preview_set", params).version_count:
+    is_used_otherwise = exists and not _is_backup_folder(client, folder)
+    if is_used_otherwise or client.ask(PolicyPreview, "preview_set", params).version_count:
         raise OccupiedError(
             f"Time Machine needs a new folder, because it keeps no trash or earlier versions, and {folder or '/'!r} "
-            f"{'exists' if exists else 'has trash'}. Nothing was changed"
+            f"{'exists' if is_used_otherwise else 'has trash'}. Nothing was changed"
         )
     return partial(client.command, "set", params)
+
+
+def _is_backup_folder(client: NodeClient, folder: str) -> bool:
+    if not folder:
+        return False
+    answer = client.ask(PolicyAnswer, "set", {"path": folder, "settings": {}})
+    return answer.policy.keep_seconds == 0 and any(quota.path == folder for quota in answer.quotas)
 
 
 def look_up(client: NodeClient, folder: str) -> tuple[str, bool]:

@@ -83,7 +83,8 @@ def find_account(user: str) -> pwd.struct_passwd:
         account = pwd.getpwnam(user)
     except KeyError:
         raise NotFoundError(
-            f"this machine has no user {user!r}. Nothing was changed. Create the account first, with useradd"
+            f"this machine has no user {user!r}. Nothing was changed. This share needs a Unix account, not a user "
+            "of the pool. Create one with useradd, under a name that none of the pool's users has"
         ) from None
     if account.pw_uid == 0:  # no permission would keep root out of the bare mount point
         raise UsageError(f"a share needs an ordinary user, and {user!r} has root's rights. Nothing was changed")
