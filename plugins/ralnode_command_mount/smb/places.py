@@ -69,6 +69,10 @@ class Places:
     def report(self) -> Path:
         return self.root / "run/ralnode.smb/report.json"
 
+    def restart_marker(self, share: Share) -> Path:
+        """Return the file that exists while a share's mount may not yet serve the folder in its unit."""
+        return self.report.with_name(f"{share.id}.restart")
+
     def file_numbers(self, socket: Path) -> Path:
         """Return the table that the mounts of one node have in common; see client/file_numbers.py."""
         return self.root / f"run/ralnode.smb-numbers/{hashlib.sha256(bytes(socket)).hexdigest()[:16]}.db"

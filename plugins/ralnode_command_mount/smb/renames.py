@@ -54,14 +54,18 @@ def _report(shares: list[Share], socket: Path, seconds_max: float) -> SharedFold
 
 
 def _move(places: Places, share: Share, folder: str) -> None:
-    if folder == share.folder:
-        return
-    if not _may_be_renamed(share.folder, folder):
-        raise PeerError(f"no rename can have moved the share {share.name!r} to {folder[:200]!r}")
-    unit = places.unit(share)
-    machine.replace_text(unit, units.with_folder(machine.read_text(unit), share, folder))
-    units.systemctl("daemon-reload")
-    units.systemctl("try-restart", "--no-block", unit.name)
+    unit, marker = places.unit(share), places.restart_marker(share)
+    if folder != share.folder:
+        if not _may_be_renamed(share.folder, folder):
+            raise PeerError(f"no rename can have moved the share {share.name!r} to {folder[:200]!r}")
+        text = units.with_folder(machine.read_text(unit), share, folder)
+        marker.parent.mkdir(exist_ok=True)
+        marker.touch()
+        machine.replace_text(unit, text)
+    if marker.exists():
+        units.systemctl("daemon-reload")
+        units.systemctl("try-restart", "--no-block", unit.name)
+        marker.unlink()
 
 
 def _may_be_renamed(old: str, new: str) -> bool:

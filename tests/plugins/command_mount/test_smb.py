@@ -13,7 +13,7 @@ from types import SimpleNamespace
 import pytest
 from smb_hosts import RELEASED_SECTION, describe_host, make_host, unit_command, write_program
 
-from ralnode.api import PeerError
+from ralnode.api import LocalError, PeerError
 from ralnode.cli.main import main
 from ralnode.core.plugins.finder import Where
 from ralnode.core.plugins.host import load as load_plugins
@@ -260,3 +260,15 @@ def test_a_share_follows_only_what_can_be_a_rename(places, monkeypatch, bad):
     kept, moved = installed_shares(places)
     assert (kept.folder, moved.folder, moved.first_folder) == ("home/a", folders["b"], "home/b")
     assert f"--folder={folders['b']}" in unit_command(places.unit(moved))
+
+
+def test_a_restart_that_fails_after_a_rename_is_tried_again(places, monkeypatch):
+    assert add("old") == 0
+    monkeypatch.setattr(node_requests, "ask", lambda *_: SharedFolders({"old": "new"}, {}))
+    write_program(places.root, "systemctl", "exit 1")
+    with pytest.raises(LocalError):
+        renames.follow(places)
+    write_program(places.root, "systemctl", f'echo "$1" >>{places.root}/later')
+    renames.follow(places)
+    renames.follow(places)
+    assert (places.root / "later").read_text().split() == ["daemon-reload", "try-restart"]
