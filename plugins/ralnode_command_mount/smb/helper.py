@@ -16,7 +16,7 @@ from ralnode.access.nt_hashes import public_key_of
 from ralnode.api import LocalError, RalnodeError
 from ralnode.cliapi.terminal import clean
 from ralnode.core.process.sd_notify import Notifier
-from ralnode_command_mount.smb import node_requests, renames, sharing, state, user_shares
+from ralnode_command_mount.smb import node_requests, renames, samba, sharing, state, user_shares
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.units import socket_of, systemctl
 from ralnode_command_mount.smb.user_plan import SambaPlan
@@ -84,7 +84,7 @@ class UserFollower:
                 self._apply(answer)
                 self._answer, self._due_at = answer, now_seconds + _REVIEW_SECONDS
         except (RalnodeError, OSError) as error:  # any other error ends the process, and its unit closes the shares
-            user_shares.close(self._places)
+            user_shares.close(self._places, is_samba_hung=isinstance(error, samba.HungError))
             self._plan, self._due_at = None, now_seconds + _RETRY_SECONDS
             self._publish(state.Report(str(error)[:500].removesuffix(" Nothing was changed") or "the node refuses"))
 

@@ -27,6 +27,10 @@ Sections = dict[str, dict[str, str]]
 """The settings of each section that differ from their defaults, by the section's name."""
 
 
+class HungError(LocalError):
+    """A program has not finished in time."""
+
+
 def program(name: str) -> str:
     """Return the path of one of Samba's programs. Raise UnavailableError if it is not installed."""
     if found := shutil.which(name) or shutil.which(name, path=os.pathsep.join(("/usr/sbin", "/sbin"))):
@@ -122,7 +126,7 @@ def _run(name: str, *arguments: str) -> subprocess.CompletedProcess[str]:
     try:
         return process.run([program(name), *arguments], encoding="utf-8", timeout=_PROGRAM_SECONDS_MAX)
     except subprocess.TimeoutExpired:
-        raise LocalError(f"{name} has not finished within {_PROGRAM_SECONDS_MAX:.0f} s") from None
+        raise HungError(f"{name} has not finished within {_PROGRAM_SECONDS_MAX:.0f} s") from None
 
 
 def _missing(what: str) -> UnavailableError:

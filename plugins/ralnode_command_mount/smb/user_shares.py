@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from itertools import starmap
 
 from ralnode.api import ConfigError, RalnodeError
@@ -41,14 +42,17 @@ def apply(places: Places, setup: state.Setup, users: Sequence[SmbAccount], befor
     return plan
 
 
-def close(places: Places) -> None:
+def close(places: Places, *, is_samba_hung: bool = False) -> None:
     """Withdraw the users' shares and end their sessions. If Samba does not obey, stop the mount below the shares."""
+    stop_mount = partial(systemctl, "stop", "--no-block", places.pool_unit.name, may_fail=True)
+    if is_samba_hung:  # there is no time to wait for it again
+        stop_mount()
     try:
         places.users_config.unlink(missing_ok=True)
         samba.reload(places.samba_config)
         samba.end_sessions(places.samba_config, accounts.user_accounts().values())
     except (RalnodeError, OSError):
-        systemctl("stop", "--no-block", places.pool_unit.name, may_fail=True)
+        stop_mount()
 
 
 def other_sections(places: Places) -> samba.Sections:

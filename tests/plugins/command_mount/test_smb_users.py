@@ -132,7 +132,7 @@ def broken(part, node, machine):
         node.process.send_signal(signal.SIGSTOP)
         repair = lambda: node.process.send_signal(signal.SIGCONT)  # noqa: E731
     else:
-        repair = machine.write_program(part, "echo out of order >&2; exit 1").unlink
+        repair = machine.write_program(part, "exec sleep 60" if part == "smbcontrol" else "exit 1").unlink
         node.client.command("user_set", {"name": part, "write": [f"more of {part}"]})
     try:
         yield
@@ -140,7 +140,7 @@ def broken(part, node, machine):
         repair()
 
 
-@pytest.mark.parametrize("part", ["pdbedit", "smbstatus", "node"])
+@pytest.mark.parametrize("part", ["pdbedit", "smbstatus", "smbcontrol", "node"])
 def test_the_shares_are_closed_while_a_change_cannot_be_learned_or_applied(node, machine, add_user, part):
     add_user(part, "family")
     with machine.session("family", part, PASSWORD) as session, broken(part, node, machine):
