@@ -45,7 +45,7 @@ def _is_backup_folder(client: NodeClient, folder: str) -> bool:
     if not folder:
         return False
     answer = client.ask(PolicyAnswer, "set", {"path": folder, "settings": {}})
-    return answer.policy.keep_seconds == 0 and any(quota.path == folder for quota in answer.quotas)
+    return answer.policy.keep_seconds == 0 and any(quota.folder == folder for quota in answer.quotas)
 
 
 def look_up(client: NodeClient, folder: str) -> tuple[str, bool]:
