@@ -26,7 +26,9 @@ class Setup:
     replaced_policies: dict[str, int] = field(default_factory=dict)
     """The values that Samba's account policies had before, which `disable` restores."""
     folders: dict[str, str] = field(default_factory=dict)
-    """The folder of each share, by the share's name."""
+    """The folder of each present or former share, by the share's name. The oldest names come first."""
+    holders: dict[str, str] = field(default_factory=dict)
+    """The `holders` of the latest plan."""
 
 
 @dataclass(frozen=True, slots=True)

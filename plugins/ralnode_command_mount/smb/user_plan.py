@@ -56,6 +56,8 @@ class SambaPlan:
     folders: Mapping[str, str] = field(default_factory=dict)
     """The folder of each share, by the share's name."""
     notes: tuple[str, ...] = ()
+    holders: Mapping[str, str] = field(default_factory=dict)
+    """The ids of the users to whom each folder is granted, as one text."""
 
     def readers(self, folder: str) -> list[Login]:
         return [login for login in self.logins if covers(login.read, folder)]
@@ -71,6 +73,7 @@ def make_plan(
     other_users: Collection[str],
     other_shares: Collection[str],
     earlier_folders: Mapping[str, str],
+    earlier_holders: Mapping[str, str],
 ) -> SambaPlan:
     """Return a plan that leaves Samba's other users and shares alone. Raise PeerError if the list is too long."""
     if len(users) > _USERS_MAX or sum(len(user.read) + len(user.write) for user in users) > _RIGHTS_MAX:
@@ -91,7 +94,24 @@ def make_plan(
     taken = {comparable(name) for name in other_shares}
     if "homes" in taken:
         taken |= {comparable(name) for name in other_users}
-    return SambaPlan(tuple(logins), _name_shares(folders, taken, earlier_folders), tuple(notes))
+    holders = {
+        folder: " ".join(sorted(user.id for user in users if folder in (*user.read, *user.write))) for folder in folders
+    }
+    renamed = _renamed_above(earlier_holders, holders)
+    earlier = {name: renamed.get(folder, folder) for name, folder in earlier_folders.items()}
+    return SambaPlan(tuple(logins), _name_shares(folders, taken, earlier), tuple(notes), holders)
+
+
+def _renamed_above(before: Mapping[str, str], holders: Mapping[str, str]) -> dict[str, str]:
+    """Map each folder that has gone to a new one with the same holders, whose path differs in one of its parents."""
+
+    def patterns(folder: str) -> list[str]:
+        parts = folder.split("/")
+        return ["/".join([*parts[:at], "", *parts[at + 1 :]]) for at in range(len(parts) - 1)]
+
+    new = {(each, holders[folder]): folder for folder in holders if folder not in before for each in patterns(folder)}
+    gone = {(each, before[folder]): folder for folder in before if folder not in holders for each in patterns(folder)}
+    return {folder: new[key] for key, folder in gone.items() if key in new}
 
 
 def _login(user: SmbAccount, private_key: str, other_users: Collection[str], earlier: Sequence[Login]) -> Login:
@@ -127,16 +147,18 @@ def _check_folder(folder: str) -> str:
 
 
 def _name_shares(folders: Sequence[str], taken: set[str], earlier_folders: Mapping[str, str]) -> dict[str, str]:
-    """Give each folder a free name. A folder keeps its earlier name, because network drives remember that name."""
+    """Give each folder a free name. Network drives remember names, so an earlier name never passes to another folder."""
     earlier_names = {folder: name for name, folder in earlier_folders.items()}
+    owners = {comparable(name): folder for name, folder in earlier_folders.items()}
     named = {}
     for folder in sorted(folders, key=lambda each: (each not in earlier_names, each.count("/"))):
         short = default_name(folder)
         long = default_name(folder.replace("/", "-") if "/" in folder else f"pool-{short}")
         unique = f"folder-{hashlib.sha256(folder.encode()).hexdigest()[:8]}"
-        numbered = (f"{unique}-{number}" for number in range(len(taken)))
+        numbered = (f"{unique}-{number}" for number in range(len(taken) + len(owners)))
         choices = (earlier_names.get(folder, short), short, long, unique)
-        name = next(each for group in (choices, numbered) for each in group if _is_free(each, taken))
+        free = (each for group in (choices, numbered) for each in group if _is_free(each, taken))
+        name = next(each for each in free if owners.get(comparable(each), folder) == folder)
         taken.add(comparable(name))
         named[name] = folder
     return dict(sorted(named.items()))

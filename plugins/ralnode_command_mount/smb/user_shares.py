@@ -10,6 +10,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import starmap
+from typing import Final
 
 from ralnode.api import ConfigError, RalnodeError
 from ralnode_command_mount.smb import accounts, configuration, samba, state
@@ -18,6 +19,9 @@ from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.units import installed_shares, systemctl
 from ralnode_command_mount.smb.user_plan import OWNER, SambaPlan, make_plan
 from ralnode_command_mount.smb_accounts.messages import SmbAccount
+
+_FORMER_NAMES_MAX: Final = 4096
+"""The number of former shares whose names stay reserved. It keeps the node from filling root's disk."""
 
 
 def apply(places: Places, setup: state.Setup, users: Sequence[SmbAccount], before: SambaPlan) -> SambaPlan:
@@ -28,7 +32,12 @@ def apply(places: Places, setup: state.Setup, users: Sequence[SmbAccount], befor
     other_users = [name for name in hashes if not accounts.is_user_account(name)]
     other_users += [share.user for share in installed_shares(places)]
     plan = make_plan(
-        users, setup.private_key, other_users=other_users, other_shares=others, earlier_folders=setup.folders
+        users,
+        setup.private_key,
+        other_users=other_users,
+        other_shares=others,
+        earlier_folders=setup.folders,
+        earlier_holders=setup.holders,
     )
     accounts.write_hashes(places, {login.account: login.nt_hash for login in plan.logins})
     _publish(places, plan, requires_encryption=setup.requires_encryption)
@@ -37,8 +46,9 @@ def apply(places: Places, setup: state.Setup, users: Sequence[SmbAccount], befor
     for name in accounts.user_accounts().keys() - {login.account for login in plan.logins}:
         with suppress(RalnodeError):  # the account opens nothing any more, and the next call tries again
             accounts.delete(name)
-    if plan.folders != setup.folders:
-        state.write_setup(places, replace(setup, folders=dict(plan.folders)))
+    former = [each for each in setup.folders.items() if each[0] not in plan.folders][-_FORMER_NAMES_MAX:]
+    if (changed := replace(setup, folders={**dict(former), **plan.folders}, holders=dict(plan.holders))) != setup:
+        state.write_setup(places, changed)
     return plan
 
 

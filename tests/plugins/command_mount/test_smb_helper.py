@@ -23,9 +23,9 @@ def user(name="teen", user_id="a" * 16, read=(), write=("family",)):
     return SmbAccount(user_id, name, False, read, write, "digest", sealed)
 
 
-def plan_for(*users, earlier=None):
+def plan_for(*users, earlier=None, holders=None):
     others = {"other_users": ["Otto"], "other_shares": ["homes", "Old Music"]}
-    return make_plan(users, KEY, **others, earlier_folders=earlier or {})
+    return make_plan(users, KEY, **others, earlier_folders=earlier or {}, earlier_holders=holders or {})
 
 
 @pytest.mark.parametrize(
@@ -109,3 +109,16 @@ def test_the_status_reports_shares_that_stay_closed(tmp_path):
     assert look() == ["pdbedit failed"]
     write_report(places, Report(), tmp_path)
     assert look() == []
+
+
+def test_a_name_follows_a_rename_above_its_folder_and_never_passes_to_another_folder():
+    def ann(top):
+        return user("ann", "b" * 16, write=(f"{top}/ann/docs",))
+
+    def after(plan, *users):
+        return plan_for(*users, earlier=plan.folders, holders=plan.holders)
+
+    first = plan_for(teen := user(write=("home/teen/docs",)))
+    assert after(first, ann("home")).folders == {"home-ann-docs": "home/ann/docs"}
+    renamed = after(after(first, teen, ann("home")), user(write=("people/teen/docs",)), ann("people"))
+    assert renamed.folders == {"docs": "people/teen/docs", "home-ann-docs": "people/ann/docs"}
