@@ -39,13 +39,19 @@ class Login:
     password_digest: str
     nt_hash: str = field(repr=False)
 
-    def keeps_all_of(self, earlier: Login) -> bool:
-        """Tell whether sessions that began with the `earlier` password and rights may go on."""
-        return (
-            (self.password_digest, self.nt_hash) == (earlier.password_digest, earlier.nt_hash)
-            and all(covers(self.read, folder) for folder in earlier.read)
-            and all(covers(self.write, folder) for folder in earlier.write)
-        )
+    def keeps_all_of(self, earlier: Login, shared: Collection[str]) -> bool:
+        """Tell whether sessions that began with the `earlier` password and rights may go on.
+
+        If no right is missing, one may have moved with its folder. Then only the folders that are still `shared` count,
+        because the clients of a share that has gone are disconnected from that share anyway.
+        """
+
+        def keeps(old: Sequence[str], new: Sequence[str]) -> bool:
+            folders = old if len(new) < len(old) else [each for each in shared if covers(old, each)]
+            return all(covers(new, folder) for folder in folders)
+
+        has_same_password = (self.password_digest, self.nt_hash) == (earlier.password_digest, earlier.nt_hash)
+        return has_same_password and keeps(earlier.read, self.read) and keeps(earlier.write, self.write)
 
 
 @dataclass(frozen=True, slots=True)

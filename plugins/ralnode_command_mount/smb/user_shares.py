@@ -16,6 +16,7 @@ from ralnode.api import ConfigError, RalnodeError
 from ralnode_command_mount.smb import accounts, configuration, samba, state
 from ralnode_command_mount.smb.machine import read_text, replace_text, try_out
 from ralnode_command_mount.smb.places import Places
+from ralnode_command_mount.smb.share import comparable
 from ralnode_command_mount.smb.units import installed_shares, systemctl
 from ralnode_command_mount.smb.user_plan import OWNER, SambaPlan, make_plan
 from ralnode_command_mount.smb_accounts.messages import SmbAccount
@@ -40,7 +41,8 @@ def apply(places: Places, setup: state.Setup, users: Sequence[SmbAccount], befor
         earlier_holders=setup.holders,
     )
     accounts.write_hashes(places, {login.account: login.nt_hash for login in plan.logins})
-    _publish(places, plan, requires_encryption=setup.requires_encryption)
+    former_names = [name for name in before.folders if comparable(name) not in map(comparable, others)]
+    _publish(places, plan, former_names, requires_encryption=setup.requires_encryption)
     if plan != before or not plan.logins:
         _disconnect(places, plan, before)
     for name in accounts.user_accounts().keys() - {login.account for login in plan.logins}:
@@ -82,10 +84,10 @@ def other_sections(places: Places) -> samba.Sections:
     return sections
 
 
-def _publish(places: Places, plan: SambaPlan, *, requires_encryption: bool) -> None:
+def _publish(places: Places, plan: SambaPlan, former_names: Sequence[str], *, requires_encryption: bool) -> None:
     """Write the plan's sections, and raise ConfigError unless Samba understands them as they are meant."""
     common = configuration.common_settings(places.pool_mount_point, has_lookup_module=samba.has_lookup_module())
-    common |= {"force user": OWNER, "read only": "yes", "read list": ""}
+    common |= {"available": "yes", "browseable": "yes", "force user": OWNER, "read only": "yes", "read list": ""}
     if requires_encryption:
         common["smb encrypt"] = "required"
     sections = {
@@ -98,10 +100,11 @@ def _publish(places: Places, plan: SambaPlan, *, requires_encryption: bool) -> N
         for name, folder in plan.folders.items()
         if plan.readers(folder)  # an empty `valid users` would let everybody in
     }
-    # Otherwise [homes] would offer each system account a share for a home that does not exist.
-    homes = {login.account: {"available": "no", "browseable": "no"} for login in plan.logins}
+    # A connected client's process would keep a section that merely vanished, and [homes] would offer each account a home.
+    unwanted = (*former_names, *(login.account for login in plan.logins))
+    closed = {name: {"available": "no", "browseable": "no"} for name in unwanted}
     replace_text(places.user_map, "".join(f'!{login.account} = "{login.name}"\n' for login in plan.logins))
-    replace_text(places.users_config, "".join(starmap(configuration.section, (sections | homes).items())))
+    replace_text(places.users_config, "".join(starmap(configuration.section, (closed | sections).items())))
     found = samba.read_sections(places.samba_config, "the shares of the pool's users")
     if found.get("global", {}).get("username map") != str(places.user_map):
         raise ConfigError(f"Samba does not read {places.shares_config}. Run `sudo ralnode smb enable` again")
@@ -115,8 +118,9 @@ def _disconnect(places: Places, plan: SambaPlan, before: SambaPlan) -> None:
     """End whatever the new plan forbids. Samba checks rights only when a client connects, so a reload is not enough."""
     samba.reload(places.samba_config)
     logins = {login.account: login for login in plan.logins}
-    lost = {old.account for old in before.logins if old.account in logins and not logins[old.account].keeps_all_of(old)}
+    staying = (old for old in before.logins if old.account in logins)
+    lost = {old.account for old in staying if not logins[old.account].keeps_all_of(old, plan.folders.values())}
     uids = [uid for name, uid in accounts.user_accounts().items() if name in lost or name not in logins]
     samba.end_sessions(places.samba_config, uids)
     for name, _ in before.folders.items() - plan.folders.items():
-        samba.tell_server(places.samba_config, "close-share", name)
+        samba.run("smbcontrol", f"--configfile={places.samba_config}", "all", "close-share", name)

@@ -66,8 +66,8 @@ def test_a_right_covers_subfolders_but_not_longer_names():
 def test_sessions_outlast_only_a_change_that_takes_nothing_away():
     (before,) = plan_for(user()).logins
     changed = (user(), user(write=("",)), user(read=("family",), write=()), user(write=("family/a",)))
-    assert [plan_for(each).logins[0].keeps_all_of(before) for each in changed] == [True, True, False, False]
-    assert not replace(before, password_digest="new").keeps_all_of(before)
+    assert [plan_for(each).logins[0].keeps_all_of(before, ["family"]) for each in changed] == [True, True, False, False]
+    assert not replace(before, password_digest="new").keeps_all_of(before, [])
 
 
 def test_a_share_keeps_its_name_and_takes_no_name_that_samba_uses():

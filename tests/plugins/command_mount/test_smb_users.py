@@ -96,6 +96,16 @@ def test_taking_access_away_ends_only_that_users_sessions(node, machine, add_use
     assert can_write(machine, "family", name, "another password") == (name == "reset")
 
 
+def test_a_moved_right_closes_its_old_share_for_good_and_spares_the_users_other_shares(node, machine, add_user):
+    add_user("busy", "old", "own")
+    with machine.session("old", "busy", PASSWORD) as old, machine.session("own", "busy", PASSWORD) as own:
+        node.client.command("user_set", {"name": "busy", "revoke": ["old"], "write": ["new"]})
+        machine.wait_for_share("new", "busy")
+        wait_for_end(old)
+        assert "NT_STATUS" in old("tcon old")
+        assert "putting file" in own("put note")
+
+
 def test_a_link_in_place_of_a_shared_folder_leads_nowhere(node, machine, add_user):
     add_user("linker", "linked")
     node.add("private", {"secret": b"the secret"})
