@@ -276,6 +276,8 @@ def _users_report() -> state.Report | None:
     report = state.read_report(PLACES)
     if not report.closed_because and not is_active(PLACES.pool_unit.name):
         return state.Report(f"their mount is down. See: systemctl status {PLACES.pool_unit.stem}")
+    if not report.closed_because and os.geteuid() == 0 and not samba.tell_server(PLACES.samba_config, "ping"):
+        return state.Report("Samba is not running. See: systemctl status smbd")
     return report
 
 

@@ -78,8 +78,8 @@ class UserFollower:
         try:
             answer = node_requests.ask(self._socket, SmbAccounts, "smb_accounts", {}, _ANSWER_SECONDS_MAX)
             if answer is None:  # without its node the mount serves nothing, so sessions may wait for a restart
-                if self._plan is None:
-                    self._publish(state.Report("the node is not running"))
+                self._answer = None
+                self._publish(state.Report("the node is not running"))
             elif self._plan is None or answer != self._answer or now_seconds >= self._due_at:
                 self._apply(answer)
                 self._answer, self._due_at = answer, now_seconds + _REVIEW_SECONDS

@@ -73,7 +73,7 @@ def write_report(places: Places, report: Report, socket: Path) -> None:
     draft = places.report.with_suffix(".new")
     atomic_write(draft, json.dumps(asdict(report)).encode(), 0o640)
     with suppress(FileNotFoundError):
-        os.chown(draft, -1, socket.stat().st_gid)
+        os.chown(draft, -1, (socket if socket.exists() else places.report).stat().st_gid)
     draft.replace(places.report)
 
 
