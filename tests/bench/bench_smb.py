@@ -26,13 +26,14 @@ RATIO_MAX = 2
 
 
 def fill(lab: Lab) -> None:
+    (lab.local / "full").mkdir()
+    for number in range(FILE_COUNT):
+        (lab.local / "full" / f"IMG_{number:04}.jpg").write_text(str(number))
+    lab.mount.node.run("add", lab.local / "full")
     for folder in ("full", *(f"empty{each}" for each in range(ROUNDS))):
         for top in (lab.local, lab.mount.path):
-            (top / folder).mkdir()
+            (top / folder).mkdir(exist_ok=True)
             (top / folder).chmod(0o777)
-    for number in range(FILE_COUNT):
-        for top in (lab.local, lab.mount.path):
-            (top / "full" / f"IMG_{number:04}.jpg").write_text(str(number))
 
 
 def cpu_ms(lab: Lab, share: str, work: Callable[[SmbClient], object], *, is_mac: bool = False) -> float:
