@@ -248,7 +248,8 @@ class RecordingNode(ScriptedNode):
             case "user_add" | "user_set" | "user_remove":
                 return {"user": params, "notes": []}
             case "link_add":
-                return {"id": "0" * 12, "path": params["path"], "expires_unix_ms": 1, "url": "/s/a", "warning": ""}
+                link = {"id": "0" * 12, "path": params["path"], "expires_unix_ms": 1, "url": "/s/a"}
+                return link | {"warning": "", "notes": []}
             case "notify_list":
                 return {"targets": [], "delay_seconds": 600}
             case "notify_add" | "notify_test" | "notify_remove":
