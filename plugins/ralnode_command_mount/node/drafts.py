@@ -97,7 +97,8 @@ class Drafts:
         """Return a request with the present names of its folders, if this mount follows renames."""
         if (renames := self.renames) is None:
             return request
-        return await self._node.namespace.read(lambda txn: renames.follow(txn.table, request))
+        followed: T = await self._node.namespace.read(lambda txn: renames.follow(txn.table, request))
+        return followed
 
     def _remove(self, number: int) -> _Draft | None:
         if self.renames is not None:
