@@ -11,7 +11,7 @@ if [ "$1" != inside ]; then
     [ -x dist/ralnode ] || cannot "no executable: sh packaging/build makes one"
     [ -c /dev/fuse ] && [ -c /dev/net/tun ] || cannot "the machines need /dev/fuse and /dev/net/tun"
     # The machines reach no mirror, so what they may install waits in apt's cache.
-    cached='samba ^samba-vfs-(modules|glusterfs)$ fuse3 avahi-daemon wsdd2 restic'
+    cached='samba ^samba-vfs-(modules|glusterfs)$ fuse3 avahi-daemon wsdd2 restic chromium libnss-mdns'
     if ! grep -qsxF "$cached" "$base-lab/.equipped"; then
         rm -rf "$base-lab"
         cp -a "$base" "$base-lab"

@@ -12,7 +12,7 @@ import subprocess
 import tempfile
 import termios
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -58,6 +58,10 @@ class Lab:
         self._entrances = entrances
         self._copied: dict[str, str] = {}
 
+    def entrance(self, machine: str) -> str:
+        """Return the program that runs its arguments as a shell command on a machine."""
+        return str(self._entrances / machine)
+
     def follow(self, page: Path, *, is_recording: bool = False) -> None:
         """Take every step of a chapter, and either compare its output or write it into the page."""
         text = page.read_text()
@@ -83,7 +87,7 @@ class Lab:
             PATIENCE_SECONDS if step.is_wait else SETTLING_SECONDS if REPORT.match(command) else 0
         )
         while True:
-            code, output = run_in_terminal([str(self._entrances / step.machine), f"set -o pipefail; {command}"])
+            code, output = run_in_terminal([self.entrance(step.machine), f"set -o pipefail; {command}"])
             if code == step.exit_code and (is_recording or step.output is None or matches(step.output, output)):
                 break
             if time.monotonic() >= deadline:
@@ -136,9 +140,9 @@ def render_screen(received: str) -> str:
 
 
 @contextmanager
-def boot_lab() -> Iterator[Lab]:
+def boot_lab(names: Iterable[str] = MACHINES) -> Iterator[Lab]:
     """Boot the guide's machines, and remove them afterwards. Exit as lab.sh does if they cannot be booted."""
-    machines = [f"{name}={address}" for name, address in MACHINES.items()]
+    machines = [f"{name}={MACHINES[name]}" for name in names]
     with (
         tempfile.TemporaryDirectory() as folder,
         subprocess.Popen(
