@@ -54,8 +54,8 @@ def _missing_modules(modules: Collection[str]) -> list[str]:
     build = _run("smbd", "--build-options").stdout
     if not (found := re.search(r"(?m)^\s*MODULESDIR: (.+)$", build)):
         return []
-    folder = Path(found[1], "vfs")
-    return [name for name in modules if not (folder / f"{name}.so").exists() and f"vfs_{name}_init" not in build]
+    folder, built_in = Path(found[1], "vfs"), build.partition("Builtin modules:")[2].split()
+    return [name for name in modules if not (folder / f"{name}.so").exists() and f"vfs_{name}" not in built_in]
 
 
 def read_sections(config: Path, what: str) -> Sections:

@@ -272,3 +272,11 @@ def test_a_restart_that_fails_after_a_rename_is_tried_again(places, monkeypatch)
     renames.follow(places)
     renames.follow(places)
     assert (places.root / "later").read_text().split() == ["daemon-reload", "try-restart"]
+
+
+def test_a_module_counts_only_if_it_is_installed_or_built_in(places, capsys):
+    built_in = "vfs_shadow_copy2 vfs_catia vfs_fruit vfs_streams_xattr vfs_fileid"
+    build = f"MODULESDIR: /nonexistent\n vfs_glusterfs_fuse_init\nBuiltin modules:\n {built_in}"
+    write_program(places.root, "smbd", f"echo '{build}'")
+    assert add("photos") == 0
+    assert "glusterfs" not in places.shares_config.read_text() and "samba-vfs-glusterfs" in capsys.readouterr().out
