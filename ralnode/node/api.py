@@ -311,7 +311,10 @@ class Api:
         return await self._node.namespace.read(partial(read_settings, owner=owner))
 
     async def change_pool_settings(self, owner: str, changes: Mapping[str, str | None]) -> None:
-        await self._node.namespace.change(partial(write_settings, owner=owner, changes=changes))
+        namespace = self._node.namespace
+        only_deletes = set(changes.values()) == {None}  # a sign-out must also work on a full disk
+        commit = namespace.remove if only_deletes else namespace.change
+        await commit(partial(write_settings, owner=owner, changes=changes))
 
 
 class _Access:

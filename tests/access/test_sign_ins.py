@@ -6,7 +6,7 @@ from household import PASSWORD, household
 from waits import until
 
 from ralnode.access.sign_ins import SIGN_INS_OWNER, SignInRecord
-from ralnode.api import UnavailableError
+from ralnode.api import StorageFullError, UnavailableError
 from ralnode.cli.commands import password
 from ralnode.control.protocol.answers import PageAnswer
 from ralnode.core.clear_text import clear_text_notes
@@ -199,3 +199,14 @@ async def test_a_sign_out_holds_although_the_rows_could_not_be_read(tmp_path, mo
             patch.setattr(house.node.api, "pool_settings", fail)
             await browser_with(house, cookie).post("/sign-out")
         assert not await admits(house, cookie)
+
+
+async def test_a_sign_out_is_stored_on_a_disk_that_takes_only_removals(house, monkeypatch):
+    async def refuse(_work):
+        raise StorageFullError("the disk is full")
+
+    browser = await house.add_user("teen", write=["own"])
+    assert await rows_of(house)
+    monkeypatch.setattr(house.node.namespace, "change", refuse)
+    await browser.post("/sign-out")
+    assert not await rows_of(house)
