@@ -119,7 +119,7 @@ def _stop(engine: PoolView, away_minutes: float) -> ChangePreview:
 def _restart(name: str, refusal: str) -> ChangePreview:
     lines = (
         f"ralnode on {name} closes its disk and its connections, and opens them again. The machine does not reboot.",
-        "Uploads to it are interrupted, and its page asks you to sign in again.",
+        "Uploads to it are interrupted. Whoever uses a shared password or a link must sign in again.",
         "To load a new version or a changed configuration file, restart the service on the machine instead.",
     )
     return ChangePreview(name, () if refusal else lines, refusal=refusal)
