@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import json
 import re
+import time
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
@@ -105,6 +106,10 @@ def node_of(request: Request) -> NodeApi:
     return node
 
 
+def now_ms() -> int:
+    return time.time_ns() // 1_000_000
+
+
 def wants_json(request: Request) -> bool:
     """Tell whether a request comes from a program or from the page's own script, and so expects JSON."""
     return request.url.path.startswith("/api/") or "application/json" in request.headers.get("accept", "")
@@ -138,13 +143,17 @@ def prefix_urls(html: str, prefix: str) -> str:
 
 
 class Replies:
-    """The renderer of pages and error responses. Every template gets the visitor as `who`."""
+    """The renderer of pages and error responses. Every template gets the visitor as `who`, and the time as
+    `shown_ms`.
+    """
 
     def __init__(self, templates: Environment) -> None:
         self._templates = templates
 
     def page(self, request: Request, template: str, http_status: int = 200, /, **values: Any) -> Response:
-        html = self._templates.get_template(template).render({"tab": "", **values, "who": request.state.who})
+        html = self._templates.get_template(template).render(
+            {"tab": "", "shown_ms": now_ms(), **values, "who": request.state.who}
+        )
         html = prefix_urls(html, prefix_of(request.scope))
         return HTMLResponse(html.encode("utf-8", "backslashreplace"), http_status, NO_STORE)
 

@@ -8,8 +8,9 @@ The script repeats an upload until it gets an answer, perhaps from another machi
     id          a random name for the file's upload; see `upload_attempts.py`
     since_ms    the value from the first answer of the GET; see `NodeApi.add`
     base        the folder that the page shows, which an upload never creates again once it is gone
+    shown_ms    the time at which `base` had that name
 
-If an admin has renamed `base`, the GET answers only `renamed_to`, and the script continues in that folder.
+If an admin has renamed `base`, the GET answers only `renamed_to` and a new `shown_ms`, and the script continues there.
 """
 
 from __future__ import annotations
@@ -53,6 +54,7 @@ from ralnode_ui_web.replies import (
     error_reply_of,
     go_to,
     node_of,
+    now_ms,
     redacted,
     wants_json,
 )
@@ -64,7 +66,7 @@ _FOLDER: Final = "there is a folder called {}. Nothing was stored. Give the file
 _REFUSAL_SECONDS: Final = 120.0
 """A browser whose upload was cut off asks for the reason within this time."""
 _BOTH: Final = "Another file is called {}, so this one is kept as {}."
-_CHANGED: Final = "{} was changed during the upload, so this one is kept as {}."
+_CHANGED: Final = "{} was changed or moved during the upload, so this one is kept as {}."
 _GONE: Final = "the folder {} was moved, renamed or deleted. Nothing was stored"
 _BUSY: Final = ErrorReply(
     503, "other uploads are running; try again", {"Retry-After": "1"}, "UnavailableError", UnavailableError.exit_code
@@ -113,7 +115,7 @@ class UploadViews(Views):
             return as_json({"state": self._attempts.state_of(person, upload_id)})
         async with self._attempts.begin(person, upload_id):
             if (base := _base(request)) and (renamed := await _renamed_path(request, base)) != base:
-                return as_json({"renamed_to": renamed})
+                return as_json({"renamed_to": renamed, "shown_ms": now_ms()})
             await _needed_folder(request)
             content = _content(query)
             progress = await self._progress(request, content) if content.size_bytes >= _CHECKED_BYTES_MIN else {}
@@ -278,7 +280,8 @@ def _base(request: Request) -> str:
 
 
 async def _renamed_path(request: Request, path: str) -> str:
-    return str((await node_of(request).command("renamed_path", {"path": path}))["path"])
+    params = {"path": path, "begun_ms": _number(request.query_params, "shown_ms", 0)}
+    return str((await node_of(request).command("renamed_path", params))["path"])
 
 
 def _since_ms(request: Request) -> int | None:

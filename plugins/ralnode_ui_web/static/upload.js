@@ -22,6 +22,7 @@
   const total = { files: 0, done: 0, renamed: 0, bytes: 0, sent: 0, startedAt: 0 };
   let busy = 0;
   let base = here; // the path of this page's folder, which an admin may rename
+  let shownMs = form.dataset.shownMs; // the node's time at which the folder had that path
   let instance = ""; // identifies the node's process that answered last
 
   // --- the list ---
@@ -157,7 +158,7 @@
     const { id, file, replace, since } = upload;
     const folder = upload.base + upload.folder.slice(here.length);
     const mtime_ms = Math.max(0, file.lastModified);
-    const query = { id, name: file.name, size: file.size, mtime_ms, folder, base: upload.base, replace, offset };
+    const query = { id, name: file.name, size: file.size, mtime_ms, folder, base: upload.base, shown_ms: upload.shownMs, replace, offset };
     if (since !== undefined) query.since_ms = since;
     const body = method === "PUT" ? file.slice(offset) : null;
     const missesMax = body ? 3 : 1; // abandoning a body loses everything after its last checkpoint
@@ -182,8 +183,8 @@
     return { ...await answer, wasQueued, wasAbandoned: misses >= missesMax };
   };
 
-  const followRename = (path) => {
-    base = path;
+  const followRename = ({ renamed_to: path, shown_ms }) => {
+    [base, shownMs] = [path, shown_ms];
     const href = form.dataset.filesUrl + path.split("/").map(encodeURIComponent).join("/");
     const text = make("span", "This folder was renamed. Your files go to ");
     text.append(Object.assign(make("a", path), { href }), ".");
@@ -193,11 +194,11 @@
 
   // Asks where to continue, and sends the rest.
   const attempt = async (upload) => {
-    upload.base = base;
+    Object.assign(upload, { base, shownMs });
     const found = await ask(upload, "GET");
     if (!found.isOk) return { ...found, isUnreachable: !found.error && [0, 502, 503, 504].includes(found.status) };
     if (found.renamed_to) {
-      followRename(found.renamed_to);
+      followRename(found);
       return attempt(upload);
     }
     noteInstance(found.instance);

@@ -18,11 +18,11 @@ from ralnode.api.tree_answers import MovedAnswer
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.links import links_of
-from ralnode.control.protocol.moves import MovePreview, PreviewMoveParams, RenamedPath
-from ralnode.control.protocol.parameters import MoveParams, PathParams
+from ralnode.control.protocol.moves import MovePreview, PreviewMoveParams, RenamedPath, RenamedPathParams
+from ralnode.control.protocol.parameters import MoveParams
 from ralnode.dag import cid
 from ralnode.files.tree.node_tree import check_rename
-from ralnode.namespace.model.rows import check_path
+from ralnode.namespace.model.rows import NEVER, check_path
 from ralnode.namespace.model.shared_links import SharedLink
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
@@ -75,13 +75,14 @@ async def preview_move(node: ControlAccess, params: PreviewMoveParams) -> MovePr
 
 
 @command("renamed_path", from_page=True)
-async def renamed_path(node: ControlAccess, params: PathParams) -> RenamedPath:
+async def renamed_path(node: ControlAccess, params: RenamedPathParams) -> RenamedPath:
     """Return what a path is called after an admin's recent renames of folders."""
     try:
         path = params.path and check_path(params.path)
     except ValueError as error:
         raise BadNameError(f"{params.path[:200]!r} cannot be a name: {error}") from None
-    return RenamedPath(await node.namespace.read(lambda txn: current_path(txn.table, path)))
+    begun_ms = params.begun_ms or NEVER
+    return RenamedPath(await node.namespace.read(lambda txn: current_path(txn.table, path, begun_ms=begun_ms)))
 
 
 async def _resolve(node: ControlAccess, old: str, new: str, *, into_folder: bool) -> tuple[str, str]:

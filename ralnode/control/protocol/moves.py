@@ -23,6 +23,13 @@ class PreviewMoveParams:
 
 
 @dataclass(frozen=True, slots=True)
+class RenamedPathParams:
+    path: str
+    begun_ms: int = 0
+    """The time at which the caller saw the path, or 0. A later rename counts even if the name is in use again."""
+
+
+@dataclass(frozen=True, slots=True)
 class RenamedPath:
     path: str
 
