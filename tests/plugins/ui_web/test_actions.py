@@ -226,7 +226,7 @@ async def test_a_machine_whose_page_cannot_be_opened_from_here_says_why(web: Web
     cellar = node("cellar", address="10.0.0.3:10090", page_url="http://127.0.0.1:10080/")
     web.node.now = replace(web.node.status(), nodes=(node("attic"), cellar))
     page = (await (await web.admin()).get(f"/machines/{cellar.id}")).text
-    assert "Open the page" not in page and "ralnode password" in page
+    assert "Open the page" not in page and "ralnode user add" in page
 
 
 @pytest.mark.parametrize("file_count", [0, 3])
