@@ -345,9 +345,8 @@ def test_a_deleted_file_comes_back_and_then_goes_for_good(page: Any, cluster: An
     page.locator("h1", has_text="Trash").wait_for()
     assert page.locator(".file", has_text="letters.tar").count() == 0
     page.goto(f"{cluster.address}/machines")
-    page.locator(".truth", has_text="1 watched item is not stored").wait_for()
+    page.locator(".truth.healthy").wait_for()  # the confirmation has said that the watched original stays
     (cluster.demo.seeded / "letters.tar").unlink()
-    page.locator(".truth.healthy").wait_for()
 
 
 def test_a_file_is_renamed(page: Any) -> None:
