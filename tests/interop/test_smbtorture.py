@@ -72,7 +72,7 @@ def compare(lab, name, shares):
             flush=True,
         )
         if not local:
-            for _ in range(ATTEMPTS - 1):
+            for _ in range(0 if f"`{name}`" in MANUAL else ATTEMPTS - 1):
                 ours = ours and failure_of(lab, name, share)
             return ours
     return None
