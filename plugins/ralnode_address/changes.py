@@ -45,7 +45,7 @@ async def enable_https(keeper: AddressKeeper, node_ids: Sequence[str]) -> None:
     if not record.name:
         raise RefusedError("HTTPS needs a name for the pool. Nothing was changed. Run `ralnode address set NAME` first")
     recipients = [_find_recipient(keeper, each) for each in dict.fromkeys(node_ids) if each != peer_id(me.id)]
-    intermediate = keeper.keys.intermediate if record.root else await _found_authority(keeper)
+    intermediate = keeper.keys.intermediate if record.root else await _create_authority(keeper)
     if not intermediate:
         raise RefusedError(
             "HTTPS is on, but this machine lacks its key. Nothing was changed. Run this on a machine that has the key "
@@ -64,13 +64,13 @@ async def receive_key(keeper: AddressKeeper, pem: str) -> None:
     root = keeper.record.root
     intermediate = CertifiedKey.parse(pem.encode(errors="replace"), root) if root else None
     if not intermediate:
-        raise RefusedError("the key does not belong to the root certificate that it knows")
+        raise RefusedError("the key does not belong to the receiving machine's root certificate")
     await asyncio.to_thread(keeper.keys.keep, intermediate)
     await keeper.refresh()
     keeper.node.log_event("info", "this machine was given the key for HTTPS")
 
 
-async def _found_authority(keeper: AddressKeeper) -> CertifiedKey:
+async def _create_authority(keeper: AddressKeeper) -> CertifiedKey:
     """Make the authority. Its key is stored before its root is published, so a crash leaves no root without a key."""
     _refuse_unfit_machine(keeper, keeper.record.port)
     me = keeper.node.engine.me
@@ -93,7 +93,7 @@ def _find_recipient(keeper: AddressKeeper, node_id: str) -> NodeInfo:
 
 
 async def _send_key(keeper: AddressKeeper, recipient: NodeInfo, intermediate: CertifiedKey) -> str:
-    """Send the key, and describe a failure. The recipient is recorded first, since only its answer may get lost."""
+    """Send the key, and describe a failure. The recipient is recorded first, as the key may arrive despite an error."""
     node = keeper.node
     try:
         await node.api.change_pool_settings(OWNER, {RECIPIENT + peer_id(recipient.id): recipient.name})

@@ -8,8 +8,8 @@ own holder.
 3. It asks three more times, and once more for each live machine with a lower id. Then it catches up with its peers and
    claims the name.
 4. Of two holders, the one with the higher id yields.
-5. Nobody claims a name for which a stranger answers. A holder keeps its name, so that the stranger does not get all
-   visitors.
+5. Nobody claims a name for which a stranger, a device outside the pool, answers. A holder keeps its name, so that
+   the stranger does not get all visitors.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ TICK_SECONDS: Final = 1.0
 _ANNOUNCE_TICKS: Final = 3
 _PROBE_COUNT: Final = 3
 _RANK_MAX: Final = 4
-"""The most further probes. Machines behind this rank may claim at once, which rule 4 settles."""
+"""The limit on the extra probes of rule 3. Machines that reach it may claim together, which rule 4 settles."""
 _MEETING_SECONDS: Final = 10.0
 """The time that a node which has just started allows for meeting a peer, before it claims the name alone."""
 _RETRY_SECONDS: Final = 10.0

@@ -1,4 +1,4 @@
-"""The pool's name and root certificate, as the pool settings of the owner `address` hold them. None is a secret.
+"""Parses the pool settings under `address`, which hold the pool's name and root certificate. They hold no secret.
 
 - `name` is the host name and the page's port, as in `ralnode.local:9080`.
 - `root` is the root certificate as PEM, or `off` after `ralnode https disable`.

@@ -160,7 +160,7 @@ class Stat:
 
 @dataclass(frozen=True, slots=True)
 class FindSpellings:
-    """Asks for the entries whose names differ from the last one of a path at most in case or normalisation."""
+    """Asks for the entries that match a path's last component, ignoring case and Unicode normalisation."""
 
     path: str
     time_ms: int = 0

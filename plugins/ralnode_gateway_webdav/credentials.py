@@ -44,7 +44,7 @@ class Credentials:
         self._smb_keys: frozenset[str] = frozenset()
         self._smb_keys_read_at = float("-inf")
         self._offered_to: dict[str, frozenset[str]] = {}
-        """The keys for which the node was last given each user's password, by user id."""
+        """The value of `_smb_keys` when each user's password was last passed to the node, by user id."""
 
     async def identify(self, authorization: str, address: str) -> ProgramKey | User | None:
         """Return the key or user that a header proves, or None. Raises DavError after too many wrong passwords."""

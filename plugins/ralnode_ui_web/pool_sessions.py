@@ -31,7 +31,9 @@ _DISK_SECONDS: Final = 10.0
 _AHEAD_SECONDS_MAX: Final = 3600
 """A sign-in that is dated further ahead came from a wrong clock, and would last too long."""
 _USES_PER_IDLE_LIMIT: Final = 4
-"""How often a session's use is stored within its idle limit. On another machine it may end a quarter too early."""
+"""How often a session's last use is stored within one idle limit. Another machine may therefore end an idle session
+up to a quarter of that limit early.
+"""
 _LOG: Final = logging.getLogger("ralnode.ui web")
 
 

@@ -28,7 +28,7 @@ class SideEffects:
 
     @property
     def note_hashes(self) -> str:
-        """The value of the field `told`, by which the report of a change leaves out what its confirmation has said."""
+        """The value of the form field `told`. The report after a change omits the notes that are listed there."""
         return ".".join(map(name_hash, self.notes))
 
 

@@ -12,7 +12,7 @@ ATTEMPTS_PER_MINUTE: Final = 5
 ALL_ATTEMPTS_PER_MINUTE: Final = 30
 """The attempts allowed from all addresses together. Each may cost a third of a second of scrypt."""
 REFUNDS_PER_MINUTE: Final = 30
-"""The right passwords from one address that do not count as attempts. They cost as much scrypt as wrong ones."""
+"""The most correct passwords per address that are not counted. They need a limit too, since each costs scrypt."""
 _KNOWN_ADDRESSES_MAX: Final = 1024
 
 

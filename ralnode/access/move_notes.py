@@ -24,9 +24,9 @@ _LOSS: Final = "will lose access to {}"
 def describe_moves(
     effects: Sequence[MoveEffect], links: Sequence[SharedLink], user: User | None = None, *, is_erased: bool = False
 ) -> tuple[str, ...]:
-    """Return all that there is to say about some moves, which is usually nothing.
+    """Return sentences on how some moves affect access, history and links. Most moves need none.
 
-    `links` are those that open something before the moves. A `user` who is no admin is told only of their own links,
+    `links` are the shared links that work before the moves. A `user` who is no admin is told only of their own links,
     and of those who lose files. They learn the names of users, but not those of keys and shares.
     """
     notes = [note for effect in effects for note in _describe_rights(effect, is_erased=is_erased)]

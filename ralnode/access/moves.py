@@ -1,4 +1,4 @@
-"""Decides what a move means for access, and lets rights follow a renamed folder. move_notes.py has the words.
+"""Decides what a move means for access, and lets rights follow a renamed folder. move_notes.py reports it.
 
 Users' rights, keys and shares follow an admin's rename of a folder if it stays in its parent, and the new name has
 neither history nor rights. Nobody then gains or loses anything: inherited rights are the same, and the new name opens
@@ -64,7 +64,7 @@ class MoveEffect:
     old: str
     new: str
     takes_rights: bool = False
-    """Whether this is a rename that rights follow, even if nobody has any."""
+    """Whether rights follow this rename. It may be true although nobody has a right on the folder."""
     followers: Sequence[Grantee] = ()
     obstacle: str = ""
     """The reason why the rights on a folder do not follow it, or "" if they do or there are none."""
@@ -124,7 +124,7 @@ def _obstacle(table: Table, grantees: Sequence[Grantee], old: str, new: str) -> 
 
 
 def _changes(table: Table, grantee: Grantee, old: str, new: str) -> Iterator[AccessChange]:
-    """Compare a grantee's access to the moved path, and to each granted folder in it at either end."""
+    """Compare a grantee's access to the moved path, and to each granted folder below its old or new name."""
     tails = {folder[len(top) :] for top in (old, new) for folder in grantee.folders_within(top)}
     for tail in sorted({"", *tails}):
         path = old + tail

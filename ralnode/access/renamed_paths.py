@@ -1,6 +1,6 @@
 """Remembers for a day the renames that rights follow (moves.py), so that a running write can follow them too.
 
-Each note is a hidden row that has ended at birth. It replicates with the rename, and expires with the trash.
+Each note is a hidden row that is written as already ended. It replicates with the rename, and expires with the trash.
 """
 
 from __future__ import annotations

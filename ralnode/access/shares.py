@@ -1,7 +1,7 @@
 """Records the folder of each share that `ralnode smb add` has made, so that a rename can name the share and move it.
 
-The shares themselves belong to root on their machines, which reports them here and is told their current folders. Each
-is a hidden row, so a share also follows a rename that was made while its machine was off.
+Root on each machine owns its shares. It reports them to its node, which answers with each share's current folder.
+Each share is a hidden row, so it also follows a rename that was made while its machine was off.
 """
 
 from __future__ import annotations

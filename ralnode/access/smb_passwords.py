@@ -1,7 +1,7 @@
 """Keeps the users' sealed NT hashes (nt_hashes.py) for the machines that serve SMB, as settings of the pool.
 
 Each serving machine has a row with its public key. A hash's row is named after that key, the user's id and the stored
-password. So a hash that a separated machine makes from an old password can neither replace the current hash nor be
+password. So a hash that a cut-off machine makes from an old password can neither replace the current hash nor be
 taken for it.
 """
 

@@ -18,7 +18,7 @@ class QuotaUse:
     folder: str
     """The full path of the folder on which the quota is set."""
     quota_bytes: int
-    """The limit for `used_bytes`, less `exempt_bytes`."""
+    """The limit for the difference between `used_bytes` and `exempt_bytes`."""
     used_bytes: int
     """The size of the files, trash and names together. Copies and equal contents count once."""
     trash_bytes: int
@@ -26,7 +26,7 @@ class QuotaUse:
     name_bytes: int = 0
     """The space charged for the names themselves, including former names."""
     exempt_bytes: int = 0
-    """The part of `trash_bytes` that cannot refuse a write, because users write to the folder."""
+    """The part of `trash_bytes` that does not count against the quota, so that users can make room by deleting."""
 
 
 @dataclass(frozen=True, slots=True)

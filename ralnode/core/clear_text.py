@@ -1,4 +1,4 @@
-"""Words the warning of the commands that set a password which will cross the network unencrypted."""
+"""Builds the warning that a new password will cross the network unencrypted. Commands that set a password print it."""
 
 from __future__ import annotations
 

@@ -78,7 +78,7 @@ class Editor:
     # --- changes ------------------------------------------------------------------------------------------------------
 
     async def reserve(self, entry: Entry, target: Target) -> EditedContent:
-        """Return a file's content, as yet unchanged, for `attach`. Raise OSError if a version of it could not be stored."""
+        """Reserve room for a file's next version, and return its content for `attach`. Raise OSError if refused."""
         content = EditedContent(self._node, self._reader, entry)
         try:
             await content.reserve(target, entry.size_bytes)

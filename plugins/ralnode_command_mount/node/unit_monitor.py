@@ -64,7 +64,7 @@ class UnitMonitor:
         names = {
             MOUNT_DOWN: [f"{unit.name} at {unit.mount_point}" for unit in overdue],
             STRAY_FILES: [text_of(str(folder)) for folder in strays],
-            SMB_CLOSED: [smb_fault] if smb_fault and self._was_smb_closed else [],  # one look may meet a restart
+            SMB_CLOSED: [smb_fault] if smb_fault and self._was_smb_closed else [],  # a restart can fail one poll
         }
         self._was_smb_closed = bool(smb_fault)
         self.problems = [Problem(kind, len(found), ", ".join(found)) for kind, found in names.items() if found]

@@ -68,7 +68,7 @@ def disable(places: Places) -> list[str]:
 
 
 def _policies_to_replace(places: Places) -> dict[str, int]:
-    """Return Samba's lockout policy, unless the administrator has turned it on."""
+    """Return the lockout settings that `enable` will replace, or none if the administrator has turned lockout on."""
     policies = {name: accounts.read_policy(places, name) for name in _LOCKOUT}
     return {} if policies[_ATTEMPTS] else policies
 
@@ -136,7 +136,7 @@ def _remove(places: Places, client: NodeClient) -> list[str]:
     try:
         client.command("smb_withdraw")
     except RalnodeError as error:
-        warnings.append(f"The pool keeps the encrypted NT hashes, but their key is deleted. It was not told: {error}")
+        warnings.append(f"The key is deleted, but the node could not delete the encrypted NT hashes: {error}")
     machine.remove_unit(places, places.pool_unit)
     machine.update_helper(places)
     return warnings

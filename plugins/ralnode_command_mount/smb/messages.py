@@ -10,6 +10,7 @@ from dataclasses import dataclass
 class ReportedShare:
     name: str
     first_folder: str
+    """The folder with which the share was added, before any rename."""
     folder: str
 
 

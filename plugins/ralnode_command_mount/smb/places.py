@@ -39,7 +39,7 @@ class Places:
 
     @property
     def helper_unit(self) -> Path:
-        """The root helper's unit. No share has such a name, because an id with a hyphen ends in a hash."""
+        """The root helper's unit. It cannot clash with a share's, since a `Share.id` with a hyphen ends in a hash."""
         return self.units_dir / "ralnode-smb-root-helper.service"
 
     @property

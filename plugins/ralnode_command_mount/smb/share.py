@@ -1,7 +1,7 @@
 """Describes a share, and checks the names that reach Samba's configuration.
 
-That format has no escapes, so a name that Samba would interpret is refused. The pool's folder never appears there, and may
-therefore have any name.
+That format has no escapes, so a name that Samba would interpret is refused. The folder of `smb add` never appears there,
+and may therefore have any name. user_plan.py checks the folders of the users' shares, which do appear.
 """
 
 from __future__ import annotations

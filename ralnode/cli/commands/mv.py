@@ -39,7 +39,7 @@ def command(
     """It takes its own settings along and inherits the others from its new folder. You are told if files get fewer copies.
 
     Users' rights, keys and SMB shares follow a folder that stays in its parent and gets a name without history or rights.
-    Otherwise you are first told who gains and loses access. At a prompt you are then asked; a script is not.
+    Otherwise you are first told who gains and loses access. You must then confirm, except in a script.
 
     \b
     Examples:

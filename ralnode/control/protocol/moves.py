@@ -15,7 +15,7 @@ class PreviewMoveParams:
     into_folder: bool = True
     erase_history: bool = False
     user: str = ""
-    """The user who moves, unless that is an admin. The caller has checked that they may."""
+    """The name of the user who asks, or "" for an admin. The caller has checked the user's rights."""
 
     def __post_init__(self) -> None:
         if len(self.old) != len(self.new):

@@ -48,7 +48,7 @@ def put_row(batch: WriteBatch, path: str, fields: Mapping[str, str]) -> None:
 
 
 def end_revoked(batch: WriteBatch) -> None:
-    """End the moved rights and keys whose originals have ended, and the originals of those that have ended themselves."""
+    """End each moved right or key whose original row has ended. If the moved row has ended, end its original."""
     for parent in (USERS, KEYS):
         while rows := _next_to_end(batch, parent):  # a right may have moved several times
             batch.end(rows)

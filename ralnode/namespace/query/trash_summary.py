@@ -44,7 +44,7 @@ With NOT in place of CASE, SQLite would search the whole list for a NULL each ti
 """
 _MAY_MATCH: Final = """(instr(lower(r.parent || r.name), :fragment)
     OR length(r.parent || r.name) != length(CAST(r.parent || r.name AS BLOB)))"""
-"""Spares a search most rows. SQLite folds the case of ASCII only, so every other path is left to the pattern."""
+"""A filter that skips most rows in a search. SQLite folds only ASCII, so every non-ASCII path passes it."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -404,7 +404,7 @@ class WriteBatch:
                 self._write_settings(path, dict.fromkeys(sorted(settings.keys() - staying)))
 
     def move_without_history(self, old: str, new: str) -> None:
-        """Move a path, and erase all that `erase` would have erased, except for the files at their new path."""
+        """Move a path, and erase its earlier versions and trash, also under former names. The moved files stay."""
         twins = self._shown_twins(old)
         self.move(old, new)
         self._choose_versions(old, twins)
