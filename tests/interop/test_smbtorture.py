@@ -1,6 +1,6 @@
 """Samba's own tests pass on a mount wherever they pass on a local folder, except those that docs/smb-files.md explains.
 
-With `-s`, each first attempt prints its result, and each group its counts.
+With `-s`, each test prints its result, and each group its counts.
 """
 
 import re
@@ -29,8 +29,6 @@ GROUPS = [
     *CACHING_GROUPS,
 ]
 MANUAL = (Path(ralnode.__file__).parent / "docs/smb-files.md").read_text()
-ATTEMPTS = 3
-"""Some tests give the server only a fraction of a second, and so fail now and then on a busy machine."""
 
 
 @pytest.fixture(scope="module", params=SUITES)
@@ -72,8 +70,6 @@ def compare(lab, name, shares):
             flush=True,
         )
         if not local:
-            for _ in range(0 if f"`{name}`" in MANUAL else ATTEMPTS - 1):
-                ours = ours and failure_of(lab, name, share)
             return ours
     return None
 
