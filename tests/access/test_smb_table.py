@@ -7,7 +7,7 @@ from releases import Pool
 from smb_hosts import needs_samba
 from smb_machines import SmbMachine
 
-pytestmark = [pytest.mark.release, needs_fuse, needs_samba]
+pytestmark = [pytest.mark.slow, needs_fuse, needs_samba]
 
 SHARES = {"teen": "home/teen", "parent": "home/parent", "home": "home", "pool": ""}
 USERS = {

@@ -14,7 +14,7 @@ from smb_client import ALL_RIGHTS, READ_WRITE, SmbClient, SmbError
 from smb_hosts import PASSWORD, RELEASED_SECTION, needs_samba
 from smb_machines import SmbMachine
 
-pytestmark = [pytest.mark.release, needs_fuse, needs_samba]
+pytestmark = [pytest.mark.slow, needs_fuse, needs_samba]
 
 SHARING_VIOLATION, LOCK_NOT_GRANTED = "0xc0000043", "0xc0000055"
 SHARES = {"home": ("home", "anna"), "family": ("home/family", "otto")}
