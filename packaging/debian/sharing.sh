@@ -49,7 +49,7 @@ must "... with its mount point" test "$(on "$here" ls /mnt/ralnode-smb)" = photo
 must "SMB is enabled for the pool's users" on "$here" ralnode smb enable
 on "$here" sh -c "echo 'a long password' | ralnode user add teen --write family --password-stdin >/dev/null"
 must "... and a new user stores a file" until_true "$patience" as_teen 'put /root/film film'
-must "... but cannot change the password in Samba alone" says 'rejected the password change' on "$here" sh -c \
+must "... but cannot change the password in Samba alone" says 'rejected to change the password' on "$here" sh -c \
     "printf 'a long password\nanother password\nanother password\n' | smbpasswd -s -r 127.0.0.1 -U \$(pdbedit -L | grep -o '^ralnode-smb-[0-9a-f]*')"
 connect_teen
 on "$here" ralnode user set teen --read family >/dev/null
