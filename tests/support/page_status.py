@@ -32,7 +32,7 @@ from ralnode.api import (
 )
 from ralnode.api.finding import FolderSize
 from ralnode.api.ordering import SortedListing, sort_lines
-from ralnode.api.tree_answers import FolderAnswer, ListingLine
+from ralnode.api.tree_answers import FolderAnswer, ListingLine, TrashAnswer
 from ralnode.testing.fake_identity import FakeIdentity
 from ralnode.testing.memory_tree import MemoryTree
 from ralnode_ui_web.options import WebOptions
@@ -98,6 +98,9 @@ class ScriptedTree(MemoryTree):
 
     async def sorted_listing(self, folder: str, order: str, words: str, _time_ms: None) -> SortedListing:
         return await sorted_lines(() if folder else self._lines(words), order)
+
+    async def trash(self, folder: str, _limit: int, _words: str) -> TrashAnswer:
+        return TrashAnswer(folder, (), 0)
 
     async def folder_sizes(self, paths: Sequence[str], _time_ms: None) -> Mapping[str, FolderSize]:
         entries = (each for each in self.node.status().entries if each.name in paths)
