@@ -22,7 +22,7 @@ SCRIPT_LISTS_BOXES = "all => all.map(each => each.getBoundingClientRect().toJSON
 @pytest.mark.parametrize("scheme", ["light", "dark"])
 @pytest.mark.parametrize("width", [1366, 390])
 def test_every_chart_has_two_legible_axes(chromium, watch, tmp_path, width, scheme):
-    node = ScriptedNode(replace(status(3, 2), deficit_bytes=420_000_000))
+    node = ScriptedNode(replace(status(3, 2), deficit_bytes=420_000_000, readers="lan"))
     context = chromium.new_context(viewport={"width": width, "height": 900}, color_scheme=scheme)
     with ServedPage(node, tmp_path) as served, watch.follow(context):
         page = context.new_page()
@@ -42,5 +42,5 @@ def test_every_chart_has_two_legible_axes(chromium, watch, tmp_path, width, sche
         assert page.evaluate(SCRIPT_FINDS_FAINT_TEXT) == []
 
         page.goto(f"{served.address}/machines")
-        button, card = page.eval_on_selector_all("a[href$='/watched'], .card:has(#sharing)", SCRIPT_LISTS_BOXES)
+        button, card = page.eval_on_selector_all("a[href$='/watched'], #sharing .card", SCRIPT_LISTS_BOXES)
         assert card["top"] - button["bottom"] >= 12, "the button keeps clear of the card below it"
