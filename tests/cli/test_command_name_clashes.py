@@ -32,7 +32,8 @@ def plugin(monkeypatch, tmp_path):
     monkeypatch.setenv("RALNODE_SOCKET", str(tmp_path / "no-node.sock"))
     monkeypatch.setattr(sys, "path", [*sys.path])
     yield
-    sys.modules.pop("ralnode_old_words", None)
+    for module in ("ralnode_old_words", "ralnode_address_dropin", "ralnode_https", "ralnode_unstored"):
+        sys.modules.pop(module, None)
 
 
 @pytest.mark.parametrize(
@@ -61,3 +62,20 @@ def test_other_commands_stay_built_in(word, capsys):
     out, err = capsys.readouterr()
     assert "Example" in out
     assert err == ""
+
+
+@pytest.mark.parametrize("word", ["address", "https", "unstored"])
+def test_a_declared_command_keeps_a_name_that_was_free_in_release_0_3(word, tmp_path, capsys):
+    module, folder = f"ralnode_{word}", tmp_path / "plugins"
+    (folder / "theirs-1.dist-info").mkdir(mode=0o755)
+    files = {
+        "theirs-1.dist-info/METADATA": "Metadata-Version: 2.1\nName: theirs\nVersion: 1\n",
+        "theirs-1.dist-info/entry_points.txt": f"[ralnode.commands]\n{word} = {module}:COMMAND\n",
+        f"{module}.py": "from ralnode.cliapi import CommandPlugin\n"
+        f"COMMAND = CommandPlugin('Of the plugin.', '{module}:run')\ndef run(): print('theirs')\n",
+    }
+    for name, text in files.items():
+        (folder / name).write_text(text)
+        (folder / name).chmod(0o644)
+    assert main([word]) == 0
+    assert capsys.readouterr().out == "theirs\n"

@@ -167,6 +167,9 @@ class PluginSet:
         taken = self.cli_commands.get(candidate.name)
         if taken and not (taken[0].is_builtin and candidate.name in NEWER_COMMANDS):
             raise _RefusedError(_name_taken("command", candidate.name))
+        if not candidate.is_builtin:  # its package may be named like a bundled one
+            target = re.sub(rf"^{re.escape(candidate.package)}\b", candidate.imported_as, command.target)
+            command = command if target == command.target else dataclasses.replace(command, target=target)
         self.cli_commands[candidate.name] = candidate, command
 
     def _collect_node_commands(self, candidate: Candidate) -> dict[str, tuple[Candidate, NodeCommand]]:
