@@ -262,9 +262,9 @@ class Table:
             yield self.row(found)
 
     def by_id(self, row: Dot) -> Row | None:
-        """Return the row with this dot, or None. Registers the dot's writer if it is new."""
-        where = "r.writer = :writer AND r.number = :number"
-        return next(self.rows(where, writer=self.local_id_of(row.writer), number=row.number), None)
+        """Return the row with this dot, or None."""
+        where = "r.writer = (SELECT id FROM writers WHERE writer = :writer) AND r.number = :number"
+        return next(self.rows(where, writer=row.writer, number=row.number), None)
 
     def by_numbers(self, writer: Writer, numbers: Sequence[int]) -> Iterator[Row]:
         """Return the existing rows of a writer among these numbers. Pass at most 500 numbers. Registers the writer if

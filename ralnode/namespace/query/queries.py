@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property, lru_cache
 from heapq import merge
 from itertools import islice, zip_longest
+from typing import TypeVar
 
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.folders import IMPLIED, is_implied
@@ -31,6 +32,8 @@ from ralnode.namespace.model.rows import (
 )
 from ralnode.namespace.model.table import BELOW, COLUMNS, EVERYWHERE, Table, within
 from ralnode.namespace.query.trash_summary import SAME_DELETION_MS, Deleted, list_deleted
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,12 +67,18 @@ class Version:
 
 
 class ReadTransaction:
-    """The queries on one connection, which may be separate from the writing one. It does not begin an SQL transaction
-    itself.
-    """
+    """The queries on one connection, which may be separate from the writing one."""
 
     def __init__(self, table: Table) -> None:
         self.table = table
+
+    def run(self, query: Callable[[ReadTransaction], T]) -> T:
+        """Call a query in one SQL transaction, so that all its statements see the same state of the table."""
+        self.table.db.execute("BEGIN")
+        try:
+            return query(self)
+        finally:
+            self.table.db.commit()
 
     def stat(self, path: str) -> DirEntry | None:
         """Return the file or folder at a path, or None if nothing is there."""

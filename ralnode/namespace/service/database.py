@@ -413,7 +413,7 @@ class NamespaceDb:
         returned.
         """
         async with self._monitor.unless_stalled(_READER):
-            return await self._run_read(self._reader, lambda: query(self._txn))
+            return await self._run_read(self._reader, lambda: self._txn.run(query))
 
     def read_blocking(self, query: Callable[[ReadTransaction], T]) -> T:
         """Run a short query in the caller's thread. It sees every change that has returned.
@@ -424,7 +424,7 @@ class NamespaceDb:
         with self._blocking_lock:
             if self._is_closed or self.is_damaged.is_set() or not self._is_readable.is_set():
                 raise UnavailableError("the table of names is closed or is being repaired")
-            return self._monitored(lambda: query(self._blocking_txn), needs_table=True)
+            return self._monitored(lambda: self._blocking_txn.run(query), needs_table=True)
 
     async def _run_read(self, thread: Workers, work: Callable[[], T]) -> T:
         while not self._is_readable.is_set():

@@ -145,11 +145,7 @@ class FolderDags:
 
 def _entries_now(txn: ReadTransaction, path: str) -> tuple[int, list[_Entry]]:
     """Return the time of the table's latest change, and the folder's entries at that moment."""
-    txn.table.db.execute("BEGIN")  # read both from one snapshot
-    try:
-        return txn.table.value("clock"), _entries(txn, path, "r.shown", "r.shown IS NOT NULL")
-    finally:
-        txn.table.db.execute("COMMIT")
+    return txn.table.value("clock"), _entries(txn, path, "r.shown", "r.shown IS NOT NULL")
 
 
 def _entries_at(txn: ReadTransaction, path: str, time_ms: int) -> tuple[int, list[_Entry]]:
