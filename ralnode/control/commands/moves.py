@@ -12,7 +12,6 @@ from typing import Final
 
 from ralnode.access.move_notes import describe_moves, describe_watched_folder
 from ralnode.access.moves import MoveEffect, effect_of, grantees_in, move_rights
-from ralnode.access.renamed_paths import current_path, note_rename
 from ralnode.api import BadNameError, NodeInfo, RalnodeError
 from ralnode.api.tree_answers import MovedAnswer
 from ralnode.control.access import ControlAccess
@@ -22,6 +21,7 @@ from ralnode.control.protocol.moves import MovePreview, PreviewMoveParams, Renam
 from ralnode.control.protocol.parameters import MoveParams
 from ralnode.dag import cid
 from ralnode.files.tree.node_tree import check_rename
+from ralnode.namespace.model.renamed_paths import current_path, note_rename
 from ralnode.namespace.model.rows import NEVER, check_path
 from ralnode.namespace.model.shared_links import SharedLink
 from ralnode.namespace.query.queries import ReadTransaction

@@ -10,7 +10,7 @@ from mount_clients import MIB, RawMount, opened, write_synced
 from mounts import Mount, needs_fuse
 from releases import Pool
 
-from ralnode.access.renamed_paths import note_rename
+from ralnode.namespace.model.renamed_paths import note_rename
 from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeConnection
 from ralnode_command_mount.node.drafts import Drafts

@@ -1,4 +1,4 @@
-"""Remembers for a day the renames that rights follow (moves.py), so that a running write can follow them too.
+"""Remembers for a day the renames that rights follow (access/moves.py), so that a running write can follow them too.
 
 Each note is a hidden row that is written as already ended. It replicates with the rename, and expires with the trash.
 """
