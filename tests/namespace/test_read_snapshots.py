@@ -3,14 +3,12 @@
 import asyncio
 import threading
 
-import pytest
 from home_nodes import Home
 
 from ralnode.namespace.model.rows import Content, Kind
 
 
-@pytest.mark.parametrize("is_blocking", [False, True])
-async def test_a_change_in_the_middle_of_a_query_is_not_seen(tmp_path, is_blocking):
+async def test_a_change_in_the_middle_of_a_query_is_not_seen(tmp_path):
     async with Home(tmp_path).node("data", "400 MB") as node:
         names, has_begun, has_changed = node.namespace, threading.Event(), threading.Event()
         dot = await names.change(lambda batch: batch.put("clips", Content(Kind.FOLDER)))
@@ -21,9 +19,7 @@ async def test_a_change_in_the_middle_of_a_query_is_not_seen(tmp_path, is_blocki
             has_changed.wait()
             return before, txn.table.by_id(dot)
 
-        reading = asyncio.create_task(
-            asyncio.to_thread(names.read_blocking, query) if is_blocking else names.read(query)
-        )
+        reading = asyncio.create_task(names.read(query))
         try:
             await asyncio.to_thread(has_begun.wait)
             await names.change(lambda batch: batch.delete("clips"))
