@@ -45,7 +45,7 @@ async def move(node: ControlAccess, params: MoveParams) -> MovedAnswer:
             batch.move(old, new)
         if effect.takes_rights:
             move_rights(batch, old, new)
-            note_rename(batch, old, new)
+            note_rename(batch, old, new, is_shared=bool(effect.followers))
 
     moved = await node.tree.commit_rename(old, new, work, replaces=params.replaces)
     notes = describe_moves([effect], links, is_erased=params.erase_history)

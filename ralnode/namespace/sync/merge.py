@@ -31,7 +31,7 @@ from ralnode.namespace.integrity.checksums import ENTRIES, META, WRITERS, Damage
 from ralnode.namespace.integrity.repair_state import DotSet, missing_runs
 from ralnode.namespace.integrity.verification import check_small_table, count_rows, remaining_numbers
 from ralnode.namespace.model.conflicts import note_paths, resolve_noted
-from ralnode.namespace.model.encodings import ADDED, BLANK, HIDDEN, KEYS, LINKS, POLICIES, USERS
+from ralnode.namespace.model.encodings import ADDED, BLANK, HIDDEN, KEYS, LINKS, POLICIES, RENAMES, USERS
 from ralnode.namespace.model.moved_rights import end_revoked
 from ralnode.namespace.model.policy import path_in
 from ralnode.namespace.model.quota import NamespaceQuota
@@ -58,6 +58,7 @@ from ralnode.namespace.model.rows import (
 )
 from ralnode.namespace.model.table import COLUMNS, Table, within
 from ralnode.namespace.sync.delta_spool import DeltaSpool
+from ralnode.namespace.sync.late_writes import move_late_writes
 from ralnode.namespace.sync.outdated_amendments import OutdatedAmendments
 from ralnode.namespace.write.add_wins import AddWinsResolver
 from ralnode.namespace.write.batch import WriteBatch
@@ -397,6 +398,7 @@ class _Merge:
         self._amendments = OutdatedAmendments(batch, self._vector, (row for row, _ in delta.rows(AMENDMENT)))
         self._policy_paths: set[str] = set()
         self._has_changed_rights = False
+        self._rename_notes: list[Row] = []
 
     def run(self, quota: NamespaceQuota | None) -> None:
         for frame in batched(self._delta.rows(), _FRAME_ROWS):
@@ -425,6 +427,8 @@ class _Merge:
             end_revoked(batch)
         if self._policy_paths:
             batch.policy_changed(())
+        for note in sorted(self._rename_notes, key=lambda row: row.born):
+            move_late_writes(batch, note, self._is_known)
 
     def _remaining(self) -> Sequence[Sequence[tuple[int, int]]] | None:
         return self._delta.remaining
@@ -444,6 +448,8 @@ class _Merge:
             self._policy_paths.add(path_in(row.facts))
         elif row.path.startswith((KEYS, USERS)):
             self._has_changed_rights = True
+        elif row.path.startswith(RENAMES) and not self._is_known(row.id):
+            self._rename_notes.append(row)
 
     def _merge_frame(self, frame: Sequence[tuple[Row, Sequence[tuple[int, int]]]]) -> None:
         known: dict[Writer, list[int]] = {}

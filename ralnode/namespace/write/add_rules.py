@@ -20,6 +20,7 @@ from ralnode.namespace.model.add_target import AddTarget as AddTarget
 from ralnode.namespace.model.amendments import has_facts
 from ralnode.namespace.model.attributes import Write, facts_after
 from ralnode.namespace.model.encodings import HIDDEN
+from ralnode.namespace.model.renamed_paths import current_path
 from ralnode.namespace.model.rows import (
     NEVER,
     Content,
@@ -85,8 +86,9 @@ def add(batch: WriteBatch, files: Sequence[NewFile], target: AddTarget) -> AddOu
     invalid names.
     """
     batch.check_name(target.path)
-    if target.needed_folder and not batch.table.exists(target.needed_folder):
-        raise ChangedError(f"the folder {target.needed_folder} has gone during the upload. Nothing was stored")
+    needed = target.needed_folder
+    if needed and not (batch.table.exists(needed) and current_path(batch.table, needed) == needed):
+        raise ChangedError(f"the folder {needed} has gone during the upload. Nothing was stored")
     if target.since_ms is not None:
         (file,) = files
         if path := _path_of_earlier_attempt(batch.table, target.path, file.content, target.since_ms):

@@ -1,0 +1,83 @@
+"""What a machine writes before it hears of a shared folder's rename ends up in the renamed folder."""
+
+from contextlib import closing
+
+import pytest
+from name_tables import Tables, content
+
+from ralnode.namespace.model.renamed_paths import current_path, note_rename
+from ralnode.namespace.model.rows import Content, Kind
+from ralnode.namespace.query.queries import ReadTransaction
+
+
+@pytest.fixture
+def pool():
+    with closing(Tables(2, 2, 2)) as made:
+        made.nodes[0].put("family/list", content("first"))
+        made.meet()
+        yield made
+
+
+def rename(node, old="family", new="home", is_shared=True):
+    node.change(lambda batch: (batch.move(old, new), note_rename(batch, old, new, is_shared=is_shared)))
+
+
+def assert_files(pool, labels):
+    pool.meet()
+    for node in pool.nodes:
+        found = {path: row.content for path, row in ReadTransaction(node.table).everything() if row.content.root}
+        assert found == {path: content(label) for path, label in labels.items()}
+
+
+def test_new_files_edits_and_folders_follow_through_two_renames(pool):
+    attic, cellar, garage = pool.nodes
+    cellar.put("family/list", content("edited"))
+    rename(attic)
+    rename(attic, "home", "house")
+    cellar.put("family/empty", Content(Kind.FOLDER))
+    garage.put("family/trip/photo", content("photo"))
+    garage.set_policy("family/trip", {"copies": 3})
+    assert_files(pool, {"house/list": "edited", "house/trip/photo": "photo"})
+    assert [attic.table.exists(path) for path in ("family", "home", "house/empty")] == [False, False, True]
+    assert attic.policy("house/trip/photo").copies == attic.copies[content("photo").root] == 3
+
+
+def test_a_late_write_replaces_nothing_that_its_author_has_not_seen(pool):
+    attic, cellar, _ = pool.nodes
+    attic.put("family/list", content("theirs"))
+    rename(attic)
+    attic.put("home/trip", content("file"))
+    cellar.put("family/list", content("mine"))
+    cellar.put("family/trip/photo", content("photo"))
+    cellar.pull(attic)
+    assert any("family/trip/photo stays" in note for note in cellar.told.notes)
+    expected = {"home/list": "theirs", "home/list (2)": "mine", "home/trip": "file", "family/trip/photo": "photo"}
+    assert_files(pool, expected)
+
+
+def test_only_a_write_that_knew_of_the_rename_uses_the_old_name_again(pool):
+    attic, cellar, _ = pool.nodes
+    rename(attic)
+    cellar.put("family/late", content("late"))
+    attic.pull(cellar)
+    assert current_path(attic.table, "family/next") == "home/next"
+    pool.meet()
+    assert {current_path(node.table, "family/next") for node in pool.nodes} == {"home/next"}
+    cellar.put("family/private", content("private"))
+    assert_files(pool, {"home/list": "first", "home/late": "late", "family/private": "private"})
+    assert {current_path(node.table, "family/next") for node in pool.nodes} == {"family/next"}
+
+
+def test_a_new_folder_of_the_old_name_does_not_follow_a_concurrent_rename(pool):
+    attic, cellar, _ = pool.nodes
+    rename(cellar, new="house")
+    cellar.put("family/private", content("private"))
+    rename(attic)
+    assert_files(pool, {"home/list": "first", "house/list": "first", "family/private": "private"})
+
+
+def test_a_write_stays_in_a_folder_whose_rename_moves_no_right(pool):
+    attic, cellar, _ = pool.nodes
+    rename(attic, is_shared=False)
+    cellar.put("family/late", content("late"))
+    assert_files(pool, {"home/list": "first", "family/late": "late"})
