@@ -6,6 +6,7 @@ moves no more blocks than it must. When space is short, no block gets a second r
 
 - planner.py implements the role, and scheme.py works out a view for all nodes.
 - nodes.py, phases.py and points.py prepare the nodes, the order of replicas, and the blocks or a sample of them.
+- groups.py keeps the blocks of a file together.
 - node_choice.py picks a block's nodes, solver.py finds the terms on which nodes accept blocks, and augmenting_paths.py places
   the leftovers.
 - lookup.py and sieve.py apply those terms to all blocks, and rule.py derives terms for a large pool from its demand.

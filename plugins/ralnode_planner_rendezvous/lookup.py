@@ -1,5 +1,5 @@
 """Applies solved terms to all blocks, in batches, for `Scheme` and `Rule`. Given the steps (each a phase with the terms
-on which nodes accept blocks), a block's key and kind alone decide its owners.
+on which nodes accept blocks), a block's kind and its key or group alone decide its owners.
 """
 
 from __future__ import annotations
@@ -9,22 +9,32 @@ from collections.abc import Iterator, Sequence
 import numpy as np
 import numpy.typing as npt
 
-from ralnode.api import Blocks
+from ralnode.api import Blocks, Keys
 from ralnode.api.planning import BATCH_BLOCKS
+from ralnode_planner_rendezvous.groups import Bundles, Groups
 from ralnode_planner_rendezvous.node_choice import NOBODY, Owners, Step, owners_of, rows_at_once
 from ralnode_planner_rendezvous.nodes import Nodes
 from ralnode_planner_rendezvous.phases import Kinds
 from ralnode_planner_rendezvous.sieve import Sieve
 
 
-def owners_everywhere(nodes: Nodes, blocks: Blocks, kinds: Kinds, steps: Sequence[Step]) -> Owners:
+def owners_everywhere(
+    nodes: Nodes, blocks: Blocks, kinds: Kinds, steps: Sequence[Step], groups: Groups | None = None
+) -> Owners:
     """Return the owners of all blocks. Row c names the node that gets each block's replica c."""
-    owners = np.full((1 + max((step.phase.copy for step in steps), default=-1), len(blocks)), NOBODY, dtype=np.int16)
+    if groups is None:
+        return _owners_of_keys(nodes, blocks.keys, kinds, steps)
+    bundles = Bundles.of(groups, kinds)
+    return bundles.for_blocks(_owners_of_keys(nodes, bundles.keys, bundles.kinds, steps))
+
+
+def _owners_of_keys(nodes: Nodes, keys: Keys, kinds: Kinds, steps: Sequence[Step]) -> Owners:
+    owners = np.full((1 + max((step.phase.copy for step in steps), default=-1), len(keys)), NOBODY, dtype=np.int16)
     for rows, copies, own_steps in _alike(kinds, steps):
         size = rows_at_once(nodes)
         for start in range(0, len(rows), size):
             part = rows[start : start + size]
-            owners[:copies, part] = owners_of(nodes, blocks.keys[part], copies, own_steps)
+            owners[:copies, part] = owners_of(nodes, keys[part], copies, own_steps)
     return owners
 
 

@@ -16,21 +16,22 @@ from ralnode_planner_rendezvous.scheme import MANY_NODES, Scheme
 NAME: Final = "rendezvous"
 VERSION: Final = 2
 """The planner's version. Raise it with every change that gives a different plan for some view, so that nodes notice the
-mismatch.
+mismatch. Groups did not raise it, because no earlier release sees a view with groups.
 """
 
 
 class RendezvousPlanner:
     """Gives each block to its nearest nodes by weighted hash, within each node's room, on distinct machines, and in
-    distinct zones where possible.
+    distinct zones where possible. If the blocks have groups, it keeps each group on the same nodes.
 
     The plan is exact to the byte if there is room to spare, or if there are at most about a million blocks (fewer with
-    more than eight nodes). Otherwise it is solved on a sample and then corrected.
+    more than eight nodes). Otherwise it is solved on bundles of blocks, or without groups on a sample.
     """
 
     name = NAME
     version = VERSION
     ranks_by_host = True
+    needs_group_bytes = True
 
     def plan(self, view: View) -> Plan:
         return Scheme.of(view).plan_for(view)

@@ -15,6 +15,9 @@ GIB: Final = 1024 * MIB
 CAPACITY_BYTES_MIN: Final = 10_000_000
 """The smallest capacity of a node. The store's own files and its reserve for state take 3.5 MB of it."""
 
+GROUP_COUNT: Final = 4096
+"""The number of placement groups. Every value of `Blocks.groups` is below it."""
+
 BLOCK_BYTES_MAX: Final = 2 * MIB
 """The largest block. UnixFS readers must decode blocks up to 2 MiB, and Kubo refuses larger ones."""
 

@@ -22,7 +22,7 @@ BLOCKS = Blocks(SIZES.astype(np.uint64), SIZES, np.array([2, 2, 2], np.uint8), n
 VIEW = View(bytes(32), (PlanNode(bytes(32), 100),), BLOCKS)
 MINE = np.array([1, 0, 1], np.uint8)
 PLAN = Plan(MINE, np.array([[0, -1, 0]], np.int16))
-ROWS = Rows(BLOCKS.keys, SIZES, BLOCKS.copies, BLOCKS.priority, MINE, MINE, SIZES, ())
+ROWS = Rows(BLOCKS.keys, SIZES, BLOCKS.copies, BLOCKS.priority, MINE, MINE, SIZES, np.zeros(3, np.uint16), ())
 TASK = Task(Snapshot(1, [(ROWS, None)], Demand(3, {(2, 0): 21})))
 
 
