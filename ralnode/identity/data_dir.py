@@ -67,6 +67,8 @@ _VALIDATORS: Final[Mapping[str, Callable[[Any], bool]]] = {
     "one_copy": lambda value: type(value) is bool,
     "replaces": lambda value: type(value) is str and len(value) in (0, 64) and set(value) <= set("0123456789abcdef"),
     "sources": lambda value: type(value) is str and value[:1] in ("", "/") and "\0" not in value,
+    "pool": lambda value: type(value) is list and all(type(each) is str for each in value),
+    "new_pool": lambda value: type(value) is bool,
     "hints": lambda value: type(value) is list and all(map(_is_address, value)),
 }
 """The test for each value of node.json. A value that fails is ignored, so that it cannot keep the node from
@@ -262,6 +264,17 @@ class DataDir:
 
     def declare_replaced(self, node: NodeId) -> None:
         self._write(replaces=node.hex())
+
+    def pool_fingerprints(self) -> list[str]:
+        """Return the fingerprint of the secret to which the saved node records belong. A rotation leaves two."""
+        return list(self._values.get("pool", []))
+
+    def is_new_pool(self, fingerprint: str) -> bool:
+        """Tell whether this node has created that secret, and has not completed a start since."""
+        return bool(self._values.get("new_pool", False)) and fingerprint in self.pool_fingerprints()
+
+    def declare_pool(self, fingerprints: Sequence[str], *, is_new: bool = False) -> None:
+        self._write(pool=list(fingerprints), new_pool=is_new)
 
     def sources(self) -> Path | None:
         """Return the folder that `ralnode run --sources` named last."""

@@ -60,6 +60,11 @@ class NodeIdentity:
         """
         return self._secret
 
+    @property
+    def pool_fingerprint(self) -> str:
+        """Return a name for the cluster's secret that reveals nothing about it."""
+        return self.derive("pool-fingerprint-v1", length=8).hex()
+
     def with_secret(self, secret: bytes) -> NodeIdentity:
         """Return this node's identity with another cluster secret."""
         return NodeIdentity(self._key, secret, self._data_dir)

@@ -121,6 +121,8 @@ class Rotation:
             if secret != expected:
                 await asyncio.to_thread(keep_next, path, secret)
             await asyncio.to_thread(self._data.remember_hints, self._others())
+            fingerprints = [self._identity.pool_fingerprint, self._identity.with_secret(secret).pool_fingerprint]
+            await asyncio.to_thread(self._data.declare_pool, fingerprints)
             await asyncio.to_thread(use_next, path, self._identity.cluster_secret)
         logger("node").warning("this pool has a new secret; restarting with it")
         asyncio.get_running_loop().call_later(STOP_DELAY_SECONDS, self._reopen)
