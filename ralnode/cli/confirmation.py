@@ -59,9 +59,14 @@ def confirm_change(client: NodeClient, action: str, params: dict[str, Any], *, y
     refuse it.
     """
     found = client.ask(ChangePreview, "preview", {"action": action, **params})
+    confirm_preview(found, f"{action} {clean(found.target)}", yes=yes)
+
+
+def confirm_preview(found: ChangePreview, description: str, *, yes: bool) -> None:
+    """Print a preview, then ask whether to do `description`. Raise RefusedError if the preview has a refusal."""
     if found.refusal:
         way = " Add a machine or a disk, or say --one-copy." if found.one_copy_helps else ""
         raise RefusedError(f"{found.refusal}{way} Nothing was changed")
     for line in (*found.lines, *found.warnings):
         typer.echo(clean(line), err=True)
-    confirm(f"{action} {clean(found.target)}", yes=yes)
+    confirm(description, yes=yes)

@@ -16,7 +16,19 @@ from typing import Any
 
 from ralnode.api import NodeCommand, NodeId, NotFoundError, RalnodeError, RefusedError, UnavailableError, UsageError
 from ralnode.control.access import ControlAccess
-from ralnode.control.commands import clock, departure, links, moves, paths, planning, preview, queries, tokens, users  # noqa: F401
+from ralnode.control.commands import (  # noqa: F401
+    clock,
+    departure,
+    links,
+    moves,
+    paths,
+    planning,
+    preview,
+    queries,
+    regrouping,
+    tokens,
+    users,
+)
 from ralnode.control.commands.declaration import COMMANDS as COMMANDS
 from ralnode.control.commands.declaration import Command
 from ralnode.control.commands.lookup import find_node

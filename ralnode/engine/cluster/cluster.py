@@ -464,6 +464,7 @@ class Cluster:
             now, "info", f"the pool now uses the feature {event.feature!r}: older releases can no longer join"
         )
         documents = self._state.node_records.activate(event.feature, now)
+        self._state.changes |= Change.PLAN_INPUTS
         return self._records_changed(MergeResult(documents, own_changed=True), now)
 
     def stopping(self, event: ev.Stopping, now: Instant) -> list[Effect]:
