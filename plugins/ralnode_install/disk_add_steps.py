@@ -26,11 +26,11 @@ from ralnode.identity.secret_file import read_secret
 from ralnode.identity.suitability import find_flaw, flaw_of_type
 from ralnode.internal import account, data_folder_dropin, units
 from ralnode.internal.config_file import Key, read_settings
+from ralnode.internal.devices import is_in_fstab, mount_of
 from ralnode.internal.held_folder import hold_folder
 from ralnode.internal.step import Step
 from ralnode_install import disk_settings, node_migration, node_units, service_rights
 from ralnode_install.config_editor import share_with_service, write_config
-from ralnode_install.devices import is_in_fstab, mount_of
 from ralnode_install.disks import MAIN, UP, Disk, wait_until
 from ralnode_install.plan import Plan
 from ralnode_install.relocation import check_move, check_stopped, make_data_folder, move_node

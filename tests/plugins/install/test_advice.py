@@ -8,10 +8,10 @@ import pytest
 
 from ralnode.api import LocalError
 from ralnode.internal import units
+from ralnode.internal.devices import Mount
 from ralnode.internal.layout import Layout
 from ralnode.internal.step import Step
 from ralnode_install import command, disk_add_steps
-from ralnode_install.devices import Mount
 from ralnode_install.plan import Plan
 
 

@@ -15,9 +15,9 @@ from ralnode.dag import cid
 from ralnode.identity.data_dir import DataDir
 from ralnode.identity.identity import open_identity, store_secret
 from ralnode.internal.config_file import read_settings
+from ralnode.internal.devices import disks_below, mount_of
 from ralnode.internal.layout import DISK_HEAD, Layout
 from ralnode_install import disk_settings, node_units
-from ralnode_install.devices import disks_below, mount_of
 from ralnode_install.disk_add_steps import check_folder, data_folder
 from ralnode_install.disks import Disk, all_disks, find_disk
 from ralnode_install.plan import carry_out
