@@ -23,6 +23,8 @@ DISK_FILLED: Final = "disk full"
 DISK_GONE: Final = "disk gone"
 FILE_FAILING: Final = "data file failing"
 DISK_KINDS: Final = (READ_ONLY, UNREADABLE, DISK_FILLED, DISK_GONE, FILE_FAILING)
+DISK_PREDICTS_FAILURE: Final = "disk predicts failure"
+"""A warning from SMART. It is not among `DISK_KINDS`, because the disk still works and its replicas count."""
 UNREACHABLE: Final = "peer unreachable"
 NAMES_STUCK: Final = "names not merging"
 COPIES_LOST: Final = "copies lost"
@@ -47,6 +49,7 @@ OFFSITE_OVERDUE: Final = "off-site copy overdue"
 """A problem of the whole pool. Each node works it out and shows it as its own, and does not publish it."""
 RUNNING_KINDS: Final = (
     *DISK_KINDS,
+    DISK_PREDICTS_FAILURE,
     UNREACHABLE,
     NAMES_STUCK,
     COPIES_LOST,
@@ -74,6 +77,7 @@ _TEXTS: Final = {
     DISK_FILLED: ("disk is full", "disks are full", "make room on it; the others take its share meanwhile"),
     DISK_GONE: ("disk has gone", "disks have gone", "connect and mount it again, then restart its node"),
     FILE_FAILING: ("file in the data folder cannot be used", "files in the data folder cannot be used", "check that disk (dmesg), the file's permissions, and the node's limits on memory and open files; the node keeps trying"),
+    DISK_PREDICTS_FAILURE: ("disk may fail soon", "disks may fail soon", "replace it on that machine, or in its RAID; `ralnode smart --node NAME` shows more, and with `--dismiss` ends this warning until the disk gets worse"),
     COPIES_LOST: ("damaged block is being fetched again", "damaged blocks are being fetched again", "if this recurs, check that machine's disk"),
     UNREACHABLE: ("machine cannot be reached", "machines cannot be reached", "let TCP through to that machine's [node] transport_port (10090)"),
     NAMES_STUCK: ("machine's changes cannot be taken in", "machines' changes cannot be taken in", "see the logs of both machines"),

@@ -1,11 +1,14 @@
 """Finds the mount that holds a folder, and the physical disks below that mount. Two folders that share a physical disk
-fail together, so disk_add_steps.py uses this to recognise a disk that is already in use.
+fail together, so `disk add` uses this to recognise a disk that is already in use. The smart plugin asks these disks for
+their health. Nothing here opens a disk.
 """
 
 from __future__ import annotations
 
 import json
 import os
+import re
+import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -13,7 +16,9 @@ from typing import Final
 from ralnode.api import LocalError
 from ralnode.cli import system
 
-_BY_NUMBER: Final = Path("/sys/dev/block")
+SYSFS = Path("/sys")
+_ZPOOL_SECONDS: Final = 60.0
+"""The longest wait for `zpool`, which can hang while a pool is suspended."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,9 +27,7 @@ class Mount:
 
     point: Path
     disks: frozenset[str]
-    """The disks' kernel names, such as `sda`. Without a block device, this is the ZFS pool's name or the file system's
-    device number.
-    """
+    """The disks' kernel names, such as `sda`. Without a block device, this is the file system's device number."""
 
 
 def mount_of(folder: Path) -> Mount:
@@ -37,12 +40,44 @@ def mount_of(folder: Path) -> Mount:
         raise LocalError(f"cannot tell which disk {folder} is on: findmnt said {done.stderr.strip()!r}") from None
     source, number = row["source"] or "", row["maj:min"].strip()
     if row["fstype"] == "zfs":
-        return Mount(Path(row["target"]), frozenset({source.partition("/")[0]}))
-    if source.startswith("/dev/") and Path(source).is_block_device():  # btrfs and FUSE have made-up numbers
-        device = Path(source).stat().st_rdev
-        number = f"{os.major(device)}:{os.minor(device)}"
-    entry = _BY_NUMBER / number
-    return Mount(Path(row["target"]), disks_below(entry) if entry.exists() else frozenset({f"file system {number}"}))
+        return Mount(Path(row["target"]), _zfs_disks(source.partition("/")[0]))
+    entry = _entry_at(source) or SYSFS / "dev/block" / number  # btrfs and FUSE have made-up numbers
+    if not entry.exists():
+        return Mount(Path(row["target"]), frozenset({f"file system {number}"}))
+    # The mount names only one of the devices of a btrfs.
+    in_btrfs = next(SYSFS.glob(f"fs/btrfs/*/devices/{entry.resolve().name}"), None)
+    members = list(in_btrfs.parent.iterdir()) if in_btrfs else [entry]
+    return Mount(Path(row["target"]), frozenset().union(*map(disks_below, members)))
+
+
+def entry_of(name: str) -> Path:
+    """Return the entry in sysfs of the block device with this kernel name."""
+    return SYSFS / "class/block" / name
+
+
+def _entry_at(source: str) -> Path | None:
+    """Return the entry in sysfs for a path in /dev, or None if `source` names no block device."""
+    path = Path(source)
+    if not source.startswith("/dev/"):
+        return None
+    if path.parent == Path("/dev") and entry_of(path.name).exists():
+        return entry_of(path.name)
+    if not path.is_block_device():
+        return None
+    device = path.stat().st_rdev
+    return SYSFS / f"dev/block/{os.major(device)}:{os.minor(device)}"
+
+
+def _zfs_disks(pool: str) -> frozenset[str]:
+    """Return the disks of a ZFS pool. If `zpool` names none, as in a container, the pool stands for them."""
+    try:
+        listing = system.run(["zpool", "list", "-vHPL", pool], timeout=_ZPOOL_SECONDS).stdout
+    except FileNotFoundError:
+        listing = ""
+    except subprocess.TimeoutExpired:
+        raise LocalError(f"cannot tell which disks the ZFS pool {pool} is on: zpool does not answer") from None
+    entries = filter(None, map(_entry_at, re.findall(r"^\s+(/dev/\S+)", listing, re.MULTILINE)))
+    return frozenset().union(*map(disks_below, entries)) or frozenset({f"ZFS pool {pool}"})
 
 
 def is_in_fstab(point: Path) -> bool:

@@ -67,6 +67,11 @@ class Layout:
         return self.at("/run/ralnode.reader")
 
     @property
+    def smart_dir(self) -> Path:
+        """Return root's folder with the reports on the disks' health. No node's state folder can have this name."""
+        return self.at("/var/lib/ralnode.smart")
+
+    @property
     def debian_program(self) -> Path:
         """Return the path of the Debian package's executable, which exists while that package is installed."""
         return self.at("/usr/lib/ralnode/ralnode")
@@ -119,7 +124,7 @@ class Layout:
         """
         units = ["ralnode.service", "ralnode@.service", "ralnode-notify.socket", "ralnode-notify@.service"]
         units += ["ralnode-reader.socket", "ralnode-reader.service", "ralnode-watch-upgrade.service"]
-        units += ["ralnode-offsite.service", "ralnode-offsite.timer"]
+        units += ["ralnode-offsite.service", "ralnode-offsite.timer", "ralnode-smart.service", "ralnode-smart.timer"]
         return {
             **{name: self.at("/etc/systemd/system") / name for name in units},
             "ralnode.tmpfiles": self.at("/etc/tmpfiles.d/ralnode.conf"),

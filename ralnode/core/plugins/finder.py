@@ -27,10 +27,10 @@ from ralnode.core.plugins.directories import SINGLE_FILES, directories, refusal,
 OWN_DISTRIBUTION: Final = "ralnode"
 BUILT_IN: Final = "built in"
 _BUNDLED_PACKAGES: Final = {
-    f"ralnode_{name}" for name in ("address", "backup", "doctor", "import", "install", "offsite", "watch")
+    f"ralnode_{name}" for name in ("address", "backup", "doctor", "import", "install", "offsite", "smart", "watch")
 }
 """The bundled packages whose names earlier releases left free, so that a drop-in may have the same name."""
-NEWER_COMMANDS: Final = frozenset({"address", "clock", "https", "smb", "storage", "unstored", "user"})
+NEWER_COMMANDS: Final = frozenset({"address", "clock", "https", "smart", "smb", "storage", "unstored", "user"})
 """The commands that came after release 0.2.0. A third party could declare such a word there, and so keeps it."""
 
 
