@@ -13,7 +13,16 @@ from hashlib import blake2b
 from typing import Final, NamedTuple
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
-from ralnode.api.problems import DISK_KINDS, MOUNT_LOST, NAMES_STUCK, OFFSITE_OVERDUE, SCANNING, UNSTORED_CHANGE_KINDS
+from ralnode.api.problems import (
+    DISK_KINDS,
+    DISK_PREDICTS_FAILURE,
+    MOUNT_LOST,
+    NAMES_STUCK,
+    OFFSITE_OVERDUE,
+    RESTORE_UNFINISHED,
+    SCANNING,
+    UNSTORED_CHANGE_KINDS,
+)
 from ralnode.api.safety import is_safe
 from ralnode_service_notify.model import Message, NotifyOptions
 
@@ -29,6 +38,7 @@ _STALL_FACTOR: Final = 6
 themselves.
 """
 _LINES_MAX: Final = 10
+_DETAIL_CHARS_MAX: Final = 300
 _LINE_CHARS_MAX: Final = 200
 """The limits on lines and their length keep a message near the 4,096 bytes that ntfy shows."""
 _AS_CONSEQUENCE: Final = ""
@@ -41,6 +51,8 @@ class Cause(NamedTuple):
     """Whether it needs no attention now, because the absence was announced or work progresses. That resets its age."""
     factor: int = 1
     """The number of delays after which it is reported."""
+    detail: str = ""
+    """Words that follow the text in the body of the first message, and are too long for its title."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,7 +135,9 @@ class Incidents:
         if event == "resolved":
             is_well = not still_open and not self._causes and is_safe(status.health)
             headline = "all is well again" if is_well else f"resolved: {headline}"
-        lines = [f"{'Resolved' if event == 'resolved' else 'Problem'}: {text}." for text in changed]
+        details = {cause.text: f": {cause.detail}" for cause in self._causes.values() if cause.detail}
+        label = "Resolved" if event == "resolved" else "Problem"
+        lines = [f"{label}: {text}{details.get(text, '')}." for text in changed]
         lines += [f"Still open: {text}." for text in earlier]
         if len(lines) > _LINES_MAX:
             lines[_LINES_MAX:] = [f"And {len(lines) - _LINES_MAX} more."]
@@ -144,12 +158,15 @@ def _causes(before: ClusterStatus, status: ClusterStatus) -> Iterator[tuple[str,
         for problem in node.problems:
             if problem.kind == OFFSITE_OVERDUE:  # every machine shows it as its own
                 yield _OFFSITE, Cause("the off-site copy is overdue")
+            elif problem.kind == RESTORE_UNFINISHED:
+                yield "restore", Cause("the restore from the off-site copy is unfinished")
             elif problem.kind != SCANNING:  # it has no count that would show progress
                 names = f" ({problem.text})" if problem.text and problem.kind in UNSTORED_CHANGE_KINDS else ""
                 text = one_line(f"on {node.name}, {problem.summary}{names}")
                 has_changed = problem not in was.problems or node.used_bytes > was.used_bytes
                 is_expected = (problem.is_transient and has_changed) or (node.liveness not in LIVE and not node.laptop)
-                cause = Cause(text, is_expected, _STALL_FACTOR if problem.is_transient else 1)
+                detail = one_line(problem.text, _DETAIL_CHARS_MAX) if problem.kind == DISK_PREDICTS_FAILURE else ""
+                cause = Cause(text, is_expected, _STALL_FACTOR if problem.is_transient else 1, detail)
                 # A loss stands until it is dismissed, so each further one needs a key of its own.
                 suffix = f"{_LOSSES}{problem.count}" if problem.kind == MOUNT_LOST else _key(problem.kind)
                 yield _problem_key(node) + suffix, cause

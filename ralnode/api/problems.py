@@ -47,6 +47,8 @@ UNSTORED_CHANGE_KINDS: Final = (MOUNT_WAITING, MOUNT_LOST)
 """The kinds whose text names the affected files. The headline and notifications show that text."""
 OFFSITE_OVERDUE: Final = "off-site copy overdue"
 """A problem of the whole pool. Each node works it out and shows it as its own, and does not publish it."""
+RESTORE_UNFINISHED: Final = "restore unfinished"
+"""A restore from the off-site copy is running or was interrupted. Like `OFFSITE_OVERDUE`, it concerns the whole pool."""
 RUNNING_KINDS: Final = (
     *DISK_KINDS,
     DISK_PREDICTS_FAILURE,
@@ -96,6 +98,7 @@ _TEXTS: Final = {
     MOUNT_LOST: ("file in a mount has lost changes", "files in a mount have lost changes", "write each file again, then run `ralnode unstored --dismiss` on that machine"),
     LONG_AWAY: ("day has passed without contact to the pool", "days have passed without contact to the pool", "connect that laptop to the pool, or `ralnode forget` it if it is gone for good"),
     PEER_TOO_OLD: ("machine needs a newer ralnode to work with a laptop", "machines need a newer ralnode to work with a laptop", "upgrade ralnode there; an older one raises false alarms about the laptop, and trusts its clock"),
+    RESTORE_UNFINISHED: ("restore is unfinished", "restores are unfinished", "if it no longer runs, repeat `ralnode offsite restore`, or end it with `ralnode offsite restore --give-up`"),
     OFFSITE_OVERDUE: ("off-site copy is overdue", "off-site copies are overdue", "see `ralnode offsite`, and `journalctl -u ralnode-offsite` on the machine that makes it; `ralnode offsite off` ends this warning"),
 }  # fmt: skip
 """The singular wording, the plural wording and the advice for each built-in kind."""
