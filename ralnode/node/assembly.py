@@ -81,7 +81,6 @@ from ralnode.files.write.trash import Trash
 from ralnode.history.recorder import HistoryRecorder
 from ralnode.identity.data_dir import NODE_FILE, DataDir
 from ralnode.identity.data_dir_record import DataDirRecord
-from ralnode.identity.identity import open_identity
 from ralnode.identity.join_source import find_join_code
 from ralnode.identity.last_start import check_data_dir, record_start
 from ralnode.identity.rotation import Rotation
@@ -96,6 +95,7 @@ from ralnode.namespace.service.integrity_guard import IntegrityGuard
 from ralnode.namespace.service.peer_sync import NamespaceSync
 from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.write.batch import WriteRules
+from ralnode.node import founding
 from ralnode.node.effects import Dispatcher
 from ralnode.node.metrics.meters import Meters
 from ralnode.node.metrics.rates import Rates
@@ -126,6 +126,7 @@ async def open_node(node: Node, stack: AsyncExitStack, on_open: OnOpen | None) -
     _on_close(stack, "the history", node.history.save, limits.GOODBYE_SECONDS)
     _on_close(stack, "the last words", partial(_stop_engine, node), limits.GOODBYE_SECONDS)
     _start_tasks(node, is_loading=is_loading)
+    await founding.activate_in_new_pool(node)
     await node.history.load()
     node.core_tasks.spawn("history", node.history.run())
     await _start_services(node, stack)
@@ -146,7 +147,7 @@ def _open_data_folder(node: Node, stack: AsyncExitStack) -> None:
     check_data_dir(node.config, node.environ)
     node.data = stack.enter_context(DataDir(options.data_dir, options.disk_timeout_seconds))
     code = find_join_code(options, node.environ)
-    node.identity = open_identity(node.data.path, code.secret if code else None)
+    node.identity = founding.open_or_found(node.data, code.secret if code else None)
     DataDirRecord.of(options.data_dir, node.environ).save(node.identity.id)
     record_start(node.config, node.environ)
     wanted_bytes = node.data.wanted_capacity(options.capacity_bytes)
@@ -411,6 +412,7 @@ async def _start_engine(node: Node, names: NamespaceStore, repairs: Sequence[str
 
     saved = await node.storage.load_state(b"catalogue/")
     initial, is_loading = await asyncio.to_thread(read_initial_names)
+    saved = await founding.leave_former_pool(node, saved, has_files=bool(initial.entries))
     node.effects.carry_out(node.engine.start(saved, initial, node.storage.usage(), clock(), is_loading=is_loading))
     node.core_loop.turn([ev.NodeChanged(least_copies=node.data.least_copies())])
     if PATH_POLICY not in node.engine.active_features and Policies(names.table).within(""):

@@ -14,11 +14,13 @@ from rich.text import Text
 from ralnode.api import UsageError
 from ralnode.api.quantities import format_size
 from ralnode.cli.answer_output import ask_and_show
+from ralnode.cli.commands.plan_regroup import regroup
 from ralnode.cli.table import grid
 from ralnode.cli.text import clean, count
 from ralnode.control.protocol.answers import PlanAnswer, WhyAnswer
 
 app = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)
+app.command("regroup")(regroup)
 
 
 @app.callback(invoke_without_command=True)

@@ -13,14 +13,14 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from ralnode.api import Keys, Plan, Planner, RefusedError, Source, UnavailableError, View
+from ralnode.api import Planner, RefusedError, UnavailableError, View
 from ralnode.api.quantities import format_size
 from ralnode.control.commands.planning import plan_in_force
-from ralnode.core.loop.planner_thread import _plan_defect
+from ralnode.core.loop.planner_thread import checked_plan
 from ralnode.engine.blockmap.block_rows import NO_ROWS
 from ralnode.engine.cluster.features import FILE_GROUPS
 from ralnode.engine.placement.plan_computation import Task
-from ralnode.engine.placement.plan_scheduler import SMALL_POOL_BLOCKS_MAX
+from ralnode.engine.placement.plan_scheduler import SMALL_POOL_BLOCKS_MAX, view_files
 from ralnode.engine.placement.plan_trial import Measures, measure
 from ralnode.engine.pool_view import PoolView
 
@@ -58,10 +58,11 @@ async def try_planner(
     if with_groups is None:
         with_groups = FILE_GROUPS in engine.active_features
     snapshot = engine.table.snapshot(with_groups=with_groups)
-    view = View(active.view.me, active.view.nodes, NO_ROWS.blocks, _files(engine) if needs_files else ())
+    files = view_files(engine.table, engine.content_set) if needs_files else ()
+    view = View(active.view.me, active.view.nodes, NO_ROWS.blocks, files)
     task = Task(snapshot, may_use_rule=len(engine.table) > SMALL_POOL_BLOCKS_MAX and not needs_files)
     infos = [engine.node(holder) for holder in active.holders]
-    found = await _in_thread(planner.name, partial(measure, planner, view, task, _checked_plan))
+    found = await _in_thread(planner.name, partial(measure, planner, view, task, checked_plan))
     moved_bytes, overfilled = 0, []
     for info, node, share, gained in zip(infos, view.nodes, found.share_bytes, found.gained_bytes, strict=True):
         # The table does not list surplus copies, such as a mirror's. But no node can gain more than it lacks.
@@ -86,19 +87,6 @@ def describe_moves(trial: Trial) -> tuple[str, ...]:
 def activation_warnings(engine: PoolView, feature: str) -> tuple[str, ...]:
     """Return the warning that a feature of 0.4.0 is about to be activated, or nothing if it is active."""
     return () if feature in engine.active_features else (_NO_WAY_BACK.format(feature),)
-
-
-def _files(engine: PoolView) -> tuple[tuple[Source, Keys], ...]:
-    sources = list(engine.content_set.at(engine.table.listed.numbers()))
-    leaves = engine.table.leaves_by_root(source.root for source in sources)
-    return tuple((source, leaves[source.root]) for source in sources)
-
-
-def _checked_plan(planner: Planner, view: View) -> Plan:
-    plan = planner.plan(view)
-    if reason := _plan_defect(plan, view):
-        raise ValueError(reason)
-    return plan
 
 
 async def _in_thread(name: str, trial: Callable[[], Measures]) -> Measures:

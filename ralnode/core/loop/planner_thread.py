@@ -87,24 +87,25 @@ def _settle(done: asyncio.Future[PlanComputed], outcome: PlanComputed) -> None:
         done.set_result(outcome)
 
 
-class _BadPlanError(Exception):
+class BadPlanError(Exception):
     """The planner's answer cannot be used."""
+
+
+def checked_plan(planner: Planner, view: View) -> Plan:
+    """Run a planner, and raise BadPlanError if its answer is malformed."""
+    plan = planner.plan(view)
+    if reason := _plan_defect(plan, view):
+        raise BadPlanError(reason)
+    return plan
 
 
 def _call(planner: Planner, effect: ComputePlan) -> PlanComputed:
     """Compute and time the plan. Report any exception or malformed plan as a failure instead of raising."""
-
-    def checked(which: Planner, view: View) -> Plan:
-        plan = which.plan(view)
-        if reason := _plan_defect(plan, view):
-            raise _BadPlanError(reason)
-        return plan
-
     began = time.monotonic()
     try:
-        outcome = place(planner, effect.view, effect.task, checked)
+        outcome = place(planner, effect.view, effect.task, checked_plan)
     except BaseException as error:  # a planner may call sys.exit(); the node lives on
-        reason = str(error) if isinstance(error, _BadPlanError) else f"{type(error).__name__}: {error}"
+        reason = str(error) if isinstance(error, BadPlanError) else f"{type(error).__name__}: {error}"
         return PlanComputed(effect.epoch, None, time.monotonic() - began, reason)
     return PlanComputed(effect.epoch, outcome, time.monotonic() - began)
 
