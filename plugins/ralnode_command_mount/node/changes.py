@@ -18,6 +18,7 @@ from ralnode.dag.build import make_leaf
 from ralnode.dag.profile import V1_2025
 from ralnode.files.tree.item_rows import version_of
 from ralnode.internal.extension import NodeAccess
+from ralnode.internal.posix_facts import facts_with, xattr_room
 from ralnode.namespace.model.amendments import has_facts
 from ralnode.namespace.model.mount_history import mark_of
 from ralnode.namespace.model.rows import Content, Kind, Row, joined, split
@@ -25,7 +26,7 @@ from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode_command_mount import messages
 from ralnode_command_mount.messages import XATTR_BYTES_MAX, Attributes, Written
-from ralnode_command_mount.node.attributes import entry_of_row, facts_with, other_facts, xattr_room
+from ralnode_command_mount.node.attributes import entry_of_row, other_facts
 from ralnode_command_mount.node.history import History, is_from_draft, is_transient, keep_briefly, next_mark
 
 

@@ -28,12 +28,12 @@ from ralnode.dag.profile import V1_2025
 from ralnode.files.write.commit import content_of
 from ralnode.files.write.transaction import WriteOptions, WriteTransaction
 from ralnode.internal.extension import NodeAccess
+from ralnode.internal.posix_facts import facts_with, xattr_room
 from ralnode.namespace.model.rows import Kind, joined, split
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.add_rules import AddTarget
 from ralnode_command_mount import messages
 from ralnode_command_mount.messages import FILE_BYTES_MAX, LEAF_BYTES, Written
-from ralnode_command_mount.node.attributes import facts_with, xattr_room
 from ralnode_command_mount.node.history import History
 from ralnode_command_mount.node.leaves import LostContentError, assemble, find_holes
 from ralnode_command_mount.node.renames import RenameFollower

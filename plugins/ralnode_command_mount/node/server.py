@@ -22,11 +22,11 @@ from ralnode.control.protocol.jsonable import from_jsonable
 from ralnode.control.server import bind
 from ralnode.core.process import logs
 from ralnode.internal.extension import NodeAccess
+from ralnode.internal.posix_facts import xattr_room
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import joined
 from ralnode_command_mount import messages
 from ralnode_command_mount.frames import Frame, FrameProtocol
-from ralnode_command_mount.node.attributes import xattr_room
 from ralnode_command_mount.node.changes import Changes
 from ralnode_command_mount.node.drafts import Drafts
 from ralnode_command_mount.node.history import History

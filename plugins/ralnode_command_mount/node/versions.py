@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from itertools import count
 
 from ralnode.api import Facts, Root
+from ralnode.internal.posix_facts import facts_with
 from ralnode.namespace.model import patches
 from ralnode.namespace.model.attributes import HOLE_BYTES, PATCH, POSIX, surviving
 from ralnode.namespace.model.mount_history import has_user_keep
@@ -19,7 +20,7 @@ from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.quota_reservations import NewVersion
 from ralnode_command_mount import messages
 from ralnode_command_mount.messages import LEAF_BYTES, Written
-from ralnode_command_mount.node.attributes import entry_of_row, facts_with
+from ralnode_command_mount.node.attributes import entry_of_row
 from ralnode_command_mount.node.changes import written_at
 from ralnode_command_mount.node.history import History, is_from_draft, is_transient, next_mark
 from ralnode_command_mount.node.leaves import Assembly, LostContentError

@@ -12,11 +12,12 @@ from mount_clients import fails_with
 from name_tables import Tables, content
 
 from ralnode.api import Facts
+from ralnode.internal.posix_facts import facts_with
 from ralnode.namespace.model.rows import DAY_MS, Content, Dot, Kind, Row, decode_facts, encode_facts
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode_command_mount.messages import Attributes
 from ralnode_command_mount.node import snapshots
-from ralnode_command_mount.node.attributes import entry_of_row, facts_with, other_facts
+from ralnode_command_mount.node.attributes import entry_of_row, other_facts
 
 FILE = Attributes(stat.S_IFREG | 0o644, 10**18)
 IDS = st.none() | st.integers(0, 2**32 - 2)
