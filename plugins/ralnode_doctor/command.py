@@ -28,6 +28,7 @@ from ralnode_doctor import (
     announcements,
     clock,
     disk,
+    groups,
     mounts,
     peers,
     ports,
@@ -39,7 +40,7 @@ from ralnode_doctor import (
 )
 from ralnode_doctor.finding import Diagnosis, Target, bad, ok, warning
 
-CHECK_MODULES: Final = (software, disk, service, reader, mounts, ports, peers, announcements, clock, problems)
+CHECK_MODULES: Final = (software, disk, service, reader, mounts, ports, peers, announcements, clock, problems, groups)
 """The modules that have a function `check(target)`, in the order of the report."""
 _USING_DATA_FOLDER: Final = (disk, peers, announcements)
 
