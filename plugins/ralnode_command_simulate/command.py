@@ -55,10 +55,14 @@ def simulate(
     Shows for each planner how many copies every block gets, how full each node gets, how much data moves when nodes are lost or
     added, and the processor time. This is only a simulation: nothing is changed. The same seed gives the same result.
 
+    With --lose it also estimates how many files stay whole. For scattered files the estimate is too high if their blocks
+    are merged, so raise --blocks for a large pool.
+
     \b
     Examples:
       ralnode plan simulate --nodes 4TB,2TB,500GB --lose 1 --grow 1
       ralnode plan simulate --planner rendezvous --planner mine --plugins-dir . --nodes 2TB*5 --files 3TB
+      ralnode plan simulate --nodes 4TB*4 --files 4GB*500 --lose 2
       ralnode plan simulate --lose attic      this pool without attic
     """
     if global_options(ctx).node:

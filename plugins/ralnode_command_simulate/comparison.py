@@ -47,6 +47,8 @@ class Figures:
     cpu_seconds_max: float
     one_zone_count: int
     """The number of blocks with several replicas that are all in one named zone."""
+    whole_file_count: int
+    """The number of files of which every block had a replica on a machine that is left."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +61,9 @@ class Comparison:
     block_count: int
     data_bytes: int
     """The total size of the blocks, without replicas."""
+    file_count: int
+    has_groups: bool
+    """Whether the planners were told which blocks belong to the same file."""
 
 
 def compare(planners: Mapping[str, Planner], scenes: Sequence[Scene], clock: Callable[[], float]) -> Comparison:
@@ -72,7 +77,8 @@ def compare(planners: Mapping[str, Planner], scenes: Sequence[Scene], clock: Cal
             failures[name] = str(error)
     blocks = scenes[0].blocks
     situations = tuple(Situation(scene.title, scene.machines) for scene in scenes)
-    return Comparison(situations, tuple(figures), failures, len(blocks), int(blocks.sizes.sum(dtype=np.int64)))
+    data_bytes, has_groups = int(blocks.sizes.sum(dtype=np.int64)), blocks.groups is not None
+    return Comparison(situations, tuple(figures), failures, len(blocks), data_bytes, scenes[0].file_count, has_groups)
 
 
 def _of_planner(name: str, planner: Planner, scenes: Sequence[Scene], clock: Callable[[], float]) -> list[Figures]:
@@ -98,6 +104,7 @@ def _of_planner(name: str, planner: Planner, scenes: Sequence[Scene], clock: Cal
                 cpu_seconds=statistics.median(seconds),
                 cpu_seconds_max=max(seconds),
                 one_zone_count=_count_in_one_zone(scene, shares),
+                whole_file_count=scene.file_count - len(np.unique(scene.file_numbers[had == 0])),
             )
         )
     return results

@@ -69,7 +69,7 @@ def with_old_keys(found: Comparison, scenes: Sequence[Scene], files: Sequence[Fi
         "source_count": len(files),
         "asked_bytes": wanted_bytes(first.blocks, len(first.machines)),
         "room_bytes": sum(rooms[first.title]),
-        "real_block_count": sum(-(-file.size_bytes // file.block_bytes) for file in files),
+        "real_block_count": sum(file.block_count for file in files),
         "seed": seed,
     }
 

@@ -30,9 +30,24 @@ def whole(found: Comparison) -> RenderableType:
         if listed:
             parts += [Text(), Text(clean(f"The pool {situation.title}"), style="bold")]
             parts += [_copies(listed), _filling(situation, listed)]
+            if len(situation.machines) < len(found.situations[0].machines):
+                parts += _survivors(found, listed)
     parts += [Text(), Text(_EXPLAINED, style="dim")]
     parts += [Text(clean(f"{name} was left out: {why}"), style="bold red") for name, why in found.failures.items()]
     return Group(*parts)
+
+
+def _survivors(found: Comparison, listed: list[Figures]) -> Iterator[Text]:
+    """Yield the sentences that say how many whole files survive a loss."""
+    for figures in listed:
+        share = f"{figures.whole_file_count:,} of {count(found.file_count, 'file')}"
+        yield Text(f"{clean(figures.planner)} keeps {share} whole.")
+    if all(figures.whole_file_count == found.file_count for figures in listed):
+        return
+    if not found.has_groups:
+        yield Text("This pool scatters each file over all machines. To keep more: ralnode plan regroup")
+    elif found.file_count == 1:
+        yield Text("All data were simulated as one file. To describe many: --files '4GB*200'")
 
 
 def _copies(listed: list[Figures]) -> Table:

@@ -60,8 +60,9 @@ def run(ctx: typer.Context, arguments: Arguments) -> None:
 
 def _scene(ctx: typer.Context, arguments: Arguments) -> tuple[Scene, list[File]]:
     """Return the first scene and its files, from the options, or from the running pool if `--nodes` is not given."""
+    with_groups = True  # a described pool is a new one
     if not arguments.nodes:
-        machines, files = _present(ctx)
+        machines, files, with_groups = _present(ctx)
     elif arguments.nodes.endswith(pool_file.SUFFIXES):
         machines, files = pool_file.read_pool(Path(arguments.nodes), arguments.seed)
     else:
@@ -71,12 +72,13 @@ def _scene(ctx: typer.Context, arguments: Arguments) -> tuple[Scene, list[File]]
     if not files:
         files = [File("data", int(sum(machine.room_bytes for machine in machines) * USUAL_FILLING / 2))]
     try:
-        return Scene("as it is", tuple(machines), scenes.blocks_of(files, arguments.blocks)), files
+        return scenes.first_scene(machines, files, arguments.blocks, with_groups=with_groups), files
     except ValueError as error:
         raise UsageError(f"--blocks: {error}") from error
 
 
-def _present(ctx: typer.Context) -> tuple[list[Machine], list[File]]:
+def _present(ctx: typer.Context) -> tuple[list[Machine], list[File], bool]:
+    """Return the running pool's machines and files, and whether it uses file groups."""
     try:
         answer = node_client(ctx).ask(ViewAnswer, "plan_view")
     except UnavailableError as error:
@@ -89,7 +91,7 @@ def _present(ctx: typer.Context) -> tuple[list[Machine], list[File]]:
     files = [
         File(s.root.hex(), s.leaf_bytes, s.copies, s.priority, s.block_bytes) for s in answer.sources if s.leaf_bytes
     ]
-    return machines, files
+    return machines, files, answer.has_groups
 
 
 def _changes(scene: Scene, arguments: Arguments) -> list[Scene]:

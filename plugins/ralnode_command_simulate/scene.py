@@ -12,10 +12,12 @@ from dataclasses import dataclass, replace
 from random import Random
 
 import numpy as np
+import numpy.typing as npt
 
 from ralnode.api import Blocks, NodeId, PlanNode, View
 from ralnode.api.limits import MIB
 from ralnode.api.mixing import hash64, mixed
+from ralnode.cliapi.planners import file_groups
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +41,10 @@ class File:
     priority: int = 0
     block_bytes: int = MIB
 
+    @property
+    def block_count(self) -> int:
+        return max(1, -(-self.size_bytes // self.block_bytes))
+
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Scene:
@@ -47,6 +53,12 @@ class Scene:
     title: str
     machines: tuple[Machine, ...]
     blocks: Blocks
+    file_numbers: npt.NDArray[np.int32]
+    """The file to which each block belongs, counted from 0."""
+
+    @property
+    def file_count(self) -> int:
+        return int(self.file_numbers.max(initial=-1)) + 1
 
     def view(self) -> View:
         """Return the planners' view of the scene, with an empty `me`."""
@@ -59,13 +71,15 @@ def invented_machine(seed: int, name: str, room_bytes: int, zone: str = "") -> M
     return Machine(hashlib.blake2b(f"{seed} {name}".encode(), digest_size=32).digest(), name, room_bytes, zone)
 
 
-def blocks_of(files: Sequence[File], count_max: int) -> Blocks:
-    """Cut the files into blocks, making them larger if there would be more than about `count_max`.
+def first_scene(
+    machines: Sequence[Machine], files: Sequence[File], count_max: int, *, with_groups: bool = True
+) -> Scene:
+    """Return the pool as it is. The files' blocks are made larger if there would be more than about `count_max`.
 
     Raises ValueError if a block's size would not fit into 32 bits.
     """
-    counts = [max(1, -(-file.size_bytes // file.block_bytes)) for file in files]
-    counts = [max(1, count * count_max // max(count_max, sum(counts))) for count in counts]
+    real_count = sum(file.block_count for file in files)
+    counts = [max(1, file.block_count * count_max // max(count_max, real_count)) for file in files]
     sizes = [max(1, file.size_bytes // count) for file, count in zip(files, counts, strict=True)]
     if max(sizes, default=0) >= 1 << 32:
         raise ValueError(f"{count_max:,} blocks are too few for so many bytes")
@@ -75,12 +89,15 @@ def blocks_of(files: Sequence[File], count_max: int) -> Blocks:
     ]
     whole = np.concatenate([np.empty(0, np.uint64), *keys])
     order = np.argsort(whole, kind="stable")
-    return Blocks(
+    groups = (file_groups(each, file.block_count) for each, file in zip(keys, files, strict=True))
+    blocks = Blocks(
         whole[order],
         np.repeat(np.array(sizes, dtype=np.uint32), counts)[order],
         np.repeat(np.array([file.copies for file in files], dtype=np.uint8), counts)[order],
         np.repeat(np.array([file.priority for file in files], dtype=np.int8), counts)[order],
+        np.concatenate([np.empty(0, np.uint16), *groups])[order] if with_groups else None,
     )
+    return Scene("as it is", tuple(machines), blocks, np.repeat(np.arange(len(files), dtype=np.int32), counts)[order])
 
 
 def chosen_to_lose(machines: Sequence[Machine], count: int, seed: int) -> list[str]:

@@ -91,6 +91,8 @@ class ViewAnswer:
     names: tuple[str, ...]
     """The names of `nodes`, in the same order."""
     sources: tuple[Source, ...]
+    has_groups: bool = False
+    """Whether the planner is told which blocks belong to the same file."""
 
 
 @dataclass(frozen=True, slots=True)

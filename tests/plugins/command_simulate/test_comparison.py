@@ -14,8 +14,8 @@ from ralnode_command_simulate.comparison import compare
 from ralnode_command_simulate.scene import (
     File,
     Scene,
-    blocks_of,
     chosen_to_lose,
+    first_scene,
     invented_machine,
     usual_machines,
     with_more,
@@ -28,7 +28,7 @@ MB = 10**6
 def scene_of(*rooms: int, blocks: int = 4, copies: int = 2) -> Scene:
     """Nodes with room for so many blocks of a MB."""
     machines = tuple(invented_machine(0, f"n{at}", room * MB) for at, room in enumerate(rooms))
-    return Scene("as it is", machines, blocks_of([File("film", blocks * MB, copies, block_bytes=MB)], 1000))
+    return first_scene(machines, [File("film", blocks * MB, copies, block_bytes=MB)], 1000)
 
 
 def shares(*rows: set[int], blocks: int = 4) -> dict[bytes, np.ndarray]:
@@ -71,7 +71,7 @@ def test_the_same_words_and_seed_give_the_same_scene() -> None:
 @pytest.mark.parametrize(("most", "expected"), [(100, [60, 30, 10]), (10, [6, 3, 1]), (1, [1, 1, 1])])
 def test_fewer_blocks_keep_the_bytes_and_the_proportions(most: int, expected: list[int]) -> None:
     files = [File(str(size), size * MB, copies, 0, MB) for copies, size in enumerate((60, 30, 10))]
-    made = blocks_of(files, most)
+    made = first_scene((), files, most).blocks
     assert np.bincount(made.copies).tolist() == expected
     assert [made.sizes[made.copies == copies].sum() for copies in range(3)] == [60 * MB, 30 * MB, 10 * MB]
     assert (np.diff(made.keys) > 0).all()
@@ -79,7 +79,7 @@ def test_fewer_blocks_keep_the_bytes_and_the_proportions(most: int, expected: li
 
 def test_blocks_larger_than_planners_count_are_refused() -> None:
     with pytest.raises(ValueError, match="too few"):
-        blocks_of([File("film", 1 << 40)], 10)
+        first_scene((), [File("film", 1 << 40)], 10)
 
 
 def test_nodes_come_and_go_by_name() -> None:
@@ -141,3 +141,18 @@ def test_a_planner_that_fails_is_named_and_the_others_are_compared(answer: objec
     found = compare({"broken": Broken(answer), "fixed": Fixed(scene, [{0}])}, [scene], lambda: 0.0)  # type: ignore[dict-item]
     assert says in found.failures["broken"]
     assert [figures.planner for figures in found.figures] == ["fixed"]
+
+
+def test_one_lost_or_unplaced_block_costs_its_whole_file() -> None:
+    scene = first_scene(scene_of(9, 9).machines, [File(name, 2 * MB, block_bytes=MB) for name in "abc"], 100)
+    a, b, c = (np.flatnonzero(scene.file_numbers == number).tolist() for number in range(3))
+    planner = Fixed(scene, [{*a, b[0], c[0]}, {*b}], [set(range(6))])
+    found = compare({"p": planner}, [scene, without(scene, ["n1"])], lambda: 0.0)
+    assert (found.file_count, [each.whole_file_count for each in found.figures]) == (3, [2, 1])
+
+
+def test_a_file_is_grouped_by_its_real_size_and_only_in_a_pool_with_groups() -> None:
+    film, image = File("film", 4 << 30), File("image", 200 << 30)
+    assert len(set(first_scene((), [film], 100).blocks.groups)) == 1
+    assert len(set(first_scene((), [image], 100).blocks.groups)) > 90
+    assert first_scene((), [film], 100, with_groups=False).blocks.groups is None

@@ -151,3 +151,10 @@ def test_the_present_cluster_is_what_the_running_node_plans_for(node: CliNode) -
     assert found["figures"][0]["kept_bytes"] == [5_120_000]
     described = node.cli.ok("plan", "simulate", "--planner", "rendezvous", "--files", "100MB", "--json").json
     assert described["data_bytes"] == pytest.approx(100_000_000, rel=1e-5)
+
+
+def test_a_loss_shows_how_many_files_stay_whole(alone: None, capsys: pytest.CaptureFixture[str]) -> None:
+    line = ["plan", "simulate", "--planner", "rendezvous", "--nodes", "4TB*4", "--files", "40MB*300", "--lose", "2"]
+    assert main(line) == 0
+    (whole,) = re.findall(r"rendezvous keeps (\d+) of 300 files whole", capsys.readouterr().out)
+    assert 230 <= int(whole) <= 270, "one of the six pairs of machines is lost"
