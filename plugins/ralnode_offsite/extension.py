@@ -13,6 +13,7 @@ from ralnode.api import ClusterStatus, NodeCommand, RalnodeError, UsageError
 from ralnode.api.offsite import OffsiteStatus
 from ralnode.core.clock import clock
 from ralnode.internal.extension import NodeAccess, NodeExtension
+from ralnode_offsite import household_commands
 from ralnode_offsite.record import OWNER, cached_record, load_record, with_offsite
 
 POLL_SECONDS: Final = 3.0
@@ -75,7 +76,7 @@ def _record_changes(node: NodeAccess, params: OffsiteParams, *, is_new: bool) ->
 class OffsiteExtension(NodeExtension):
     """The extension that every node loads through the entry point group `ralnode.extensions`."""
 
-    commands = (NodeCommand("offsite", offsite, OffsiteParams, from_peer=True),)
+    commands = (NodeCommand("offsite", offsite, OffsiteParams, from_peer=True), *household_commands.COMMANDS)
 
     async def run(self) -> None:
         while True:

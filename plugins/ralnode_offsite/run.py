@@ -15,11 +15,12 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from ralnode.api import ClusterStatus, Health, LocalError, RalnodeError, RefusedError, UnavailableError
+from ralnode.api import ClusterStatus, Health, LocalError, NotFoundError, RalnodeError, RefusedError, UnavailableError
 from ralnode.cli import system
 from ralnode.cli.client import NodeClient
 from ralnode_offsite import restic
 from ralnode_offsite.caveats import reason_not_to_count, reason_not_to_start
+from ralnode_offsite.configuration import HOUSEHOLD_NAME, Household, encode_household
 from ralnode_offsite.folder_settings import SCRIPT_NAME, settings_script
 
 _MOUNT_VARIABLE: Final = "OFFSITE_MOUNT_IN"
@@ -40,16 +41,18 @@ def copy_pool(client: NodeClient, ralnode: Sequence[str], *, read_all: bool) -> 
         client.command("offsite", {"action": "begin"})
         try:
             restic.prepare()
-            before = _settled_status(client)
+            before = settled_status(client)
             if reason := reason_not_to_start(before):
                 raise UnavailableError(reason)
-            settings = {SCRIPT_NAME: settings_script(client, before).encode()}
+            records, omission = make_records(client, before)
             with _mounted(ralnode, mount_point, lock):
-                snapshot = restic.back_up(mount_point, settings, read_all=read_all)
+                snapshot = restic.back_up(mount_point, records, read_all=read_all)
             if not snapshot.file_count:
                 raise UnavailableError("the mount showed no files")
-            if reason := reason_not_to_count(before, _settled_status(client), snapshot.size_bytes):
+            if reason := reason_not_to_count(before, settled_status(client), snapshot.size_bytes) or omission:
                 raise UnavailableError(reason)
+            # The node refuses this if a restore has overlapped the run, whose snapshot then lacks files.
+            client.command("offsite", {"action": "begin", "began_unix_ms": before.unix_ms})
             snapshot = replace(snapshot, id=restic.mark_complete(snapshot))
         except RalnodeError as error:
             with suppress(RalnodeError):  # without a success the copy becomes overdue all the same
@@ -59,7 +62,21 @@ def copy_pool(client: NodeClient, ralnode: Sequence[str], *, read_all: bool) -> 
         return snapshot
 
 
-def _settled_status(client: NodeClient) -> ClusterStatus:
+def make_records(client: NodeClient, status: ClusterStatus) -> tuple[dict[str, bytes], str]:
+    """Return the files of configuration.py by name, and the reason if one is missing. The pool's files are worth
+    saving even then.
+    """
+    records = {SCRIPT_NAME: settings_script(client, status).encode()}
+    try:
+        records[HOUSEHOLD_NAME] = encode_household(client.ask(Household, "offsite_household"))
+    except NotFoundError:
+        return records, "the node runs an older release, which cannot report the users; restart it"
+    except RalnodeError as error:
+        return records, f"the users could not be read: {error}"
+    return records, ""
+
+
+def settled_status(client: NodeClient) -> ClusterStatus:
     """Return the pool's status once its health is no longer CHECKING, or when `_CHECKING_SECONDS_MAX` have passed."""
     deadline = time.monotonic() + _CHECKING_SECONDS_MAX
     while (status := client.ask(ClusterStatus, "status")).stored_health is Health.CHECKING:

@@ -185,12 +185,33 @@ class Users:
 
         def work(batch: WriteBatch) -> tuple[User, Ended]:
             user = rows.require_user(rows.users_in(batch.table), normalize_name(name))
-            rows.delete_user(batch, user)
-            _end_revoked_sign_ins(batch, user)
-            smb_passwords.delete_stale_hashes(batch)
-            return user, _delete_disallowed(batch)
+            return user, _delete_user(batch, user)
 
         return await self._namespace.remove(work)
+
+    async def restore(self, name: str, password_hash: str, grant: Grant, *, overwrite: bool) -> bool:
+        """Create a user from a backup, and tell whether the pool now has that user. Raise as `add` does.
+
+        A user of this name with another password or other rights stays, or is removed first with `overwrite`. The
+        restored user has a new id, and so inherits no key, link or sign-in. The folders need not exist.
+        """
+        user = User(secrets.token_hex(8), _checked_name(name), grant, password_hash)
+        _check_restorable(user)
+        await self._require_feature(features.USERS, "restoring a user")
+
+        def work(batch: WriteBatch) -> bool:
+            others = rows.users_in(batch.table)
+            if present := others.pop(user.name, None):
+                is_equal = replace(present, id=user.id) == user
+                if is_equal or not overwrite:
+                    return is_equal
+            rows.check_new_name(others, user.name)
+            if present:
+                _delete_user(batch, present)
+            rows.write_user(batch, user)
+            return True
+
+        return await self._namespace.change(work)
 
     async def _hash(self, password: str) -> str:
         passwords.check_length(password)
@@ -245,6 +266,21 @@ def _checked_name(typed: str) -> str:
     return name
 
 
+def _check_restorable(user: User) -> None:
+    """Raise UsageError or RefusedError for a password record or a folder that no user can have."""
+    folders = (*user.grant.read, *user.grant.write)
+    try:
+        passwords.parse_record(json.loads(user.password_hash))
+        for folder in filter(None, folders):
+            check_path(folder)
+            check_not_hidden(folder)
+            check_unambiguous(folder)
+    except (ValueError, RecursionError) as error:
+        raise UsageError(f"the saved password or a folder is invalid: {error}. Nothing was changed") from None
+    if len(folders) > FOLDERS_MAX:
+        raise UsageError(f"a user can have at most {FOLDERS_MAX} folders. Nothing was changed")
+
+
 def check_unambiguous(folder: str) -> None:
     """Raise UsageError if a path in this folder could also be read as `PATH@TIME` or as an IPFS address. Either could
     lead out of the folder.
@@ -278,6 +314,13 @@ def _changed_grant(name: str, old: Grant, change: RightsChange) -> Grant:
     if len(new.read) + len(new.write) > FOLDERS_MAX:
         raise UsageError(f"a user can have at most {FOLDERS_MAX} folders. Nothing was changed")
     return new
+
+
+def _delete_user(batch: WriteBatch, user: User) -> Ended:
+    rows.delete_user(batch, user)
+    _end_revoked_sign_ins(batch, user)
+    smb_passwords.delete_stale_hashes(batch)
+    return _delete_disallowed(batch)
 
 
 def _end_revoked_sign_ins(batch: WriteBatch, old: User) -> None:

@@ -52,7 +52,7 @@ async def add(node: ControlAccess, params: AddUserParams) -> UserAnswer:
     change = RightsChange(params.read, params.write, is_admin=params.admin)
     user = await node.users.add(params.name, params.password, change)
     node.log_event("info", f"the user {user.name} was added")
-    shown = await _refresh_page(node)
+    shown = await refresh_page(node)
     if page_of(node):
         notes.insert(0, f"The name and password work for WebDAV and the page of every machine: {_page_url(node)}")
         notes += [_VIEWER] if "viewer" in shown.get("accounts", ()) else []
@@ -74,7 +74,7 @@ async def set_user(node: ControlAccess, params: SetUserParams) -> UserAnswer:
     change = RightsChange(params.read, params.write, params.revoke, params.admin)
     user, ended = await node.users.change(params.name, params.password, change)
     node.log_event("info", f"the user {user.name} was changed")
-    await _refresh_page(node)
+    await refresh_page(node)
     notes = await _consequences(node, ended)
     if before.grant.has(Right.ADMIN) and not user.grant.has(Right.ADMIN):
         notes.append(_FORMER_ADMIN.format(name=user.name))
@@ -89,7 +89,7 @@ async def set_user(node: ControlAccess, params: SetUserParams) -> UserAnswer:
 async def remove(node: ControlAccess, params: RemoveUserParams) -> UserAnswer:
     user, ended = await node.users.remove(params.name)
     node.log_event("info", f"the user {user.name} was removed")
-    await _refresh_page(node)
+    await refresh_page(node)
     notes = ["No files were deleted.", *await _consequences(node, ended)]
     if user.grant.has(Right.ADMIN):
         notes.append(_FORMER_ADMIN.format(name=user.name))
@@ -132,7 +132,7 @@ def _clear_text_notes(node: ControlAccess) -> list[str]:
     return clear_text_notes(_page_url(node), opens_webdav=any(each.name == "webdav" for each in node.gateways))
 
 
-async def _refresh_page(node: ControlAccess) -> Mapping[str, Any]:
+async def refresh_page(node: ControlAccess) -> Mapping[str, Any]:
     """Have this node's page apply a change of users at once, and return what it shows of its own credentials."""
     page = page_of(node)
     shown = await page.administer("show", {}) if page else {}

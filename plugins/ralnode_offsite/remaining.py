@@ -1,0 +1,97 @@
+"""Lists what the owner must do by hand after a restore: the things that depended on the old pool's secret, and those
+that root had set up on each machine. Nothing here runs a command.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+from typing import Final
+
+from ralnode.core.clock import clock
+from ralnode_offsite.configuration import Configuration, Household, LocalSetup, SavedMachine, SavedWatch
+
+_DEFAULT_PLANNER: Final = "rendezvous"
+_START_TIMER: Final = "systemctl enable --now ralnode-offsite.timer"
+_WITHOUT_RECORD: Final = (
+    "The snapshot records no users, keys, links or notifications, as those of 0.3.0 and earlier do not. Add them again.",
+    "On each machine, set up its shares, watched folders and mounts again.",
+    f"On one machine, resume the off-site copy: {_START_TIMER}",
+)
+
+
+def remaining_steps(configuration: Configuration) -> list[str]:
+    """Return a line for each step. The lines contain users' text, so clean them for a terminal."""
+    saved = configuration.household
+    if saved is None:
+        return list(_WITHOUT_RECORD)
+    steps = [f"On {machine.name}, {step}" for machine in saved.machines for step in _machine_steps(machine)]
+    return [*steps, *_pool_steps(saved), *_link_steps(saved, clock().unix_ms)]
+
+
+def _machine_steps(machine: SavedMachine) -> Iterator[str]:
+    if machine.is_laptop:
+        yield "join as a laptop: ralnode join CODE --no-storage"
+    if machine.zone:
+        yield f'set zone = "{machine.zone}" in ralnode.toml.'
+    if machine.serves_smb:
+        yield "serve SMB, which works for each user after one sign-in on the page: ralnode smb enable"
+    for name, folder in machine.shares.items():
+        yield f"add a share: {_command('smb add', folder or '/', f'--name={name}', '--user=ACCOUNT')}"
+    if machine.setup is None:
+        yield "check for watched folders, mounts and keys of its page. It did not report them to the snapshot."
+    else:
+        yield from _setup_steps(machine.setup)
+    if machine.makes_offsite_copy:
+        yield f"resume the off-site copy: {_START_TIMER}"
+
+
+def _setup_steps(setup: LocalSetup) -> Iterator[str]:
+    for watch in setup.watches:
+        yield f"watch a folder: {_watch_command(watch)}"
+    for unit, mount_point in setup.mounts.items():
+        if not unit.startswith("ralnode-smb"):  # `ralnode smb` makes its own mounts
+            yield f"make the unit {unit}, which mounted {mount_point}. See: ralnode mount --help"
+    for name, scopes in setup.page_keys.items():
+        yield f"add a key of its page: {_command('key add', name, *(f'--scope={each}' for each in scopes))}"
+    for where, folder in setup.lists.items():
+        yield f"follow the list {where} into {folder}."
+
+
+def _watch_command(watch: SavedWatch) -> str:
+    flags = {
+        "--no-hidden": not watch.includes_hidden,
+        "--private-keys": watch.includes_private_keys,
+        "--other-users": watch.includes_other_users,
+    }
+    options = [f"--to={watch.to or '/'}", *(f"--exclude={pattern}" for pattern in watch.excludes)]
+    return _command("watch add", watch.path, *options, *(flag for flag, is_set in flags.items() if is_set))
+
+
+def _pool_steps(saved: Household) -> Iterator[str]:
+    if saved.address:
+        yield f"Name the pool: {_command('address set', saved.address.removesuffix('.local'))}"
+    if saved.has_https:
+        yield "Turn HTTPS on, and replace the old root certificate on every device: ralnode https enable"
+    for role in saved.password_roles:
+        yield f"Set the page's shared password: ralnode password --role {shlex.quote(role)}"
+    if saved.planner not in ("", _DEFAULT_PLANNER):
+        yield f"Install the pool's planner on every machine, and choose it: {_command('plan use', saved.planner)}"
+
+
+def _link_steps(saved: Household, now_ms: int) -> Iterator[str]:
+    for link in saved.links:
+        if link.expires_unix_ms <= now_ms:
+            continue
+        if link.user:  # a link that root made would not end with this user's rights
+            yield f"Ask {link.user} to make the link to {link.path} again{', with a password' * link.has_password}."
+        else:
+            hours = -((now_ms - link.expires_unix_ms) // 3_600_000)
+            options = [f"--expires={hours}h", *["--password"] * link.has_password]
+            yield f"Make a link again: {_command('link add', link.path, *options)}"
+
+
+def _command(name: str, argument: str, *options: str) -> str:
+    """Return a command that is safe to paste into a shell, whatever a user has called a file."""
+    words = [*options, "--", argument] if argument.startswith("-") else [argument, *options]
+    return f"ralnode {name} {shlex.join(words)}"
