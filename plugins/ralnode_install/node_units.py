@@ -84,6 +84,11 @@ def stop_reader() -> None:
         systemctl("stop", unit, may_fail=True)
 
 
+def stop_smart() -> None:
+    """Stop the daily reading of the disks' health. An installation of an earlier release lacks its units."""
+    systemctl("stop", "ralnode-smart.timer", "ralnode-smart.service", may_fail=True)
+
+
 def enabled() -> list[str]:
     """List the node units that start at boot."""
     instances = Path("/etc/systemd/system").glob("*.wants/ralnode@*.service")  # no unit files, so not listed

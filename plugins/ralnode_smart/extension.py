@@ -47,14 +47,10 @@ class SmartExtension(NodeExtension):
         self._report = NodeReport()
         self._note = "only the service reads it, and this node was started in another way"
         self._dismissed: set[str] = set()
+        self._has_read_dismissed = False
 
     async def run(self) -> None:
-        if not self._report_path:
-            return
-        with suppress(OSError, ValueError):  # without the file, the warnings return
-            saved = await asyncio.to_thread((self.node.data.path / _DISMISSED_FILE).read_bytes)
-            self._dismissed.update(saved.decode().splitlines())
-        while True:
+        while self._report_path:
             await self.refresh()
             await asyncio.sleep(POLL_SECONDS)
 
@@ -62,6 +58,11 @@ class SmartExtension(NodeExtension):
         """Read the report again. While it cannot be read, the earlier warnings stay."""
         if not self._report_path:
             return
+        if not self._has_read_dismissed:  # only once, because reading the data folder may wake its disk
+            with suppress(OSError, ValueError):  # without the file, the warnings return
+                saved = await asyncio.to_thread((self.node.data.path / _DISMISSED_FILE).read_bytes)
+                self._dismissed.update(saved.decode().splitlines())
+            self._has_read_dismissed = True
         try:
             report = await asyncio.to_thread(read_report, Path(self._report_path))
         except LocalError as error:

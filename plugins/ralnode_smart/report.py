@@ -76,6 +76,8 @@ class NodeReport:
     """The commands that replace this node's disk."""
     note: str = ""
     """The reason why the disks could not be found."""
+    absent: tuple[DiskHistory, ...] = ()
+    """The disks that were beneath the folder earlier, the latest first. One may only be unmounted."""
 
 
 def read_report(path: Path) -> NodeReport | None:

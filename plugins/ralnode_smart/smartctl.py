@@ -102,9 +102,8 @@ def _parse(answer: dict[str, Any]) -> Reading:
     failures = [text for bits, text in _NVME_WARNINGS.items() if nvme_log.get("critical_warning", 0) & bits]
     if has_passed is False and not failures:
         failures.append("it fails its own health check")
-    for each in attributes:
-        if each.get("when_failed") == "now" and each["flags"]["prefailure"]:
-            failures.append(f"{_printable(each['name'])} has reached its limit")
+    at_limit = (each for each in attributes if each.get("when_failed") == "now" and each["flags"]["prefailure"])
+    failures += [f"{_printable(each['name'])} has reached its limit" for each in at_limit]
 
     counts = dict(_ata_counts(attributes))
     others = {"media errors": nvme_log.get("media_errors"), "bad sectors": answer.get("scsi_grown_defect_list")}

@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
+from typing import Final
 
 from ralnode.api import LocalError, UnavailableError
 from ralnode.internal.access import configured_path
@@ -20,6 +21,9 @@ from ralnode.internal.devices import entry_of, mount_of
 from ralnode.internal.layout import Layout
 from ralnode_smart.report import DiskHistory, NodeReport, Reading, read_report, write_report
 from ralnode_smart.smartctl import hardware_id, read_disk
+
+_ABSENT_MAX: Final = 64
+"""The number of former disks that a report remembers, which is enough for a large array."""
 
 
 def main(root: Path) -> None:
@@ -45,23 +49,26 @@ def _renew_report(layout: Layout, config: Path, path: Path) -> None:
         sys.stderr.write(f"{error}; bad sectors are counted anew\n")
         earlier = NodeReport()
     disks = earlier.disks if earlier.data_dir == str(folder) else ()
+    absent = [each for each in (*earlier.disks, *earlier.absent) if each not in disks]
     note = ""
     try:
         folder.stat()  # while its disk is not mounted, the system's disk must not be taken for it
         devices = sorted(mount_of(folder).disks)
         if any(entry_of(device).exists() for device in devices):
-            disks = _read_disks(devices, earlier.disks)
+            disks, absent = _read_disks(devices, [*disks, *absent])
         else:
             note = f"the data folder is on {', '.join(devices)}, whose disks cannot be seen"
     except (OSError, LocalError) as error:
         note = f"the disks of the data folder were not found: {error}"
-    write_report(path, NodeReport(str(folder), disks, _remedy(layout, config), note))
+    write_report(path, NodeReport(str(folder), disks, _remedy(layout, config), note, tuple(absent[:_ABSENT_MAX])))
     results = [f"{each.device}: {', '.join(each.warnings) or each.unread_because or 'no warning'}" for each in disks]
     sys.stderr.write(f"{path.stem}: {note or '; '.join(results)}\n")
 
 
-def _read_disks(devices: Sequence[str], earlier: Sequence[DiskHistory]) -> tuple[DiskHistory, ...]:
-    """Ask each disk, and continue its history. A disk that gives no reading keeps its earlier one."""
+def _read_disks(
+    devices: Sequence[str], earlier: Sequence[DiskHistory]
+) -> tuple[tuple[DiskHistory, ...], list[DiskHistory]]:
+    """Ask each disk, and continue its history. Return these histories, and the earlier ones that are left over."""
     found = []
     for device in devices:
         disk = DiskHistory(device, hardware_id(device))
@@ -76,7 +83,7 @@ def _read_disks(devices: Sequence[str], earlier: Sequence[DiskHistory]) -> tuple
             disks.append(replace(history, unread_because=disk.unread_because))
         else:
             disks.append(history.with_reading(disk.reading, time.time_ns() // 1_000_000))
-    return tuple(sorted(disks, key=lambda each: each.device))
+    return tuple(sorted(disks, key=lambda each: each.device)), unmatched
 
 
 def _take_history(disk: DiskHistory, unmatched: list[DiskHistory]) -> DiskHistory:

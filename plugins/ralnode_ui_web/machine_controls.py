@@ -1,5 +1,5 @@
 """Asks a machine which buttons its page should offer. The pool's status does not say whether a peer is checking its disk,
-or whether it can restart itself.
+whether it can restart itself, or what SMART says about a disk that has no warning.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ _CHECK_STATES: Final = {
     "stopped": ("The last check was cancelled.", _START),
     "failed": ("The last check could not finish.", _START),
 }
+_NO_HEALTH: Final = "The disks' health is unknown: the machine did not answer, or runs an older ralnode."
 _NO_ANSWER: Final = ("The machine did not say whether a check is running. Reload this page to ask again.", ())
 
 
@@ -33,23 +34,29 @@ class Controls:
     can_restart: bool
     check_text: str
     check_buttons: tuple[tuple[str, str], ...]
+    disk_health: tuple[str, ...]
+    """The sentences of `ralnode smart`."""
 
 
 async def ask_controls(node: NodeApi, peer_id: str) -> Controls:
     """Ask the node `peer_id`. Offer only the actions that it confirms; an older release confirms no restart."""
 
-    async def ask(command: str, action: str) -> Mapping[str, Any]:
+    async def ask(command: str, **params: str) -> Mapping[str, Any]:
         try:
-            return await asyncio.wait_for(node.command(command, {"action": action}, peer_id), _ANSWER_SECONDS)
+            return await asyncio.wait_for(node.command(command, params, peer_id), _ANSWER_SECONDS)
         except (RalnodeError, TimeoutError):
             return {}
 
-    restart, check = await asyncio.gather(ask("preview", "restart"), ask("verify", "progress"))
+    restart, check, smart = await asyncio.gather(
+        ask("preview", action="restart"), ask("verify", action="progress"), ask("smart.disks")
+    )
     text, buttons = _CHECK_STATES.get(str(check.get("state")), _NO_ANSWER)
     text = text.format(percent=percent(_count(check, "checked_count"), _count(check, "total_count")))
     if bad_count := _count(check, "bad_count"):
         text += f" The latest check found {counted(bad_count, 'damaged block', 'damaged blocks')}."
-    return Controls(restart.get("refusal") == "", text, buttons)
+    lines = smart.get("lines")
+    disk_health = tuple(map(str, lines)) if isinstance(lines, list) else (_NO_HEALTH,)
+    return Controls(restart.get("refusal") == "", text, buttons, disk_health)
 
 
 def _count(answer: Mapping[str, Any], key: str) -> int:

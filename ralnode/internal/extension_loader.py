@@ -22,6 +22,10 @@ from ralnode.internal.extension import Importer, NodeAccess, NodeExtension
 BUNDLED_COMMANDS: Final = {
     "left_out": "watch",
     "offsite": "offsite",
+    "offsite_household": "offsite",
+    "offsite_setup": "offsite",
+    "offsite_user": "offsite",
+    "offsite_key": "offsite",
     "unstored": "mount",
     "large_attributes": "mount",
     "watched_originals": "watch",
@@ -33,6 +37,7 @@ BUNDLED_COMMANDS: Final = {
     "address_change": "address",
     "address_candidacy": "address",
     "address_key": "address",
+    "smart.disks": "smart",
 }
 """The extension of each bundled control command. No third party may provide these, even while the extension is missing."""
 BUNDLED_ROUTES: Final = {

@@ -32,7 +32,13 @@ def plugin(monkeypatch, tmp_path):
     monkeypatch.setenv("RALNODE_SOCKET", str(tmp_path / "no-node.sock"))
     monkeypatch.setattr(sys, "path", [*sys.path])
     yield
-    for module in ("ralnode_old_words", "ralnode_address_dropin", "ralnode_https", "ralnode_unstored"):
+    for module in (
+        "ralnode_old_words",
+        "ralnode_address_dropin",
+        "ralnode_https",
+        "ralnode_smart_dropin",
+        "ralnode_unstored",
+    ):
         sys.modules.pop(module, None)
 
 
@@ -64,7 +70,7 @@ def test_other_commands_stay_built_in(word, capsys):
     assert err == ""
 
 
-@pytest.mark.parametrize("word", ["address", "https", "unstored"])
+@pytest.mark.parametrize("word", ["address", "https", "smart", "unstored"])
 def test_a_declared_command_keeps_a_name_that_was_free_in_release_0_3(word, tmp_path, capsys):
     module, folder = f"ralnode_{word}", tmp_path / "plugins"
     (folder / "theirs-1.dist-info").mkdir(mode=0o755)

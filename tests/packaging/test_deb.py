@@ -103,6 +103,7 @@ def members() -> dict[str, tuple[str, str]]:
         "/usr/share/bash-completion/completions/ralnode", "/usr/share/zsh/vendor-completions/_ralnode",
         "/usr/share/fish/vendor_completions.d/ralnode.fish", "/usr/share/doc/ralnode/install.md",
         "/lib/systemd/system/ralnode-offsite.service", "/lib/systemd/system/ralnode-offsite.timer",
+        "/lib/systemd/system/ralnode-smart.service", "/lib/systemd/system/ralnode-smart.timer",
         "/lib/systemd/system/ralnode-reader.socket", "/lib/systemd/system/ralnode-reader.service",
         "/lib/systemd/system/ralnode-watch-upgrade.service", "/usr/share/doc/ralnode/NOTICES.txt",
     ],

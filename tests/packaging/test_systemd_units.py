@@ -173,3 +173,16 @@ def test_the_offsite_copy_starts_only_by_its_timer_and_has_one_capability(tmp_pa
         f"Environment=RALNODE_SOCKET={SYSTEM_SOCKET}",
     }
     assert wanted <= set(found)
+
+
+@needs_analyze
+def test_the_nodes_start_the_reading_of_the_disks_and_know_where_its_reports_are(tmp_path: Path) -> None:
+    tree, reports = installed("ralnode-smart.service", tmp_path), Layout().smart_dir
+    shutil.copy(UNITS / "ralnode-smart.timer", tree / "etc/systemd/system")
+    for name in ("ralnode-smart.service", "ralnode-smart.timer"):
+        done = verify(name, tree)
+        assert (done.returncode, done.stderr) == (0, "")
+    confined = {f"StateDirectory={reports.name}", "ProtectSystem=strict", "RestrictAddressFamilies=none"}
+    assert confined <= set(settings("ralnode-smart.service"))
+    wanted = {"Wants=ralnode-smart.service ralnode-smart.timer", f"Environment=SMART_REPORT={reports}/%N.json"}
+    assert all(wanted <= set(settings(name)) for name in SERVICES)

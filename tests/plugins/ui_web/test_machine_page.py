@@ -38,7 +38,7 @@ async def test_a_check_has_only_the_buttons_that_apply(web, monkeypatch, state, 
 
 @pytest.mark.parametrize("outcome", [UsageError("an older release"), UnavailableError("gone"), {"state": ["odd"]}])
 async def test_a_machine_without_a_usable_answer_is_offered_no_restart_and_no_check(web, monkeypatch, outcome):
-    monkeypatch.setattr(web.node, "command", AsyncMock(side_effect=[outcome] * 2))
+    monkeypatch.setattr(web.node, "command", AsyncMock(side_effect=[outcome] * 3))
     text = await page_of_peer(web)
     assert "/actions/restart" not in text and "/actions/scrub" not in text and "/actions/stop" in text
 
