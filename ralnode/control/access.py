@@ -15,6 +15,7 @@ from ralnode.blocks.finder import BlockFinder
 from ralnode.blocks.scrub import VerifyJob
 from ralnode.core.plugins.construction import Named
 from ralnode.core.plugins.host import PluginSet
+from ralnode.core.plugins.planners import InstalledPlanners
 from ralnode.core.plugins.selection import Chosen
 from ralnode.core.supervision.services import OptionalServices
 from ralnode.files.tree.node_tree import NodeTree
@@ -35,6 +36,7 @@ class AdminAccess(Protocol):
     async def take_over(self, peer: NodeId) -> None: ...
     async def forget(self, peer: NodeId) -> None: ...
     async def share(self, readers: Readers) -> None: ...
+    async def choose_planner(self, name: str) -> None: ...
     async def require_feature(self, feature: str, purpose: str) -> None: ...
     def check_feature(self, feature: str, purpose: str) -> None: ...
     async def confirm_time(self) -> None: ...
@@ -72,6 +74,7 @@ class ControlAccess(NodeAccess, Protocol):
     pages: Sequence[Named[Ui]]
     transport: Transport
     planner: Planner
+    planners: InstalledPlanners
     rotation: Rotation
     tree: NodeTree
     policies: PathPolicies

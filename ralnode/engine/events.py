@@ -369,6 +369,25 @@ class ReadersChosen:
 
 
 @dataclass(frozen=True, slots=True)
+class PlannerChosen:
+    """A user names the planner of the whole pool."""
+
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
+class PlannerLoaded:
+    """The latest `LoadPlanner` has ended, and this planner computes all further plans."""
+
+    planner: str
+    """The planner's name and version."""
+    options_digest: bytes = b""
+    needs_files: bool = False
+    obstacle: str = ""
+    """The reason why this is not the planner that was asked for; see cluster/planner_records.py."""
+
+
+@dataclass(frozen=True, slots=True)
 class TimeConfirmed:
     """The owner says that this machine's clock is right."""
 
@@ -413,6 +432,8 @@ Event: TypeAlias = (
     | ProblemsChanged
     | NodeForgotten
     | ReadersChosen
+    | PlannerChosen
+    | PlannerLoaded
     | FeatureActivated
     | TimeConfirmed
     | Stopping
@@ -463,6 +484,13 @@ class ComputePlan:
     epoch: int
     view: View
     task: Task
+
+
+@dataclass(frozen=True, slots=True)
+class LoadPlanner:
+    """Build the planner that the pool has chosen. `PlannerLoaded` follows, unless another `LoadPlanner` comes first."""
+
+    name: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -580,6 +608,7 @@ Effect: TypeAlias = (
     | SaveState
     | PullNames
     | ComputePlan
+    | LoadPlanner
     | FetchInterior
     | ListBlocks
     | FetchBlocks

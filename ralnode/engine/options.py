@@ -19,7 +19,8 @@ class EngineOptions:
     group: str = "default"
     version: str = ""
     planner: str = "rendezvous/1"
-    """The name and version of the planner in use."""
+    """The name and version of the planner with which the node starts."""
+    planner_options_digest: bytes = b""
     repair_grace_seconds: float = GRACE_SECONDS
     repair_grace_last_copy_seconds: float = GRACE_LAST_COPY_SECONDS
     record_interval_seconds: float = 5.0

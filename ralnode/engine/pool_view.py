@@ -16,6 +16,7 @@ from ralnode.api import Instant, Keys, Member, NodeId, NodeInfo, Peer, Readers, 
 if TYPE_CHECKING:
     from ralnode.engine.blockmap.content_index import ContentIndex
     from ralnode.engine.cluster.local_record import LocalRecord
+    from ralnode.engine.cluster.planner_records import PlannerChoice
     from ralnode.engine.health.status_builder import StatusBuilder
     from ralnode.engine.placement.plan_changes import Moves
     from ralnode.engine.placement.plan_scheduler import ActivePlan
@@ -128,6 +129,15 @@ class PoolView:
     def readers(self) -> Readers:
         """The choice of who may read the files, as a user last decided on any node."""
         return "members" if self._state.node_records.members_only else "lan"
+
+    @property
+    def planner_choice(self) -> PlannerChoice:
+        """The planner that a user last chose for the pool. Its name is empty if nobody has chosen one."""
+        return self._state.node_records.planner_choice
+
+    @property
+    def chosen_planner(self) -> str:
+        return self.planner_choice.name
 
     @property
     def active_features(self) -> frozenset[str]:

@@ -31,6 +31,7 @@ from ralnode.engine.health.loss_detector import LossDetector
 from ralnode.engine.health.pool_status import has_left
 from ralnode.engine.health.unreadable_contents import Damaged
 from ralnode.engine.options import EngineOptions
+from ralnode.engine.placement.changeover import Changeover
 from ralnode.engine.placement.eligibility import Eligibility
 from ralnode.engine.placement.plan_changes import PlanChanges
 from ralnode.engine.placement.plan_scheduler import PlanScheduler
@@ -111,6 +112,7 @@ class EngineState:
         self.planning = PlanScheduler(
             options.plan, options.planner, self.table, self.eligibility, self.membership, stalls, self.content_set
         )
+        self.changeover = Changeover(me.id, self.node_records, self.planning, options.planner_options_digest)
         self.plan_changes = PlanChanges(options.planner, self.name, self.membership.liveness)
         self.space_offer = SpaceOffer()
         self.fetcher = FetchScheduler(self.table, rng)
@@ -171,6 +173,12 @@ class EngineState:
         would be the second copy for ever, and fill up.
         """
         return bool(self.me.laptop) and self.machines().total_count == 1
+
+    def keeps_all_replicas(self) -> bool:
+        """Tell whether this node may release nothing, because it lacks the planner that knows its share. A laptop or a
+        draining node has no share under any planner.
+        """
+        return self.changeover.lacks_planner and self.me.takes_copies
 
     def damage(self, now: Instant) -> Damaged:
         """Return the contents that cannot be read now."""

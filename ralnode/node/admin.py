@@ -20,13 +20,14 @@ from ralnode.blocks.capacity import fitting_capacity
 from ralnode.core import limits
 from ralnode.core.clock import clock
 from ralnode.core.config.addresses import reachable_port
-from ralnode.engine.cluster.features import LAPTOPS
+from ralnode.engine.cluster.features import LAPTOPS, PLANNER_CHOICE
 from ralnode.engine.events import (
     FeatureActivated,
     LanChanged,
     NodeChanged,
     NodeForgotten,
     PeerHinted,
+    PlannerChosen,
     ReadersChosen,
     TimeConfirmed,
 )
@@ -115,6 +116,16 @@ class Admin:
         """
         self._node.check_clock()
         self._node.core_loop.turn([ReadersChosen(readers)])
+        await self._node.saver.flush()
+
+    async def choose_planner(self, name: str) -> None:
+        """Set the pool's planner. The choice is durable here on return, and each node follows when it learns of it.
+
+        Raise RefusedError as `require_feature` does, and while this machine's clock is wrong.
+        """
+        self._node.check_clock()
+        await self.require_feature(PLANNER_CHOICE, "choosing the pool's planner")
+        self._node.core_loop.turn([PlannerChosen(name)])
         await self._node.saver.flush()
 
     async def confirm_time(self) -> None:

@@ -44,12 +44,13 @@ from ralnode.core.clock import clock
 from ralnode.core.config.derived import engine_options, info_of, settings_of
 from ralnode.core.loop.core_loop import CoreLoop
 from ralnode.core.loop.peer_exchange import PeerExchanges
-from ralnode.core.loop.planner_thread import PlannerThread
 from ralnode.core.loop.state_saver import StateSaver
 from ralnode.core.loop.tasks import Tasks
 from ralnode.core.loop.usage import UsageWatch
 from ralnode.core.plugins.construction import Named, build_one, role_name
 from ralnode.core.plugins.host import Offer
+from ralnode.core.plugins.planners import InstalledPlanners
+from ralnode.core.plugins.selection import check_tables
 from ralnode.core.process.logs import logger
 from ralnode.core.process.memory import HeapTrimmer
 from ralnode.core.process.sd_notify import StoreProbe
@@ -99,6 +100,7 @@ from ralnode.node import founding
 from ralnode.node.effects import Dispatcher
 from ralnode.node.metrics.meters import Meters
 from ralnode.node.metrics.rates import Rates
+from ralnode.node.planner_switch import PlannerSwitch
 
 if TYPE_CHECKING:
     from ralnode.node.node import Node
@@ -177,6 +179,7 @@ def build_plugins(node: Node) -> None:
         )
     node.gossip = build(node.chosen.one("gossip"))
     node.planner = build(node.chosen.one("planner"))
+    node.planners = InstalledPlanners(node.plugins, node.config, build)
     discoveries, node.gateways, node.pages = build_all("discovery"), build_all("gateway"), build_all("ui")
     # GuardedTransport forwards the members that it lacks.
     node.transport = cast("Transport", GuardedTransport(transport, node.fault_boundary))
@@ -288,7 +291,7 @@ def open_cluster(node: Node, names: NamespaceStore) -> None:
         replace(me, replaces=node.data.replaced()),
         node.identity,
         node.gossip,
-        engine_options(options, node.planner),
+        engine_options(options, node.planner, node.planners.options_digest(node.chosen.one("planner").provider.name)),
         random.Random(secrets.randbits(64)),
         Address(settings.listen_host, node.udp.port),
         node.fault_boundary,
@@ -311,7 +314,7 @@ def open_cluster(node: Node, names: NamespaceStore) -> None:
     node.effects = Dispatcher(
         saver=node.saver,
         exchanges=node.exchanges,
-        planning=PlannerThread(node.planner, node.inbox, node.tasks, node.log_event),
+        planning=PlannerSwitch(node),
         fetches=fetches,
         inventory=node.inventory,
         send=node.udp.send,
@@ -376,7 +379,7 @@ def open_files(node: Node, stack: AsyncExitStack) -> None:
 
 def _open_pushes(node: Node, stack: AsyncExitStack) -> None:
     """Build both ends of the pushes between writers and their peers. They reach `node.writes` only once it exists."""
-    targets = Targets(node.engine, node.planner)
+    node.push_targets = targets = Targets(node.engine, node.planner)
     stack.callback(targets.close)
     node.pusher = Pusher(
         engine=node.engine, storage=node.storage, namespace_db=node.namespace_db, targets=targets,
@@ -413,7 +416,10 @@ async def _start_engine(node: Node, names: NamespaceStore, repairs: Sequence[str
     saved = await node.storage.load_state(b"catalogue/")
     initial, is_loading = await asyncio.to_thread(read_initial_names)
     saved = await founding.leave_former_pool(node, saved, has_files=bool(initial.entries))
-    node.effects.carry_out(node.engine.start(saved, initial, node.storage.usage(), clock(), is_loading=is_loading))
+    effects = node.engine.start(saved, initial, node.storage.usage(), clock(), is_loading=is_loading)
+    if not node.engine.planner_choice.name:  # only now is it certain that a table for an unknown planner is a typo
+        check_tables(node.plugins, node.config)
+    node.effects.carry_out(effects)
     node.core_loop.turn([ev.NodeChanged(least_copies=node.data.least_copies())])
     if PATH_POLICY not in node.engine.active_features and Policies(names.table).within(""):
         node.core_loop.turn([ev.FeatureActivated(PATH_POLICY)])  # the saved activation was lost with the block index

@@ -14,11 +14,11 @@ from ralnode.api import ConfigError, SendDatagram
 from ralnode.blocks.fetch import Fetches
 from ralnode.blocks.inventory import Inventory
 from ralnode.core.loop.peer_exchange import PeerExchanges
-from ralnode.core.loop.planner_thread import PlannerThread
 from ralnode.core.loop.state_saver import StateSaver
 from ralnode.engine import events as ev
 from ralnode.engine.events import Effect
 from ralnode.namespace.service.peer_sync import NamespaceSync
+from ralnode.node.planner_switch import PlannerSwitch
 
 LEVELS: Final = {"info": logging.INFO, "warning": logging.WARNING, "error": logging.ERROR}
 
@@ -30,7 +30,7 @@ class Dispatcher:
         self,
         saver: StateSaver,
         exchanges: PeerExchanges,
-        planning: PlannerThread,
+        planning: PlannerSwitch,
         fetches: Fetches,
         inventory: Inventory,
         send: Callable[[SendDatagram], None],
@@ -44,7 +44,8 @@ class Dispatcher:
             ev.ReplySync: exchanges.reply,
             ev.SaveState: saver.save,
             ev.PullNames: namespace_sync.begin,
-            ev.ComputePlan: planning.begin,
+            ev.ComputePlan: planning.begin_plan,
+            ev.LoadPlanner: planning.begin_load,
             ev.FetchInterior: inventory.begin_interior,
             ev.ListBlocks: inventory.begin_list,
             ev.KeepBlocks: inventory.begin_keep,

@@ -46,7 +46,7 @@ class Lifecycle:
         node.chosen = choose(node.plugins, node.config)
         check_options(node.plugins, node.config)
         check_certificate(node.config)
-        for warning in (*node.config.warnings, *check_tables(node.plugins, node.config)):
+        for warning in (*node.config.warnings, *check_tables(node.plugins, node.config, may_lack_planner=True)):
             self._log.warning("%s", warning)
         async with AsyncExitStack() as stack:
             await self._open_unless_stopped(open_node(node, stack, on_open))

@@ -59,6 +59,7 @@ from ralnode.core.loop.udp import UdpEndpoint
 from ralnode.core.loop.usage import UsageWatch
 from ralnode.core.plugins.construction import Named
 from ralnode.core.plugins.host import PluginSet
+from ralnode.core.plugins.planners import InstalledPlanners
 from ralnode.core.plugins.selection import Chosen
 from ralnode.core.process.logs import logger
 from ralnode.core.process.memory import HeapTrimmer
@@ -72,6 +73,7 @@ from ralnode.files.ingest.publish import publish
 from ralnode.files.ingest.staging import StagingArea
 from ralnode.files.push.leases import Leases
 from ralnode.files.push.pusher import Pusher
+from ralnode.files.push.targets import Targets
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.tree.node_tree import NodeTree
 from ralnode.files.tree.policies import PathPolicies
@@ -119,6 +121,8 @@ class Node:
     """The transport plugin's own object, for its optional protocols."""
     gossip: Gossip
     planner: Planner
+    """The planner in use. planner_switch.py replaces it when the pool chooses another."""
+    planners: InstalledPlanners
     gateways: Sequence[Named[Gateway]]
     pages: Sequence[Named[Ui]]
     services: OptionalServices
@@ -151,6 +155,7 @@ class Node:
 
     # From `assembly.open_files`.
     pusher: Pusher
+    push_targets: Targets
     leases: Leases
     writes: WritePath
     trash: Trash

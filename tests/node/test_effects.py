@@ -4,6 +4,7 @@ import asyncio
 import logging
 from collections.abc import Sequence
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from waits import LIMIT_SECONDS, until
@@ -12,7 +13,6 @@ from ralnode.api import Address, Instant, SendDatagram
 from ralnode.core.loop.core_loop import CoreLoop
 from ralnode.core.loop.inbox import Inbox
 from ralnode.core.loop.peer_exchange import PeerExchanges
-from ralnode.core.loop.planner_thread import PlannerThread
 from ralnode.core.loop.state_saver import StateSaver
 from ralnode.engine import events as ev
 from ralnode.namespace.service.peer_sync import NamespaceSync
@@ -31,7 +31,7 @@ class Recorder:
         self.dispatcher = Dispatcher(
             saver=self.saver,
             exchanges=self.exchanges,
-            planning=PlannerThread(None, bench.inbox, bench.tasks, bench.said.append),  # type: ignore[arg-type]
+            planning=Mock(),
             fetches=bench.fetches(),
             inventory=bench.inventory(),
             send=lambda effect: self.log.append(effect.data.decode()),

@@ -15,12 +15,14 @@ from ralnode.api import UsageError
 from ralnode.api.quantities import format_size
 from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.commands.plan_regroup import regroup
+from ralnode.cli.commands.plan_use import use
 from ralnode.cli.table import grid
 from ralnode.cli.text import clean, count
 from ralnode.control.protocol.answers import PlanAnswer, WhyAnswer
 
 app = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)
 app.command("regroup")(regroup)
+app.command("use")(use)
 
 
 @app.callback(invoke_without_command=True)
@@ -38,6 +40,7 @@ def overview(
       ralnode plan --why film.mp4 17   which machines block 17 goes to, and why
       ralnode plan --node attic
       ralnode plan simulate --help     compare planners
+      ralnode plan use mirror          swap the planner of the whole pool
     """
     if ctx.invoked_subcommand is not None:
         return

@@ -13,6 +13,7 @@ from ralnode.api import Address, NodeId, NodeInfo, Planner, Settings
 from ralnode.core.config.addresses import is_dual_stack
 from ralnode.core.config.host import boot_id, default_host
 from ralnode.core.config.schema import NodeOptions
+from ralnode.core.plugins.planners import planner_label
 from ralnode.dag import cid
 from ralnode.engine.options import EngineOptions
 from ralnode.engine.placement.plan_scheduler import PlanOptions
@@ -56,12 +57,13 @@ def info_of(me: NodeId, settings: Settings, addresses: tuple[Address, ...], goss
     )
 
 
-def engine_options(node: NodeOptions, planner: Planner) -> EngineOptions:
+def engine_options(node: NodeOptions, planner: Planner, planner_options_digest: bytes) -> EngineOptions:
     """Return the engine's options. They name the planner and its version, so that nodes can compare their planners."""
     return EngineOptions(
         group=node.group,
         version=__version__,
-        planner=f"{planner.name}/{planner.version}",
+        planner=planner_label(planner),
+        planner_options_digest=planner_options_digest,
         plan=PlanOptions(needs_files=getattr(planner, "needs_files", False)),
         repair_grace_seconds=node.repair_grace_seconds,
         repair_grace_last_copy_seconds=node.repair_grace_last_copy_seconds,

@@ -72,11 +72,11 @@ def _chosen_row(row: tuple[str, Any, str], chosen: Chosen | None) -> tuple[str, 
     return key, names[0] if role in EXCLUSIVE and names else tuple(names), origin
 
 
-def check_tables(plugins: PluginSet, config: Config) -> list[str]:
+def check_tables(plugins: PluginSet, config: Config, *, may_lack_planner: bool = False) -> list[str]:
     """Raise PluginError if the configuration has a table for a provider that does not exist, which is usually a typo.
 
     Return a warning instead if `RALNODE_PLUGINS` limits the plugins, or if the table may belong to a service whose
-    plugin was refused.
+    plugin was refused. `may_lack_planner` does the same for planners, since a node starts without the pool's planner.
     """
     warnings = []
     for role, tables in config.tables.items():
@@ -84,7 +84,8 @@ def check_tables(plugins: PluginSet, config: Config) -> list[str]:
         for name in tables:
             if name not in known:
                 message = f"[{role}.{name}] in {config.path}: there is no {role} {name!r}{suggest(name, known)}"
-                if plugins.only is None and not (role == "service" and plugins.refused):
+                is_excused = (role == "service" and plugins.refused) or (role == "planner" and may_lack_planner)
+                if plugins.only is None and not is_excused:
                     raise PluginError(message)
                 warnings.append(message)
     return warnings

@@ -54,8 +54,9 @@ class LocalRecord:
         state.record_schedule.record_done()
         if state.me.laptop and self.laptop.is_starting(now):
             state.record_schedule.record_soon(now, 1.0)
-        if state.node_records.node_info(state.me.id) != state.me:
-            state.documents.update(state.node_records.put_node(state.me, now))
+        records, planner_report = state.node_records, state.changeover.report
+        if (records.node_info(state.me.id), records.planner_report_of(state.me.id)) != (state.me, planner_report):
+            state.documents.update(records.put_node(state.me, now, planner_report))
             state.record_schedule.announce_soon(now)
 
     def _describe(self) -> NodeInfo:
@@ -123,7 +124,9 @@ class LocalRecord:
     def copies(self) -> ReplicaSummary:
         """Return the state of the pool's replicas, according to the nodes' reports."""
         infos = {info.id: info for info in (*self._state.nodes(), self._describe())}
-        return self._reports.read(self._state.planning.holders, infos, self._state.planning.digest)
+        planning = self._state.planning
+        other_options = set(filter(self._state.changeover.has_other_options, planning.holders))
+        return self._reports.read(planning.holders, infos, planning.digest, other_options)
 
     @property
     def is_drained(self) -> bool:

@@ -16,6 +16,7 @@ from ralnode.api.model import Address, Instant, NodeId, NodeInfo
 from ralnode.api.roles import Identity
 from ralnode.engine.cluster.features import SUPPORTED, Features
 from ralnode.engine.cluster.hybrid_clock import HybridClock, clock_at, is_too_far_ahead, unix_ms_of
+from ralnode.engine.cluster.planner_records import NO_CHOICE, PlannerChoice, PlannerReport
 from ralnode.engine.cluster.record_versions import Digest, PackedDigest
 from ralnode.engine.cluster.signed_records import (
     DEFAULT_SHARING,
@@ -99,15 +100,15 @@ class NodeRecords:
 
     # --- this node's record -----------------------------------------------------------------------------------------
 
-    def put_node(self, info: NodeInfo, now: Instant) -> Documents:
+    def put_node(self, info: NodeInfo, now: Instant, planner_report: PlannerReport | None = None) -> Documents:
         """Write this node's record unless it already says the same. Raise ValueError if a field is out of bounds."""
         own = self._own
-        if own is not None and (own.info, own.features) == (info, self.features):
+        if own is not None and (own.info, own.features, own.planner_report) == (info, self.features, planner_report):
             return {}
         clock = self._clock.tick(now.unix_ms)
         if own is None:
-            return self._write(Record(info, clock, sharing=self._latest_sharing(self._records)), now)
-        return self._write(replace(own, info=info, clock=clock), now)
+            own = Record(info, clock, sharing=self._latest_sharing(self._records))
+        return self._write(replace(own, info=info, clock=clock, planner_report=planner_report), now)
 
     def forget_node(self, node: NodeId, now: Instant) -> Documents:
         """Mark a node as removed in this node's signed record. A newer record from that node cancels the mark."""
@@ -123,6 +124,24 @@ class NodeRecords:
         assert own is not None, "it is written at the start"
         clock = self._clock.tick(now.unix_ms)
         return self._write(replace(own, clock=clock, sharing=Sharing(clock, members_only)), now)
+
+    def choose_planner(self, name: str, now: Instant) -> Documents:
+        """Record the pool's planner. The choice holds on all nodes until a user makes another."""
+        own = self._own
+        assert own is not None, "it is written at the start"
+        clock = self._clock.tick(now.unix_ms)
+        return self._write(replace(own, clock=clock, planner_choice=PlannerChoice(clock, name)), now)
+
+    @property
+    def planner_choice(self) -> PlannerChoice:
+        """The latest choice of the pool's planner that this node knows."""
+        own = self._own
+        return own.planner_choice if own else NO_CHOICE
+
+    def _latest_planner_choice(self, nodes: Iterable[NodeId]) -> PlannerChoice:
+        """Return the latest choice in these nodes' records, ignoring any that is dated ahead of this node's clock."""
+        choices = (record.planner_choice for node in nodes if (record := self._records[node].record) is not None)
+        return max((choice for choice in choices if choice.clock <= self._clock.last), default=NO_CHOICE)
 
     def activate(self, feature: str, now: Instant) -> Documents:
         """Switch a supported feature on, for all nodes and for good."""
@@ -180,7 +199,11 @@ class NodeRecords:
         ):  # chosen under a wrong clock at an unknown time, so every other choice wins
             undated = record.sharing._replace(clock=1)
             record = replace(record, sharing=max(undated, self._latest_sharing(self._records)))
-        record = replace(record, features=self.features)
+        choice = record.planner_choice
+        if choice.clock > record.clock:  # likewise
+            choice = choice._replace(clock=1)
+        choice = max(choice, self._latest_planner_choice(self._records))
+        record = replace(record, features=self.features, planner_choice=choice)
         signed = sign(self._identity, max(self.version(self._me) + 1, now.unix_ms, 1), record)
         self._put(signed)
         return {RECORD + self._me: signed.envelope}
@@ -230,7 +253,9 @@ class NodeRecords:
         merged = MergeResult(documents, frozenset(nodes), tuple(refused))
         published = self._own
         has_changed = published is not None and (
-            self._latest_sharing(nodes) > published.sharing or published.features != self.features
+            self._latest_sharing(nodes) > published.sharing
+            or self._latest_planner_choice(nodes) > published.planner_choice
+            or published.features != self.features
         )
         if own is None and not has_changed and not (nodes and self.is_forgotten(self._me)):
             return merged
@@ -238,7 +263,7 @@ class NodeRecords:
 
     def _republish(self, former: Signed | None, merged: MergeResult, now: Instant) -> MergeResult:
         """Write a newer record of this node, after peers showed a later one or forgot the node. Also repeat a later
-        `Sharing` or a newly active feature, so that it outlives the node where it was chosen.
+        choice or a newly active feature, so that it outlives the node where it was chosen.
         """
         before = former.record if former else None
         record = self._own or before
@@ -305,6 +330,10 @@ class NodeRecords:
         """Return the features in a node's record; none if there is no readable record."""
         signed = self._records.get(node)
         return signed.record.features if signed and signed.record else Features()
+
+    def planner_report_of(self, node: NodeId) -> PlannerReport | None:
+        signed = self._records.get(node)
+        return signed.record.planner_report if signed and signed.record else None
 
     def is_outdated(self, node: NodeId) -> bool:
         """Tell whether a node's record shows that it lacks a feature that the pool uses."""

@@ -15,9 +15,10 @@ from ralnode.api.laptop import LaptopReport
 from ralnode.api.limits import ABSENCE_DAYS_MAX, CLOCK_AHEAD_MS_MAX, NAME_BYTES_MAX, RECORD_BYTES_MAX
 from ralnode.api.model import Address, NodeId, NodeInfo, Report
 from ralnode.api.roles import Identity
-from ralnode.engine.cluster import problem_records
+from ralnode.engine.cluster import planner_records, problem_records
 from ralnode.engine.cluster.features import FEATURE_BYTES_MAX, FEATURES_MAX, NO_FEATURES, Features
 from ralnode.engine.cluster.hybrid_clock import CLOCK_MAX, unix_ms_of
+from ralnode.engine.cluster.planner_records import NO_CHOICE, PlannerChoice, PlannerReport
 from ralnode.engine.encoding import dagcbor, fields
 
 VERSION: Final = 2
@@ -58,7 +59,7 @@ DEFAULT_SHARING: Final = Sharing()
 @dataclass(frozen=True, slots=True)
 class Record:
     """The content of a node record: the node's own description, the dead nodes that its users have forgotten (each with
-    the clock value of that decision), the latest `Sharing` that it knows, and its features.
+    the clock value of that decision), the latest `Sharing` and `PlannerChoice` that it knows, and its features.
     """
 
     info: NodeInfo
@@ -66,6 +67,9 @@ class Record:
     forgotten: tuple[tuple[NodeId, int], ...] = ()
     sharing: Sharing = DEFAULT_SHARING
     features: Features = NO_FEATURES
+    planner_choice: PlannerChoice = NO_CHOICE
+    planner_report: PlannerReport | None = None
+    """None in the records of releases up to 0.3.0."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,6 +186,8 @@ def _pack(record: Record) -> list[Any]:
         [info.host, info.boot_id],
         list(info.unreachable),
         _pack_laptop(info.laptop) if info.laptop else None,
+        list(record.planner_choice),
+        list(record.planner_report) if record.planner_report else None,
     ]  # fmt: skip
 
 
@@ -238,6 +244,8 @@ def _read_node(author: NodeId, clock: int, items: list[Any]) -> Record:
         tuple(_read_forgotten(each) for each in fields.array(forgotten, "the forgotten nodes", 0, FORGOTTEN_MAX)),
         _read_sharing(sharing, clock),
         Features(*map(_read_features, fields.array(items[22], "the features", 2)[:2])) if items[22:] else NO_FEATURES,
+        planner_records.read_choice(items[27], clock) if items[27:] else NO_CHOICE,
+        planner_records.read_report(items[28]) if items[28:] and items[28] is not None else None,
     )
 
 

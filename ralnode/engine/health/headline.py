@@ -6,10 +6,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence, Set
 from dataclasses import dataclass, field
+from typing import Final
 
 from ralnode.api import Activity, EntryStatus, Health
 from ralnode.api.quantities import format_duration, format_size
 from ralnode.engine.health.unreadable_contents import Damage
+
+CHANGING_OVER: Final = "The machines are working out a new plan. All files keep their copies meanwhile."
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,7 +121,7 @@ def _no_room(inputs: HeadlineInputs) -> str:
         return "The planner puts copies of some blocks on disks of one machine. Use one that reads `PlanNode.host`."
     if inputs.faulty_planner_name:
         fault = f"The planner `{inputs.faulty_planner_name}` leaves some copies without a place, although the machines have room"
-        return f"{fault}. Choose another planner (`[use] planner`)."
+        return f"{fault}. Choose another planner (`ralnode plan use`)."
     lack = f"There is no room for {format_size(inputs.unplaced_bytes)} of further copies"
     if inputs.full_disks:
         disks = listed(inputs.full_disks, "and")

@@ -5,29 +5,46 @@ caveat as the headline.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from typing import Final
 
-from ralnode.api import Health, NodeInfo
+from ralnode.api import Health, NodeId, NodeInfo
 from ralnode.engine.cluster.hosts import Machines
 from ralnode.engine.health.headline import listed
 from ralnode.engine.health.replica_reports import ReplicaSummary
 
 DISAGREEING_SECONDS: Final = 10.0
 """The time for which plans may differ without a caveat. They differ for a second or two after every change."""
+CHANGEOVER_SECONDS: Final = 180.0
+"""The time for which plans may differ while nodes change their planner. It exceeds the time limit of one plan."""
 _GREEN: Final = (Health.HEALTHY, Health.FULL, Health.MOVING)
 
 
 def find_caveat(
-    health: Health, me: NodeInfo, planned: Sequence[NodeInfo], copies: ReplicaSummary, disagreeing_seconds: float
+    health: Health,
+    me: NodeInfo,
+    planned: Sequence[NodeInfo],
+    copies: ReplicaSummary,
+    disagreeing_seconds: float,
+    changing: Set[NodeId],
 ) -> str:
-    """Return a sentence that says why `health` cannot be trusted, or "". `planned` are the live nodes of the plan."""
+    """Return a sentence that says why `health` cannot be trusted, or "". `planned` are the live nodes of the plan.
+
+    The `changing` nodes are expected to have another planner for a while. That costs no replica, so it is no caveat.
+    """
     if health not in (*_GREEN, Health.UNCOPIED, Health.CHECKING):
         return ""
-    if others := [info for info in planned if info.planner != me.planner]:
+    excused = changing if disagreeing_seconds < CHANGEOVER_SECONDS else ()
+    compared = [] if me.id in excused else [info for info in planned if info.id not in excused]
+    if others := [info for info in compared if info.planner != me.planner]:
         return (
             f"{others[0].name} uses the planner {others[0].planner} and {me.name} uses {me.planner}, so copies cannot be "
             "counted. Give all machines the same planner."
+        )
+    if names := [info.name for info in compared if info.id in copies.other_options]:
+        return (
+            f"The planner {me.planner} has other options on {listed(names, 'and')} than on {me.name}, so copies cannot be "
+            "counted. Give it the same options in the settings of all machines."
         )
     old = listed([info.name for info in planned if not info.host] or ["every machine"], "and")
     if health is Health.CHECKING and not copies.is_counted:
@@ -38,7 +55,7 @@ def find_caveat(
         host = next(iter(shared.values()))
         disks = listed([info.name for info in planned if info.host == host], "and")
         return f"{disks} are one machine, and may have all copies of some files until you upgrade ralnode on {old}."
-    differing = [info.name for info in planned if info.id in copies.disagreeing and info.id != me.id]
+    differing = [info.name for info in compared if info.id in copies.disagreeing and info.id != me.id]
     if differing and disagreeing_seconds >= DISAGREEING_SECONDS:
         return f"Waiting to agree with {listed(differing, 'and')} on which files and machines there are."
     return ""

@@ -34,7 +34,7 @@ from ralnode.engine.blockmap.content_set import ContentSet
 from ralnode.engine.blockmap.root_numbers import Numbers
 from ralnode.engine.cluster.hosts import Machines, disks_in_use_beside
 from ralnode.engine.cluster.membership import LIVE
-from ralnode.engine.health.headline import HeadlineInputs, listed, sentence
+from ralnode.engine.health.headline import CHANGING_OVER, HeadlineInputs, listed, sentence
 from ralnode.engine.health.health_caveats import find_caveat
 from ralnode.engine.health.replica_reports import DISK_FULL, ReplicaSummary
 from ralnode.engine.health.unreadable_contents import TRACED_BLOCKS_MAX, Damaged
@@ -102,6 +102,8 @@ class HealthInputs:
     """The time for which some live node has had a different plan."""
     is_planner_at_fault: bool = False
     """Whether replicas lack a place in the plan although the machines have room for all of them."""
+    changing: Set[NodeId] = frozenset()
+    """The live nodes that have yet to plan in the way that the owner has just chosen."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,6 +176,8 @@ class HealthAssessor:
             self._whole_starts = {info.id: info.started_unix_ms for info in planned}
             is_by_machine = all(info.host for info in planned)  # else the plan counts nodes
             self._whole_machine_count = inputs.machines.count(inputs.holders) if is_by_machine else len(inputs.holders)
+        if inputs.me in inputs.changing:  # peers may already report what the next plan moves, which is no loss
+            self._whole_digest = b""
         if inputs.copies.unplaced_bytes and self._lacks_room_since is None:
             self._lacks_room_since = inputs.now.seconds
         elif not inputs.copies.unplaced_bytes and not inputs.copies.disagreeing:  # plans differ after every write
@@ -205,7 +209,10 @@ class HealthAssessor:
         outlook = replace(outlook, unreadable_count=unreadable.file_count, has_trash=self._content_set.trash_bytes > 0)
         headline = sentence(outlook, awaited=awaited, unanswered=unanswered)
         me = next(node.info for node in inputs.nodes if node.info.id == inputs.me)
-        if not inputs.checking and (why := find_caveat(health, me, planned, inputs.copies, inputs.disagreeing_seconds)):
+        if inputs.changing and entries and health in (Health.HEALTHY, Health.FULL):
+            health, headline = Health.MOVING, CHANGING_OVER
+        why = find_caveat(health, me, planned, inputs.copies, inputs.disagreeing_seconds, inputs.changing)
+        if why and not inputs.checking:
             health, headline = Health.CHECKING, why
             entries = tuple(replace(entry, health=health) for entry in entries)
         if inputs.names_from:

@@ -7,8 +7,8 @@ nodes' checksums add up to those of all blocks (engine/placement/plan_totals.py)
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Mapping, Sequence, Set
+from dataclasses import dataclass, field
 from typing import Final
 
 import numpy as np
@@ -36,6 +36,8 @@ class ReplicaSummary:
 
     disagreeing: tuple[NodeId, ...] = ()
     """The planned nodes that have a different plan, or none yet."""
+    other_options: Set[NodeId] = field(default=frozenset(), kw_only=True)
+    """The disagreeing nodes whose planners have other options than this node's."""
     missing_bytes: int = 0
     """The bytes still to be copied."""
     unplaced_bytes: int = 0
@@ -108,14 +110,27 @@ class ReplicaReports:
             nowhere_files=nowhere_files,
         )
 
-    def read(self, planned: Iterable[NodeId], infos: Mapping[NodeId, NodeInfo], digest: bytes) -> ReplicaSummary:
-        """Sum up the reports of the `planned` nodes. `digest` identifies this node's active plan."""
+    def read(
+        self,
+        planned: Iterable[NodeId],
+        infos: Mapping[NodeId, NodeInfo],
+        digest: bytes,
+        other_options: Set[NodeId] = frozenset(),
+    ) -> ReplicaSummary:
+        """Sum up the reports of the `planned` nodes. `digest` identifies this node's active plan.
+
+        `other_options` are the nodes whose planners have other options. The digest leaves options out, so that it equals
+        the digest of a node of release 0.3.0.
+        """
         planned = list(planned)
         reports = {node: infos[node].report for node in planned if node in infos}
         disagreeing = tuple(
             node
             for node in planned
-            if node not in reports or not digest or (reports[node].digest != digest and not _is_full(infos[node]))
+            if node not in reports
+            or node in other_options
+            or not digest
+            or (reports[node].digest != digest and not _is_full(infos[node]))
         )
         planned_bytes = sum(report.planned_bytes for report in reports.values())
         total = add_sums(report.sums for report in reports.values())
@@ -140,6 +155,7 @@ class ReplicaReports:
         missing_bytes = sum(report.missing_bytes for report in waiting)
         return ReplicaSummary(
             disagreeing=disagreeing,
+            other_options=other_options,
             missing_bytes=missing_bytes,
             unplaced_bytes=unplaced_bytes + sum(report.missing_bytes for report in reports.values()) - missing_bytes,
             missing_files=frozenset(files),

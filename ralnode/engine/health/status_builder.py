@@ -4,7 +4,7 @@ adds advice about clocks, shared computers and upgrades. The result is the statu
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -12,12 +12,13 @@ from ralnode.api import ClusterStatus, Instant, NodeId, NodeInfo
 from ralnode.api.problems import Problem
 from ralnode.engine.blockmap.content_index import ContentIndex
 from ralnode.engine.cluster.cluster import CUT_OFF_WARNING, Cluster
-from ralnode.engine.cluster.features import TURNED_AWAY
+from ralnode.engine.cluster.features import FILE_GROUPS, TURNED_AWAY
 from ralnode.engine.cluster.hosts import same_kernel
 from ralnode.engine.cluster.local_record import LocalRecord
 from ralnode.engine.cluster.membership import LIVE
 from ralnode.engine.health.headline import listed
 from ralnode.engine.health.laptop_status import with_laptops
+from ralnode.engine.health.planner_advice import OBSTACLES, planner_advice
 from ralnode.engine.health.pool_status import HealthAssessor, HealthInputs, NodeInputs
 from ralnode.engine.health.problem_status import with_problems
 from ralnode.engine.placement.space_offer import fillable_rooms, unplaceable_bytes
@@ -86,6 +87,7 @@ class StatusBuilder:
             names_from=self._names_awaited(),
             is_settling=now.seconds < self._replicator.settled_at,
             alarm=self._alarm(now),
+            changing=self._changing_nodes(),
         )
         merged_counts = {
             inputs.node_text(info.id): state.content_set.number_of(info.id) for info in infos if info.laptop
@@ -96,7 +98,32 @@ class StatusBuilder:
             advice.append(f"{listed(names, 'and')} run on one computer: give them the same `[node] host`.")
         if names := sorted(map(state.name, self._cluster.turned_away)):
             advice.append(f"Upgrade ralnode on {listed(names, 'and')}: an outdated machine counts as offline.")
+        advice += self._planner_advice()
         return replace(status, sentence=" ".join([status.sentence, *advice])) if advice else status
+
+    def note_changeover(self, now: Instant) -> None:
+        """Judge the pool once more under the former plan, so that the replicas of the next are not taken for losses."""
+        if self._state.planning.active_plan is not None:
+            self.status(now)
+
+    def _planning_nodes(self) -> set[NodeId]:
+        """Return the nodes on whose plans this status depends: this node, and the live nodes of its plan."""
+        return {self._state.me.id, *filter(self._state.membership.is_live, self._state.planning.holders)}
+
+    def _changing_nodes(self) -> set[NodeId]:
+        state, plan = self._state, self._state.planning.active_plan
+        changing = set(filter(state.changeover.is_changing, self._planning_nodes()))
+        if plan is not None and FILE_GROUPS in state.node_records.features.active and not plan.demand.has_groups:
+            changing.add(state.me.id)
+        return changing
+
+    def _planner_advice(self) -> Iterator[str]:
+        state = self._state
+        obstacles = {node: state.changeover.obstacle_of(node) for node in self._planning_nodes()}
+        for obstacle in OBSTACLES:
+            if names := sorted(state.name(node) for node, found in obstacles.items() if found == obstacle):
+                advice = planner_advice(obstacle, state.node_records.planner_choice.name, listed(names, "and"))
+                yield f"{advice[0].upper()}{advice[1:]}."
 
     def _could_all_be_placed(self) -> bool:
         """Tell whether the nodes of the plan have room for all replicas, whatever the planner has made of it."""
@@ -125,12 +152,14 @@ class StatusBuilder:
     def _node_inputs(self, info: NodeInfo, now: Instant, twins: Sequence[NodeInfo], *, is_urgent: bool) -> NodeInputs:
         twin = _SAME_KERNEL if any(each.id == info.id for each in twins) else ""
         is_cut_off = info.id in self._state.cut_off
+        obstacle = self._state.changeover.obstacle_of(info.id)
         warnings = (
             self._copied_disk_warning(info, now),
             self._state.clocks.warning_of(info.id, now),
             CUT_OFF_WARNING if is_cut_off else "",
             twin,
             self._upgrade_advice(info),
+            planner_advice(obstacle, self._state.node_records.planner_choice.name, info.name),
         )
         repair_at = self._state.eligibility.repair_at(info, now, is_urgent=is_urgent)
         return NodeInputs(

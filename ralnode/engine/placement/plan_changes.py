@@ -31,7 +31,8 @@ class PlanChanges:
     def __init__(
         self, planner: str, node_name: Callable[[NodeId], str], liveness: Callable[[NodeId], Liveness]
     ) -> None:
-        self._planner = planner
+        self.planner = planner
+        """The name and version of the planner that makes the next plan."""
         self._node_name = node_name
         self._liveness = liveness
         self._before: tuple[ActivePlan, Mapping[str, Entry], Figures] | None = None
@@ -65,7 +66,7 @@ class PlanChanges:
         self._kept.append(
             PlanChange(
                 unix_ms=now.unix_ms,
-                planner=self._planner,
+                planner=self.planner,
                 digest=plan.digest.hex(),
                 reasons=("this node has started",)
                 if before is None
@@ -80,6 +81,8 @@ class PlanChanges:
         self, before: ActivePlan, old_files: Mapping[str, Entry], after: ActivePlan, new_files: Mapping[str, Entry]
     ) -> tuple[str, ...]:
         found = [*self._node_reasons(before, after), *_file_reasons(old_files, new_files)]
+        if self._kept[-1].planner != self.planner:
+            found.insert(0, f"the planner is now {self.planner}")
         left_out = len(found) - REASONS_MAX
         return (*found[:REASONS_MAX], f"and {left_out:,} more") if left_out > 0 else tuple(found)
 
