@@ -47,7 +47,8 @@ def add_key(machine, name, scope, **params):
 def may_list(machine, name, password, folder):
     client = Client(int(machine.gateway_url.rpartition(":")[2]))
     ask = partial(client.ask, "PROPFIND", f"/{folder}/", Authorization=basic(name, password), Depth="1")
-    return wait_for(lambda: asyncio.run(ask())).status == 207  # WebDAV listens only once the pool has a credential
+    # WebDAV listens only once the pool has a credential.
+    return wait_for(lambda: asyncio.run(ask()), tolerated=(ConnectionError,)).status == 207
 
 
 def signs_in(machine, name, password):
