@@ -22,6 +22,7 @@ from ralnode.control.commands import (  # noqa: F401
     links,
     moves,
     paths,
+    planner_choice,
     planning,
     preview,
     queries,
