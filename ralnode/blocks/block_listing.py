@@ -14,12 +14,15 @@ from typing import Final, TypeVar
 
 import numpy as np
 
-from ralnode.api import BlockKey, Held, Keys, Root, Storage
-from ralnode.dag.cid import short_keys
+from ralnode.api import Block, BlockKey, Held, Keys, Root, Storage
+from ralnode.dag.cid import RAW, codec_of, is_hash, short_keys
+from ralnode.dag.errors import DagError
 from ralnode.dag.keys import KeyList
+from ralnode.dag.node import open_node
 from ralnode.dag.walk import Dag
 from ralnode.engine.blockmap.block_lists import Leaves
 from ralnode.engine.blockmap.block_rows import ABSENT, CACHED, COPY, LINKED, States
+from ralnode.engine.blockmap.groups import SCATTERED, Groups, group_of_file, groups_of_blocks
 from ralnode.engine.blockmap.key_sets import NO_KEYS, distinct
 from ralnode.engine.events import Listed
 
@@ -63,6 +66,28 @@ def all_keys(dags: Sequence[Dag]) -> KeyList:
         if len(dag.interior):
             keys.extend(dag.interior)
     return keys
+
+
+def all_groups(dags: Sequence[Dag]) -> Groups:
+    """Return the placement group that its DAG gives each block of `all_keys`."""
+    of_files = np.array([group_of_dag(dag) for dag in dags] * 2, np.uint16)
+    counts = [*(len(dag.leaves) for dag in dags), *(len(dag.interior) for dag in dags)]
+    return groups_of_blocks(all_keys(dags).short_keys(), np.repeat(of_files, counts))
+
+
+def group_of_dag(dag: Dag) -> int:
+    """Return the group of a file for `groups_of_blocks`. A single leaf takes the group of its own key, which is quicker."""
+    return group_of_file(dag.leaves.keys.short_keys()) if len(dag.leaves) > 1 else SCATTERED
+
+
+def is_leaf(block: Block) -> bool:
+    """Tell whether a block has content and no links."""
+    if not block.data or not is_hash(block.key):
+        return False
+    try:
+        return codec_of(block.key) == RAW or not open_node(block.key, block.data).link_count
+    except DagError:
+        return False
 
 
 def _leaves_of(dags: Sequence[Dag]) -> KeyList:

@@ -54,6 +54,8 @@ class AssemblerOutput:
     """
 
     blocks: list[Block] = field(default_factory=list)
+    file_ends: list[int] = field(default_factory=list)
+    """The position in `blocks` after the last block of each file that has ended."""
     runs: list[LinkedRun] = field(default_factory=list)
     checkpoints: list[Checkpoint] = field(default_factory=list)
     ingested: list[IngestedFile] = field(default_factory=list)
@@ -106,6 +108,8 @@ class DagAssembler:
         output = AssemblerOutput()
         for part in parts:
             self._take(part, output)
+            if self._file is None:
+                output.file_ends.append(len(output.blocks))
         return output
 
     def is_quick(self, parts: Sequence[Part]) -> bool:

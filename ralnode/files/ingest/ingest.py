@@ -339,7 +339,7 @@ class Ingest:
         await self._remember(add, output)
         blocks, output.blocks = output.blocks, []
         add.runs += output.runs
-        await transaction.put(blocks, then=partial(add.count, output, transaction))
+        await transaction.put(blocks, then=partial(add.count, output, transaction), file_ends=output.file_ends)
         if output.runs and output.checkpoints:  # 64 MiB of content, and hardly a block that would fill a group
             await transaction.flush(waits=False)
 

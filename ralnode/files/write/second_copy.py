@@ -13,6 +13,9 @@ import numpy as np
 
 from ralnode.api import BlockKey, Keys
 from ralnode.api.limits import MIB
+from ralnode.blocks.block_listing import group_of_dag
+from ralnode.dag import cid as cids
+from ralnode.engine.blockmap.groups import groups_of_blocks
 from ralnode.files.push.pusher import Pusher
 from ralnode.files.push.targets import Placement
 from ralnode.files.write.commit import Dags
@@ -29,10 +32,11 @@ def with_second_copy(
     pusher: Pusher, dags: Dags, inherited: Keys, placement: Placement
 ) -> AbstractAsyncContextManager[None]:
     """Return the context in which to commit these DAGs. Its exit waits for a second machine if the write is small."""
-    keys = _new_blocks(dags, inherited) if pusher.wants_second_copy(placement.copies) else None
-    if keys is None:
+    blocks = _new_blocks(dags, inherited) if pusher.wants_second_copy(placement.copies) else None
+    if blocks is None:
         return without_second_copy(pusher)
-    return pusher.second_copy(lambda push: push.store_from_disk(keys, placement))
+    groups = groups_of_blocks(cids.short_keys(blocks), np.array(list(blocks.values()), np.uint16))
+    return pusher.second_copy(lambda push: push.store_from_disk(list(blocks), groups, placement))
 
 
 @asynccontextmanager
@@ -45,9 +49,11 @@ async def without_second_copy(pusher: Pusher) -> AsyncIterator[None]:
         await pusher.push_names_to_second_machine()
 
 
-def _new_blocks(dags: Dags, inherited: Keys) -> list[BlockKey] | None:
-    """Return the new blocks of the small files, or None if they are too many or all files are large."""
-    keys: list[BlockKey] = []
+def _new_blocks(dags: Dags, inherited: Keys) -> dict[BlockKey, int] | None:
+    """Return the new blocks of the small files, each with its file's group. Return None if they are too many or all
+    files are large.
+    """
+    blocks: dict[BlockKey, int] = {}
     total_bytes, has_large = 0, False
     for _, dag in dags:
         if len(dag.leaves) > (_EDITED_LEAVES_MAX if len(inherited) else WRITE_BLOCKS_MAX):
@@ -59,8 +65,8 @@ def _new_blocks(dags: Dags, inherited: Keys) -> list[BlockKey] | None:
             has_large = True
             continue
         total_bytes += size_bytes + dag.interior_bytes
-        keys += dag.leaves.keys if new is None else [dag.leaves.keys[at] for at in new.tolist()]
-        keys += dag.interior
-        if len(keys) > WRITE_BLOCKS_MAX or total_bytes > WRITE_BYTES_MAX:
+        leaves = dag.leaves.keys if new is None else [dag.leaves.keys[at] for at in new.tolist()]
+        blocks.update(dict.fromkeys([*leaves, *dag.interior], group_of_dag(dag)))
+        if len(blocks) > WRITE_BLOCKS_MAX or total_bytes > WRITE_BYTES_MAX:
             return None
-    return None if has_large and not keys else list(dict.fromkeys(keys))
+    return None if has_large and not blocks else blocks

@@ -11,32 +11,34 @@ from __future__ import annotations
 import asyncio
 import secrets
 import time
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
+from weakref import WeakKeyDictionary
 
-from ralnode.api import Block, RalnodeError, Reservation, Source, Storage, StorageFullError, UnavailableError
+from ralnode.api import Block, Keys, RalnodeError, Reservation, Source, Storage, StorageFullError, UnavailableError
 from ralnode.api.limits import MIB
+from ralnode.blocks.block_listing import is_leaf
 from ralnode.blocks.dag_index import DagIndex
 from ralnode.core.clock import clock
 from ralnode.core.limits import ROOM_SECONDS
 from ralnode.dag import cid as cids
-from ralnode.dag.build import Built, FileBuilder, Leaf, make_leaf
-from ralnode.dag.errors import DagError
-from ralnode.dag.node import open_node
-from ralnode.dag.profile import V1_2025
+from ralnode.dag.build import Leaf
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.commit import Committer, content_of
+from ralnode.files.write.group_guess import ArrivingFile
+from ralnode.files.write.spill_parts import build_part, divide
 from ralnode.namespace.model.rows import Content
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.batch import WriteBatch
 
 _PART_BYTES: Final = 64 * MIB
 _PARTS: Final = 256
-"""The approximate limit on the parts of one write. There are more if space runs out before a part is full."""
+"""The approximate limit on the parts of one file. There are more if space runs out before a part is full."""
 _PART_LEAVES: Final = 16_384
 _SPARE_BYTES: Final = 1 * MIB
 """The space that is reserved for the interior nodes of the next part, which take 46 bytes for each leaf."""
@@ -67,6 +69,8 @@ class Spill:
     leaves: list[Leaf] = field(default_factory=list)
     """The leaves that are durable, and not in a part yet. Admission adds them in no particular order."""
     leaf_bytes: int = 0
+    files: dict[int, ArrivingFile] = field(default_factory=dict)
+    """The file of each block that is not in a part yet, by short key. It stays empty in a pool without groups."""
     new_sizes: dict[int, int] = field(default_factory=dict)
     """The bytes that the stored blocks add to the pool, by short key, until they are in a part."""
     new_bytes: int = 0
@@ -84,6 +88,8 @@ class Spill:
         size_bytes = sum(self.new_sizes.pop(cids.short_key(leaf.cid), 0) for leaf in leaves)
         self.new_bytes -= size_bytes
         self.spilled_bytes += size_bytes
+        for leaf in leaves:
+            self.files.pop(cids.short_key(leaf.cid), None)
 
     def add(self, leaves: Sequence[Leaf]) -> None:
         """Queue durable leaves for the next part."""
@@ -93,6 +99,8 @@ class Spill:
     def remove(self, keys: set[int]) -> None:
         """Forget blocks that the write no longer needs, by short key. Those that are in a part stay there."""
         self.new_bytes -= sum(self.new_sizes.pop(key, 0) for key in keys)
+        for key in keys:
+            self.files.pop(key, None)
         self.leaves = [leaf for leaf in self.leaves if cids.short_key(leaf.cid) not in keys]
         self.leaf_bytes = sum(leaf.stored_bytes for leaf in self.leaves)
 
@@ -106,6 +114,13 @@ class Spill:
         for content in contents:
             batch.put_new(f"{self.name}/{self.part_count}", content)
             self.part_count += 1
+
+
+class _Anchor(NamedTuple):
+    """The leaf that has chosen the group of a file's latest part, and the hidden folder of that part."""
+
+    leaf: Leaf
+    folder: str
 
 
 class Spiller:
@@ -125,6 +140,9 @@ class Spiller:
         """The reservation for interior nodes. All active spills share it, since a dozen reservations would leave a
         small node no room for a block.
         """
+        self._anchors = WeakKeyDictionary[ArrivingFile, _Anchor]()
+        self._borrowed = Counter[str]()
+        """The hidden folders whose anchors are being repeated in new parts. They must not be erased meanwhile."""
         self._closed = asyncio.Event()
         self._owners_due_at = time.monotonic() + _OWNER_SECONDS
         self._finished_owners: set[str] = set()
@@ -175,24 +193,45 @@ class Spiller:
                     await self.publish(spill)
 
     async def publish(self, spill: Spill) -> None:
-        """Publish the waiting leaves as a part. If there is no room for the part's own blocks, the leaves keep
-        waiting.
-        """
+        """Publish the waiting leaves as parts. If there is no room for the parts' own blocks, the leaves keep waiting."""
         leaves, spill.leaves = spill.leaves[:_PART_LEAVES], spill.leaves[_PART_LEAVES:]
         spill.leaf_bytes -= sum(leaf.stored_bytes for leaf in leaves)
         if not leaves or spill.name not in self.spills:
             return
-        built, blocks = await asyncio.to_thread(_part_file, f"{spill.name}/{spill.part_count}", leaves)
+        shares = divide(leaves, spill.files)
+        known = {file: self._anchors[file] for file in shares if file is not None and file in self._anchors}
+        anchors = {file: anchor for file, anchor in known.items() if anchor.folder in self.spills}
+        for file, anchor in anchors.items():
+            shares[file].append(anchor.leaf)
+        borrowed = Counter(anchor.folder for anchor in anchors.values())
+        self._borrowed += borrowed
         try:
-            await self._storage.put(blocks, self._spare, staged=True)
+            await self._publish_shares(
+                spill, leaves, shares, cids.short_keys([each.leaf.cid for each in anchors.values()])
+            )
+        finally:
+            self._borrowed -= borrowed
+            if not self.spills.keys() >= {spill.name, *borrowed}:
+                self._closed.set()
+
+    async def _publish_shares(
+        self, spill: Spill, leaves: Sequence[Leaf], shares: Mapping[ArrivingFile | None, Sequence[Leaf]], repeated: Keys
+    ) -> None:
+        """Publish a part for each share. The shares consist of `leaves` and of `repeated` leaves of earlier parts."""
+        numbered = enumerate(shares.values(), spill.part_count)
+        parts = await asyncio.to_thread(lambda: [build_part(f"{spill.name}/{at}", share) for at, share in numbered])
+        try:
+            await self._storage.put([block for part in parts for block in part.blocks], self._spare, staged=True)
         except StorageFullError:
             spill.add(leaves)
             return
-        dag = await self._index.walk(built.cid)
+        dags = [(part.built.cid, await self._index.walk(part.built.cid)) for part in parts]
+        contents = [content_of(part.built, dag) for part, (_, dag) in zip(parts, dags, strict=True)]
         spill.count_spilled(leaves)
-        await self._committer.commit("a file", [(built.cid, dag)], partial(spill.write_parts, [content_of(built, dag)]))
-        if spill.name not in self.spills:
-            self._closed.set()
+        await self._committer.commit("a file", dags, partial(spill.write_parts, contents), repeated)
+        for file, part in zip(shares, parts, strict=True):
+            if file is not None and part.anchor is not None:
+                self._anchors[file] = _Anchor(part.anchor, spill.name)
         await self._renew_spare()
 
     def has_blocks(self) -> bool:
@@ -246,7 +285,7 @@ class Spiller:
         """Tell whether a part may be erased: it is from an ended write of this node, or over a day old and from a node
         that is not alive.
         """
-        if _folder_of(part) in self.spills:
+        if _folder_of(part) in self.spills or _folder_of(part) in self._borrowed:
             return False
         if owner := _owner_of(_folder_of(part)):
             may_return = time.monotonic() < self._owners_due_at and owner not in self._finished_owners
@@ -260,16 +299,7 @@ def leaves_among(blocks: Sequence[Block]) -> list[Leaf]:
     """Return the blocks that have no links. Each is described as pure content, so that a walk of a part need not read
     it.
     """
-    return [Leaf(block.key, len(block.data), len(block.data)) for block in blocks if _is_leaf(block)]
-
-
-def _is_leaf(block: Block) -> bool:
-    if not block.data or not cids.is_hash(block.key):
-        return False
-    try:
-        return cids.codec_of(block.key) == cids.RAW or not open_node(block.key, block.data).link_count
-    except DagError:
-        return False
+    return [Leaf(block.key, len(block.data), len(block.data)) for block in blocks if is_leaf(block)]
 
 
 def _folder_of(part: Source) -> str:
@@ -278,16 +308,3 @@ def _folder_of(part: Source) -> str:
 
 def _owner_of(folder: str) -> str:
     return folder.removeprefix(HIDDEN).partition("-")[2]
-
-
-def _part_file(name: str, leaves: Sequence[Leaf]) -> tuple[Built, list[Block]]:
-    """Build the DAG of a part. It begins with a unique leaf, so that its CID differs from that of every other part and
-    user's file.
-    """
-    first, block = make_leaf(V1_2025, name.encode())
-    builder = FileBuilder(V1_2025)
-    blocks = [block, *builder.add(first)]
-    for leaf in leaves:
-        blocks += builder.add(leaf)
-    built, last = builder.finish()
-    return built, [*blocks, *last]

@@ -18,21 +18,23 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import closing, suppress
 from contextvars import Context
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 import numpy as np
 
 from ralnode.api import RalnodeError, Root, StorageError, UnavailableError
 from ralnode.blocks.block_check import checked_states
-from ralnode.blocks.block_listing import all_keys, count_blocks, in_thread_if_many, states_of
+from ralnode.blocks.block_listing import all_groups, all_keys, count_blocks, in_thread_if_many, states_of
 from ralnode.core.limits import ROOM_SECONDS
 from ralnode.dag.keys import KeyList
+from ralnode.dag.walk import Dag
 from ralnode.engine.blockmap.block_rows import CACHED, COPY
+from ralnode.engine.blockmap.groups import Groups
 from ralnode.files.push.push import Push
 from ralnode.files.push.pusher import Pusher
 from ralnode.files.push.targets import Placement
@@ -40,6 +42,7 @@ from ralnode.files.write.admission import Admission
 from ralnode.files.write.commit import Committer, Dags
 from ralnode.files.write.copy_check import CopyCheck
 from ralnode.files.write.destination import Destination
+from ralnode.files.write.group_guess import GroupGuess
 from ralnode.files.write.sound_copies import SoundCopies
 from ralnode.files.write.spill import Spiller
 from ralnode.namespace.model.rows import Content
@@ -66,6 +69,13 @@ class _Waiter:
     wanted: Mapping[Root, int]
     check: Callable[[], None]
     done: asyncio.Future[None]
+
+
+class _GroupedBlocks(NamedTuple):
+    """Blocks to push, and the placement group that chooses the peers for each."""
+
+    keys: KeyList
+    groups: Groups
 
 
 class ReplicaAcks:
@@ -175,6 +185,7 @@ class SyncCommitter:
         wanted: Mapping[Content, int],
         change: Callable[[WriteBatch], T],
         write_began_at: float,
+        guess: GroupGuess,
     ) -> T:
         """Apply a change once each of its contents has the `wanted` replicas. Raise UnavailableError if too few
         machines are online, or on a timeout.
@@ -182,7 +193,7 @@ class SyncCommitter:
         path = destination.path
         self.check_machines(path, max(wanted.values(), default=1))
         push = self.pusher.begin_sync()
-        if push is not None and (blocks := await _blocks_by_copies(dags, wanted)) is not None:
+        if push is not None and (blocks := await _blocks_by_copies(dags, wanted, guess)) is not None:
             with closing(push):
                 if await self._push_blocks(push, blocks, destination.policy.priority, write_began_at):
                     result = await self.committer.commit(path, dags, change)
@@ -193,30 +204,30 @@ class SyncCommitter:
         return await self._commit_by_replication(destination, dags, wanted, change, write_began_at)
 
     async def _push_blocks(
-        self, push: Push, blocks: Mapping[int, KeyList], priority: int, write_began_at: float
+        self, push: Push, blocks: Mapping[int, _GroupedBlocks], priority: int, write_began_at: float
     ) -> bool:
         """Return whether all blocks are sound on this node, and have been pushed to enough other machines."""
         if not await self._are_sound_here(blocks, write_began_at):
             return False
-        for copies, keys in blocks.items():
-            if not await push.store_from_disk(keys, Placement(copies, priority), write_began_at):
+        for copies, (keys, groups) in blocks.items():
+            if not await push.store_from_disk(keys, groups, Placement(copies, priority), write_began_at):
                 return False
         return True
 
-    async def _are_sound_here(self, blocks: Mapping[int, KeyList], write_began_at: float) -> bool:
+    async def _are_sound_here(self, blocks: Mapping[int, _GroupedBlocks], write_began_at: float) -> bool:
         """Tell whether this node's store holds each block undamaged, as cache or as a replica."""
         with suppress(StorageError):
             storage = self.pusher.storage
             states = [
-                await checked_states(storage, keys, time.monotonic() - write_began_at) for keys in blocks.values()
+                await checked_states(storage, keys, time.monotonic() - write_began_at) for keys, _ in blocks.values()
             ]
             return all(np.isin(each, (CACHED, COPY)).all() for each in states)
         return False
 
-    async def _are_replicas(self, blocks: Mapping[int, KeyList]) -> bool:
+    async def _are_replicas(self, blocks: Mapping[int, _GroupedBlocks]) -> bool:
         """Tell whether this node's store holds each block as a replica."""
         with suppress(StorageError):
-            return all([(await states_of(self.pusher.storage, keys) == COPY).all() for keys in blocks.values()])
+            return all([(await states_of(self.pusher.storage, keys) == COPY).all() for keys, _ in blocks.values()])
         return False
 
     async def _commit_by_replication(
@@ -285,17 +296,24 @@ class SyncCommitter:
         return False
 
 
-async def _blocks_by_copies(dags: Dags, wanted: Mapping[Content, int]) -> dict[int, KeyList] | None:
+async def _blocks_by_copies(
+    dags: Dags, wanted: Mapping[Content, int], guess: GroupGuess
+) -> dict[int, _GroupedBlocks] | None:
     """Return the blocks of the wanted contents, by their number of copies. Return None if `dags` lacks a content,
     which happens when a file is unchanged.
     """
-    by_root, blocks = dict(dags), dict[int, KeyList]()
+    by_root, blocks = dict(dags), dict[int, _GroupedBlocks]()
     if not all(content.root in by_root for content in wanted):
         return None
     for copies in set(wanted.values()):
         some = [by_root[content.root] for content, count in wanted.items() if count == copies]
-        blocks[copies] = await in_thread_if_many(count_blocks(some), partial(all_keys, some))
+        blocks[copies] = await in_thread_if_many(count_blocks(some), partial(_grouped, some, guess))
     return blocks
+
+
+def _grouped(dags: Sequence[Dag], guess: GroupGuess) -> _GroupedBlocks:
+    keys = all_keys(dags)
+    return _GroupedBlocks(keys, guess.as_preloaded(keys.short_keys(), all_groups(dags)))
 
 
 async def wait_until_known(path: str, is_known: Callable[[], Awaitable[bool]]) -> None:

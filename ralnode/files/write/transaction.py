@@ -46,6 +46,7 @@ from ralnode.files.write.commit import Committer, Dags, UncommittedBlocks
 from ralnode.files.write.copy_check import CopyCheck
 from ralnode.files.write.destination import Destination, Destinations
 from ralnode.files.write.group_commit import GroupCommit, NeedsTransactionError
+from ralnode.files.write.group_guess import GroupGuess, guessed_groups
 from ralnode.files.write.packed_dags import PackedDags
 from ralnode.files.write.reserved_room import ReservedRoom
 from ralnode.files.write.second_copy import with_second_copy, without_second_copy
@@ -112,6 +113,8 @@ class WriteTransaction:
         self.expires_at = float("inf")
         self.began_at = time.monotonic()
         """When the first blocks of this write may have arrived. Under `sync`, older copies are read back."""
+        self.group_guess = GroupGuess()
+        """The guess of the blocks' placement groups. For a part of an upload, replace it with the upload's before `put`."""
         self._writes = writes
         self._options = options
         self._spill = writes.spiller.open(destination.policy.copies, destination.policy.priority, options.owner)
@@ -277,11 +280,16 @@ class WriteTransaction:
         """
         self._inherited = keys
 
-    async def put(self, blocks: Sequence[Block], then: Callable[[], None] | None = None) -> None:
+    async def put(
+        self, blocks: Sequence[Block], then: Callable[[], None] | None = None, file_ends: Sequence[int] = ()
+    ) -> None:
         """Store verified blocks. Calls must not overlap. `then` is called once these and all earlier blocks are
-        durable.
+        durable. A write of several files names their ends, as `GroupGuess.add` describes.
         """
-        self._track(cids.short_keys([block.key for block in blocks]))
+        self._track(keys := cids.short_keys([block.key for block in blocks]))
+        files = self.group_guess.add(blocks, file_ends)
+        if self._reservation is None and self._writes.pusher.targets.has_groups:
+            self._spill.files.update((key, file) for key, file in zip(keys.tolist(), files, strict=True) if file)
         if self._options.spool is not None and len(self._keys) >= _SPOOLED_KEYS:
             await self._spool_keys(self._options.spool)
         if self._reservation is None:
@@ -301,7 +309,10 @@ class WriteTransaction:
         self._writer = self._writer or self._open_writer()
         await self._writer.add(blocks, stored)
         if not self.is_spilling:
-            await self._preloader.add(blocks)
+            groups = guessed_groups(keys, files)
+            if self.destination.policy.sync:
+                self.group_guess.note_preloaded(keys, groups)
+            await self._preloader.add(blocks, groups)
 
     async def flush(self, *, waits: bool = True) -> None:
         """Hand all blocks that were put to the store. With `waits`, return only once they are durable."""
@@ -452,7 +463,7 @@ class WriteTransaction:
             wanted = await writes.destinations.copies_of(destination, files, only_sync=True)
             charged_bytes = most_charged_bytes(sum(dag.content_bytes for _, dag in dags), len(dags))
             await writes.admission.check_early_copies(destination, await self._unpooled_bytes(dags), charged_bytes)
-            return await writes.sync.commit(destination, dags, wanted, change, self.began_at)
+            return await writes.sync.commit(destination, dags, wanted, change, self.began_at, self.group_guess)
         pushed, placement = dags, self._placement
         if destination.has_copies_below:
             wanted = await writes.destinations.copies_of(destination, files, only_sync=False)

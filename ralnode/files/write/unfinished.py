@@ -19,6 +19,7 @@ from ralnode.api import NotFoundError
 from ralnode.api.quantities import format_size
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.destination import Destinations
+from ralnode.files.write.group_guess import GroupGuess
 from ralnode.files.write.spill import Spill, Spiller
 from ralnode.namespace.model.rows import is_within
 
@@ -48,6 +49,7 @@ class Upload:
     is_joining: bool = False
     """Whether its parts are becoming a file. They must not be discarded meanwhile."""
     active_at: float = field(default_factory=time.monotonic)
+    group_guess: GroupGuess = field(default_factory=GroupGuess)
 
     @property
     def size_bytes(self) -> int:

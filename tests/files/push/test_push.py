@@ -8,6 +8,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from types import SimpleNamespace
 
 import pytest
+from grouped_pools import leaves_of
 from home_nodes import Home, add, know_each_other, whole
 from waits import LIMIT_SECONDS, NEVER_SECONDS, until
 
@@ -85,10 +86,6 @@ async def knows(node, path):
 async def holders(nodes, item):
     """Return the nodes that have both the row and a replica of a small file."""
     return [node for node in nodes if await knows(node, item.path) and await has_copy(node, item.cid)]
-
-
-async def leaves_of(node, path):
-    return list((await node.dag.walk((await node.tree.stat(path)).cid)).leaves.keys)
 
 
 def silence(node):
