@@ -84,6 +84,8 @@ class Replicator:
         state = self._state
         if now.seconds < self._may_release_at or state.usage.read_only_reason or state.me.id in state.cut_off:
             return []
+        if state.keeps_all_replicas():
+            return []
         laptops, machines, vector = state.node_records.laptops, state.machines(), state.content_set.version_vector
         peers = [peer for peer in live if peer.id not in laptops] if laptops else live
         asked = state.releaser.begin(
