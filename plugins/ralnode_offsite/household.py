@@ -146,7 +146,7 @@ def restore_access(client: NodeClient, configuration: Configuration, *, overwrit
 
 
 def _restore_user(client: NodeClient, user: SavedUser, report: AccessReport, *, overwrite: bool) -> None:
-    answer = client.command("offsite_user", {**asdict(user), "overwrite": overwrite})
+    answer = client.command("offsite.user", {**asdict(user), "overwrite": overwrite})
     if answer["is_restored"]:
         report.users.append(user.name)
         report.notes += (f"{user.name} has a right to {each}, which does not exist." for each in answer["missing"])
@@ -158,7 +158,7 @@ def _restore_key(client: NodeClient, key: SavedKey, report: AccessReport, *, ove
     if key.user and key.user not in report.users:  # a user of the same name may be another person
         report.notes.append(f"The key {key.name} was left out, because its owner {key.user} was not restored.")
         return
-    answer = client.command("offsite_key", {**asdict(key), "overwrite": overwrite})
+    answer = client.command("offsite.key", {**asdict(key), "overwrite": overwrite})
     if answer["is_restored"]:
         report.keys[key.name] = answer["secret"]
     else:

@@ -1,6 +1,6 @@
 """The control commands with which a node reports the `Household` for a snapshot, and takes back its users and keys.
 
-They carry password hashes and secrets, so neither peers nor the page may send them. The exception is `offsite_setup`,
+They carry password hashes and secrets, so neither peers nor the page may send them. The exception is `offsite.setup`,
 with which the node that makes the copy asks the other nodes.
 """
 
@@ -85,7 +85,7 @@ async def report_household(node: ControlAccess, _params: object) -> Household:
         password_roles=tuple(role for role in ("admin", "viewer") if web.get(role, "null") != "null"),
         address=address.get("name", "").partition(":")[0],
         has_https=address.get("root", "off") != "off",
-        planner=status.planner.partition("/")[0],
+        planner=node.engine.chosen_planner or status.planner.partition("/")[0],
     )
 
 
@@ -98,7 +98,7 @@ async def _saved_machine(node: ControlAccess, machine: NodeStatus) -> SavedMachi
     node_id, setup = find_node(node.engine.nodes(), machine.id).id.hex(), None
     with suppress(RalnodeError, OSError):  # the restore then says that this machine's setup is unknown
         async with asyncio.timeout(_ANSWER_SECONDS):
-            setup = from_jsonable(LocalSetup, await registry.dispatch(node, "offsite_setup", {}, machine.id))
+            setup = from_jsonable(LocalSetup, await registry.dispatch(node, "offsite.setup", {}, machine.id))
     shares = await node.namespace.read(lambda txn: shares_in(txn.table))
     return SavedMachine(
         machine.name,
@@ -166,8 +166,8 @@ async def restore_key(node: ControlAccess, params: RestoreKeyParams) -> dict[str
 
 
 COMMANDS: Final = (
-    NodeCommand("offsite_household", report_household),
-    NodeCommand("offsite_setup", report_setup, from_peer=True),
-    NodeCommand("offsite_user", restore_user, RestoreUserParams),
-    NodeCommand("offsite_key", restore_key, RestoreKeyParams),
+    NodeCommand("offsite.household", report_household),
+    NodeCommand("offsite.setup", report_setup, from_peer=True),
+    NodeCommand("offsite.user", restore_user, RestoreUserParams),
+    NodeCommand("offsite.key", restore_key, RestoreKeyParams),
 )

@@ -68,7 +68,7 @@ def make_records(client: NodeClient, status: ClusterStatus) -> tuple[dict[str, b
     """
     records = {SCRIPT_NAME: settings_script(client, status).encode()}
     try:
-        records[HOUSEHOLD_NAME] = encode_household(client.ask(Household, "offsite_household"))
+        records[HOUSEHOLD_NAME] = encode_household(client.ask(Household, "offsite.household"))
     except NotFoundError:
         return records, "the node runs an older release, which cannot report the users; restart it"
     except RalnodeError as error:

@@ -79,7 +79,7 @@ def lost():
         }
         wait_for(lambda: configuration_of(nas).household.machines[0].shares)
         refused = []
-        for command in ("offsite_household", "offsite_user", "offsite_key"):
+        for command in ("offsite.household", "offsite.user", "offsite.key"):
             with pytest.raises(RefusedError) as refusal:
                 nas.client.on("attic").command(command)
             refused.append(str(refusal.value))
