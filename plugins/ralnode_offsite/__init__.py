@@ -2,7 +2,7 @@
 a read-only mount of the pool, and does all encryption and transfer.
 
 This module declares the command `ralnode offsite`; `ralnode --help` imports it, so it must stay light. run.py makes a
-copy, and extension.py is the part that runs in every node.
+copy, restore/ brings one back, and extension.py is the part that runs in every node.
 """
 
 from ralnode.cli.command_table import BuiltinCommand

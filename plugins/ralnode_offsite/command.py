@@ -1,5 +1,5 @@
-"""The command `ralnode offsite` and its subcommands. `run` makes a copy through run.py. The others read or change the
-pool's off-site record through the node's control command `offsite` (extension.py).
+"""The command `ralnode offsite` and its subcommands. `run` makes a copy through run.py, and restore/ has `restore`. The
+others read or change the pool's off-site record through the node's control command `offsite` (extension.py).
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from ralnode.cli.output import show
 from ralnode.cli.system import program
 from ralnode.cli.text import clean, count
 from ralnode_offsite.restic import Snapshot
+from ralnode_offsite.restore.command import restore
 from ralnode_offsite.run import copy_pool
 
 app = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)
@@ -62,6 +63,9 @@ def run(
     ralnode = [*program(), *(word for flag, path in places if path for word in (flag, str(path)))]
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     show(ctx, copy_pool(node_client(ctx), ralnode, read_all=read_all), _format_snapshot)
+
+
+app.command("restore")(restore)
 
 
 @app.command("expect")

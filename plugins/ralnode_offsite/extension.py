@@ -5,16 +5,24 @@ to the status. It also answers the control command `offsite`, which reads and ch
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
+
+from starlette.routing import Route as StarletteRoute
 
 from ralnode.api import ClusterStatus, NodeCommand, RalnodeError, UsageError
 from ralnode.api.offsite import OffsiteStatus
+from ralnode.control.streams import Route
 from ralnode.core.clock import clock
 from ralnode.internal.extension import NodeAccess, NodeExtension
 from ralnode_offsite import household_commands
 from ralnode_offsite.record import OWNER, cached_record, load_record, with_offsite
+from ralnode_offsite.restore.marker import check_may_copy, offsite_restore
+from ralnode_offsite.restore.messages import COMMAND, ROUTE, RestoreParams
+from ralnode_offsite.restore.receiver import receive
 
 POLL_SECONDS: Final = 3.0
 _WITHIN_SECONDS: Final = 3 * 86400
@@ -32,7 +40,7 @@ class OffsiteParams:
     within_seconds: int = _WITHIN_SECONDS
     """The greatest allowed age of the copy, for `expect`."""
     began_unix_ms: int = 0
-    """The start of the run by this node's clock, for `succeed`."""
+    """The start of the run by this node's clock, for `succeed` and for the `begin` that it repeats before its tag."""
     failure: str = ""
     """The reason for the failure, for `fail`."""
 
@@ -40,6 +48,8 @@ class OffsiteParams:
 async def offsite(node: NodeAccess, params: OffsiteParams) -> OffsiteStatus:
     """Apply the requested action to the pool's off-site record, and return the record."""
     values = await load_record(node)
+    if params.action in ("begin", "succeed"):
+        check_may_copy(values, params.began_unix_ms)
     if changes := _record_changes(node, params, is_new="expect" not in values):
         await node.api.change_pool_settings(OWNER, changes)
         await load_record(node)
@@ -76,7 +86,14 @@ def _record_changes(node: NodeAccess, params: OffsiteParams, *, is_new: bool) ->
 class OffsiteExtension(NodeExtension):
     """The extension that every node loads through the entry point group `ralnode.extensions`."""
 
-    commands = (NodeCommand("offsite", offsite, OffsiteParams, from_peer=True), *household_commands.COMMANDS)
+    commands = (
+        NodeCommand("offsite", offsite, OffsiteParams, from_peer=True),
+        NodeCommand(COMMAND, offsite_restore, RestoreParams),
+        *household_commands.COMMANDS,
+    )
+
+    def routes(self) -> Iterable[StarletteRoute]:
+        return [StarletteRoute(ROUTE, Route(partial(receive, self.node), reads_body=True), methods=["POST"])]
 
     async def run(self) -> None:
         while True:

@@ -9,6 +9,8 @@ it.
 | `expect` | the allowed age in seconds (0 for off), and the time in ms since which a copy has been expected |
 | `success` | the time in ms at which the last complete run began, and its machine |
 | `failure` | the reason why a later run failed |
+| `restore` | the time in ms at which an unfinished restore began, its snapshot, `keep` or `overwrite`, and its folder |
+| `restored` | the time in ms at which the last restore was finished or given up |
 """
 
 from __future__ import annotations
@@ -21,8 +23,9 @@ from weakref import WeakKeyDictionary
 
 from ralnode.api import ClusterStatus, Health
 from ralnode.api.offsite import OffsiteStatus
-from ralnode.api.problems import OFFSITE_OVERDUE, Problem
+from ralnode.api.problems import OFFSITE_OVERDUE, RESTORE_UNFINISHED, Problem
 from ralnode.internal.extension import NodeAccess
+from ralnode_offsite.restore.messages import Restore
 
 OWNER: Final = "offsite"
 _LOADED: Final = WeakKeyDictionary[NodeAccess, OffsiteStatus | None]()
@@ -37,17 +40,41 @@ async def load_record(node: NodeAccess) -> Mapping[str, str]:
 
 
 def cached_record(node: NodeAccess) -> OffsiteStatus | None:
-    """Return the record as of the last `load_record`, or None if no copy has succeeded and none is expected."""
+    """Return the record as of the last `load_record`, or None if it has nothing to show."""
     return _LOADED.get(node)
 
 
 def _parse(values: Mapping[str, str]) -> OffsiteStatus | None:
-    """Decode the record's keys. Return None if no copy has succeeded and none is expected."""
+    """Decode the record's keys. Return None if no copy has succeeded, is expected or is being restored."""
     within_seconds, since = _number_and_rest(values.get("expect", ""))
     success_ms, machine = _number_and_rest(values.get("success", ""))
-    if not within_seconds and not success_ms:
+    restore = unfinished_restore(values)
+    if not (within_seconds or success_ms or restore):
         return None
-    return OffsiteStatus(within_seconds, _number_and_rest(since)[0], success_ms, machine, values.get("failure", ""))
+    expected_ms, resume_command = _number_and_rest(since)[0], restore.command_line if restore else ""
+    return OffsiteStatus(within_seconds, expected_ms, success_ms, machine, values.get("failure", ""), resume_command)
+
+
+def format_restore(restore: Restore) -> str:
+    """Return the value of the key `restore`."""
+    return (
+        f"{restore.began_unix_ms} {restore.snapshot} {'overwrite' if restore.overwrites else 'keep'} {restore.folder}"
+    )
+
+
+def unfinished_restore(values: Mapping[str, str]) -> Restore | None:
+    """Decode the key `restore`. A malformed value also counts as a restore, which the owner can give up."""
+    if "restore" not in values:
+        return None
+    began_ms, rest = _number_and_rest(values["restore"])
+    snapshot, _, rest = rest.partition(" ")
+    mode, _, folder = rest.partition(" ")
+    return Restore(snapshot, folder, mode == "overwrite", began_ms)
+
+
+def restore_ended_ms(values: Mapping[str, str]) -> int:
+    """Return the time at which the last restore ended, or 0."""
+    return _number_and_rest(values.get("restored", ""))[0]
 
 
 def _number_and_rest(value: str) -> tuple[int, str]:
@@ -56,17 +83,24 @@ def _number_and_rest(value: str) -> tuple[int, str]:
 
 
 def with_offsite(status: ClusterStatus, copy: OffsiteStatus | None) -> ClusterStatus:
-    """Return the status with the off-site record. An overdue copy adds a problem to this node, and makes the health at
-    least AT_RISK. A laptop that is away cannot know of newer copies, so it reports none as overdue.
+    """Return the status with the off-site record. An overdue copy or an unfinished restore adds a problem to this node,
+    and makes the health at least AT_RISK. A laptop that is away has old news, so it reports neither.
     """
-    if copy is None or status.is_away or not copy.is_overdue(status.unix_ms):
-        return replace(status, offsite=copy)
-    problem = Problem(OFFSITE_OVERDUE)
+    status = replace(status, offsite=copy)
+    if copy is None or status.is_away:
+        return status
+    if copy.unfinished_restore:
+        status = _with_problem(status, Problem(RESTORE_UNFINISHED), "A restore is unfinished, so files may be missing.")
+    if copy.is_overdue(status.unix_ms):
+        status = _with_problem(status, Problem(OFFSITE_OVERDUE), "The off-site copy is overdue.")
+    return status
+
+
+def _with_problem(status: ClusterStatus, problem: Problem, sentence: str) -> ClusterStatus:
     return replace(
         status,
-        offsite=copy,
         health=max(status.health, Health.AT_RISK, key=list(Health).index),
         health_without_problems=status.stored_health,
-        sentence=f"{status.sentence} The off-site copy is overdue.",
+        sentence=f"{status.sentence} {sentence}",
         nodes=tuple(replace(n, problems=(*n.problems, problem)) if n.is_me else n for n in status.nodes),
     )

@@ -1,4 +1,4 @@
-"""Runs restic for run.py. restic takes its repository and secrets from the environment, and its errors go to our
+"""Runs restic for run.py and restore/. restic takes its repository and secrets from the environment, and its errors go to our
 stderr.
 
 Nothing here forgets or prunes a snapshot, so no run can destroy older backups.
@@ -28,10 +28,8 @@ from ralnode.cli import system
 
 _UNREAD_FILES: Final = 3
 """restic's exit code when the snapshot lacks files."""
-_NEEDED: Final = (
-    ("RESTIC_REPOSITORY", "RESTIC_REPOSITORY_FILE"),
-    ("RESTIC_PASSWORD_FILE", "RESTIC_PASSWORD", "RESTIC_PASSWORD_COMMAND"),
-)
+REPOSITORY_VARIABLES: Final = ("RESTIC_REPOSITORY", "RESTIC_REPOSITORY_FILE")
+PASSWORD_VARIABLES: Final = ("RESTIC_PASSWORD_FILE", "RESTIC_PASSWORD", "RESTIC_PASSWORD_COMMAND")
 _PATHS: Final = ("RESTIC_REPOSITORY_FILE", "RESTIC_PASSWORD_FILE", "RESTIC_CACHE_DIR", "RESTIC_CACERT")
 _LOCKED: Final = "another program has locked the repository"
 _REASONS: Final = {
@@ -69,11 +67,26 @@ class Snapshot:
     added_bytes: int
 
 
-def prepare() -> None:
-    """Open the repository, and remove stale locks, as a power cut leaves them. Raises RalnodeError."""
+def check_installed() -> None:
+    """Raise UnavailableError if this machine has no restic."""
     if not shutil.which("restic"):
         raise UnavailableError("this needs restic. On Debian and Ubuntu: sudo apt install restic fuse3")
-    for names in _NEEDED:
+
+
+def check_reachable() -> None:
+    """Raise LocalError if the repository cannot be opened now."""
+    _run("cat", "config", "--no-lock")
+
+
+def query(*arguments: str) -> Iterator[dict[str, Any]]:
+    """Yield the JSON objects of a command that only reads, and so needs no lock. Raises LocalError at the end."""
+    return _stream(*arguments, "--no-lock")
+
+
+def prepare() -> None:
+    """Open the repository, and remove stale locks, as a power cut leaves them. Raises RalnodeError."""
+    check_installed()
+    for names in (REPOSITORY_VARIABLES, PASSWORD_VARIABLES):
         if not any(map(os.environ.get, names)):
             raise ConfigError(f"{names[0]} is not set; the service reads it from /etc/ralnode/offsite.env")
     _run("unlock")
@@ -87,7 +100,7 @@ def back_up(folder: Path, extra_files: Mapping[str, bytes], *, read_all: bool) -
     # restic skips unchanged files if host and paths are those of an earlier snapshot. Every new version has a new ctime.
     flags = ["--host=ralnode", "--tag=incomplete", *["--force"] * read_all]
     with _written(folder.parent, extra_files):
-        printed = _run("backup", *flags, ".", *(f"../{name}" for name in extra_files), cwd=folder)
+        printed = _run("backup", *flags, *(f"../{name}" for name in extra_files), ".", cwd=folder)
     summaries = [each for each in printed if each.get("message_type") == "summary"]
     if not summaries or not summaries[0].get("snapshot_id"):
         raise LocalError("restic made no snapshot")
@@ -141,13 +154,16 @@ def _run_when_unlocked(*arguments: str) -> list[dict[str, Any]]:
 
 
 def _run(*arguments: str, cwd: Path | None = None) -> list[dict[str, Any]]:
-    """Return the JSON objects that restic prints, without those on progress. Raises LocalError if it failed."""
+    return list(_stream(*arguments, cwd=cwd))
+
+
+def _stream(*arguments: str, cwd: Path | None = None) -> Iterator[dict[str, Any]]:
+    """Yield the JSON objects that restic prints, without those on progress. Raises LocalError if it failed."""
     environ = system.environment()
     is_local = ":" not in environ.get("RESTIC_REPOSITORY", "")
     for name in (*_PATHS, *["RESTIC_REPOSITORY"] * is_local):  # `cwd` would change what they mean
         if environ.get(name):
             environ[name] = str(Path(environ[name]).absolute())
-    found: list[dict[str, Any]] = []
     command = ["restic", *arguments, "--json", "--quiet"]
     reasons: list[str] = []
     with (
@@ -159,7 +175,7 @@ def _run(*arguments: str, cwd: Path | None = None) -> list[dict[str, Any]]:
         assert process.stdout is not None
         try:
             for line in process.stdout:
-                found += [each for each in _parse_objects(line) if each.get("message_type") != "status"]
+                yield from (each for each in _parse_objects(line) if each.get("message_type") != "status")
         except BaseException:
             process.send_signal(signal.SIGINT)  # it then removes its lock
             process.communicate()
@@ -168,7 +184,6 @@ def _run(*arguments: str, cwd: Path | None = None) -> list[dict[str, Any]]:
         raise LocalError("some files could not be read, or went while they were copied")
     if process.returncode:
         raise LocalError(reasons[0] if reasons else f"restic {arguments[0]} ended with code {process.returncode}")
-    return found
 
 
 @contextmanager

@@ -28,13 +28,19 @@ class OffsiteStatus:
     """The name of the machine that made that copy."""
     failure: str = ""
     """The reason why the last run failed; empty if it succeeded."""
+    unfinished_restore: str = ""
+    """The command that resumes a running or interrupted restore; empty if there is none."""
 
     def is_overdue(self, now_ms: int) -> bool:
         age_ms = now_ms - (self.success_unix_ms or self.expected_unix_ms)
         return bool(self.within_seconds) and not -_AHEAD_MS_MAX <= age_ms <= self.within_seconds * 1000
 
     def describe(self, now_ms: int) -> str:
-        """Return one or two sentences: the last success, and a failure after it."""
+        """Return one or two sentences: the last success, and a failure after it, or else an unfinished restore."""
+        if self.unfinished_restore:
+            return (
+                f"No off-site copy is made until the restore ends. If it has stopped, run `{self.unfinished_restore}`."
+            )
         age = format_duration(max(0, now_ms - self.success_unix_ms) / 1000)
         when = "with a date in the future" if self.success_unix_ms > now_ms + _AHEAD_MS_MAX else f"{age} ago"
         last = f"was made {when} by {self.machine}" if self.success_unix_ms else "has never been completed"

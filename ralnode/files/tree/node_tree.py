@@ -95,6 +95,7 @@ class NodeTree:
         self._items = ItemCache(namespace.db)
         self.small_files = SmallFiles(namespace, self._items, small_blocks) if small_blocks else None
         self.stage = staging.stage
+        self.commit_staged = staging.put
         self.was_discarded = staging.was_discarded
         self.forget = staging.forget
         history = History(namespace, now)

@@ -21,7 +21,7 @@ from ralnode.api.offsite import OffsiteStatus
 from ralnode.api.problems import NAMES_MISSING, Problem
 from ralnode_offsite import restic
 from ralnode_offsite.caveats import reason_not_to_count, reason_not_to_start
-from ralnode_offsite.folder_settings import SCRIPT_NAME
+from ralnode_offsite.configuration import RECORD_NAMES
 
 needs_tools = pytest.mark.skipif(
     not (all(map(shutil.which, ("restic", "fusermount3"))) and os.access("/dev/fuse", os.W_OK)),
@@ -138,7 +138,8 @@ def test_after_every_node_is_deleted_both_states_come_back_from_the_copy_alone(t
         for name in new.names():
             new.run("get", "-o", back, "--", name)
         assert contents(back) == contents(source)
-        (tmp_path / "earlier" / SCRIPT_NAME).unlink()
+        for name in RECORD_NAMES:
+            (tmp_path / "earlier" / name).unlink()
         assert contents(tmp_path / "earlier") == earlier
         assert (back / "home/nothing in it").is_dir()
 
@@ -174,7 +175,7 @@ def test_modes_links_and_settings_come_back_and_only_changed_content_is_read_aga
     with Pool() as pool:
         new = pool.machine("new").start()
         owner.do(new, *recipe("offsite restore"))
-        assert sorted(each.name for each in (tmp_path / "restored").iterdir()) == ["-top", SCRIPT_NAME, "home"]
+        assert {each.name for each in (tmp_path / "restored").iterdir()} == {"-top", *RECORD_NAMES, "home"}
         assert new.names() == ["-top", "home"] and settings(new) == before and not (tmp_path / "run").exists()
         new.run("get", "home", "-o", tmp_path / "back")
     assert not differences(*(describe_tree(top, with_times=False) for top in (tmp_path / "back", source / "home")))

@@ -1,0 +1,154 @@
+"""The steps of one `ralnode offsite restore`, in their order. Every step may be repeated after an interruption."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import asdict, dataclass, replace
+from pathlib import Path
+
+import typer
+
+from ralnode.api import Health, LocalError, NotFoundError, RalnodeError, StorageFullError, UnavailableError
+from ralnode.api.quantities import format_size
+from ralnode.cli.client import NodeClient
+from ralnode.cli.confirmation import confirm
+from ralnode.cli.text import count
+from ralnode_offsite import household
+from ralnode_offsite.configuration import Configuration, read_configuration
+from ralnode_offsite.restore import repository
+from ralnode_offsite.restore.messages import COMMAND, Restore, RestoreParams, RestoreState
+from ralnode_offsite.restore.progress import RestoreMeter, say
+from ralnode_offsite.restore.snapshot_tree import SnapshotTree
+from ralnode_offsite.restore.transfer import Counts, Transfer
+from ralnode_offsite.run import settled_status
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreReport:
+    """The result of a restore that has tried every file."""
+
+    snapshot: str
+    is_finished: bool
+    files: Counts
+    access: household.AccessReport | None
+    """The restored users, keys and notifications, or None if none were to be restored."""
+    notes: list[str]
+    """Sentences on the settings that were not restored."""
+    remaining_steps: list[str]
+
+
+def restore_pool(
+    ctx: typer.Context, client: NodeClient, params: RestoreParams, *, with_users: bool, yes: bool
+) -> RestoreReport:
+    """Begin or resume a restore. `params.snapshot` is as the user has typed it. Raises RalnodeError."""
+    earlier = _ask(client, RestoreParams())
+    snapshots = repository.list_snapshots()
+    snapshot = repository.choose_snapshot(snapshots, params.snapshot or (earlier.snapshot if earlier else ""))
+    params = replace(params, snapshot=snapshot.short_id)
+    _check_knows_pool(client)
+    _ask(client, replace(params, action="check"))
+    with repository.open_snapshots() as mounted:
+        tree = SnapshotTree(mounted, snapshot)
+        say(f"{'Resuming the restore of' if earlier else 'Reading'} the {snapshot.describe()}.")
+        if not snapshot.is_complete:
+            say("Warning: this snapshot is incomplete, so it may lack files.")
+        tree.find(params.folder)
+        newest = _read_household(mounted, snapshots) if with_users and not params.folder else None
+        has_access = _confirm(newest, overwrites=params.overwrites, yes=yes)
+        restore = _ask(client, replace(params, action="begin"))
+        if restore is None:
+            raise UnavailableError("another command has given this restore up")
+        with _advising_to_resume():
+            transfer, access = Transfer(client, tree, restore, say), None
+            settings, notes = _read_settings(tree, transfer), list[str]()
+            transfer.make_folders()
+            if newest and has_access:  # before the files, which a pool without users shows to all who open its page
+                access = household.restore_access(client, newest, overwrite=params.overwrites)
+            if settings:
+                household.restore_fewer_copies(client, settings, folder=params.folder)
+            counts = transfer.counts
+            say(f"Restoring {count(counts.file_count, 'file')}, {format_size(counts.size_bytes)}.")
+            with RestoreMeter(ctx, counts.size_bytes) as meter:
+                transfer.store_files(meter.advance)
+            if settings:  # after the files, which a quota or `sync` could refuse
+                notes = household.restore_settings(client, settings, folder=params.folder, overwrite=params.overwrites)
+            if not counts.failed_count:
+                _end(client, restore)
+    steps = household.remaining_steps(newest) if newest else []
+    return RestoreReport(snapshot.short_id, not counts.failed_count, counts, access, notes, steps)
+
+
+def give_up(client: NodeClient, *, yes: bool) -> Restore:
+    """End the unfinished restore, and return it. The restored files stay. Raises RalnodeError."""
+    restore = _ask(client, RestoreParams())
+    if restore is None:
+        raise NotFoundError("no restore is unfinished. Nothing was changed")
+    confirm("give the restore up, so that the next off-site copy lacks the files that are still missing", yes=yes)
+    _end(client, restore)
+    return restore
+
+
+def _ask(client: NodeClient, params: RestoreParams) -> Restore | None:
+    return client.ask(RestoreState, COMMAND, asdict(params)).unfinished
+
+
+def _end(client: NodeClient, restore: Restore) -> None:
+    _ask(client, RestoreParams("end", began_unix_ms=restore.began_unix_ms))
+
+
+def _check_knows_pool(client: NodeClient) -> None:
+    """Raise UnavailableError if the pool may have files of which this node has not heard."""
+    status = settled_status(client)
+    if status.is_away or status.stored_health is Health.CHECKING:
+        raise UnavailableError(
+            "this machine does not know yet which files the pool has. Nothing was changed. See `ralnode status`"
+        )
+
+
+def _read_settings(tree: SnapshotTree, transfer: Transfer) -> Configuration | None:
+    """Return a snapshot's configuration, or report why it is unusable. The files are worth restoring without it."""
+    try:
+        return read_configuration(tree.snapshot.paths, tree.read_record)
+    except LocalError as error:
+        transfer.fail("the settings of folders", str(error))
+        return None
+
+
+def _read_household(mounted: Path, snapshots: list[repository.SavedSnapshot]) -> Configuration | None:
+    """Return the configuration of the newest complete snapshot, so that old files bring back no removed user."""
+    newest = repository.newest_complete(snapshots)
+    if newest is None:
+        say("Warning: no snapshot is complete, so no users, keys or notifications are restored.")
+        return None
+    try:
+        return read_configuration(newest.paths, SnapshotTree(mounted, newest).read_record)
+    except LocalError as error:
+        raise LocalError(f"{error}. --no-users restores the files alone") from None
+
+
+def _confirm(newest: Configuration | None, *, overwrites: bool, yes: bool) -> bool:
+    """Ask before anybody is let in or anything is replaced. Return whether there is access to restore."""
+    lines = household.describe_access(newest) if newest else []
+    if lines:
+        say("The newest complete snapshot also has:")
+    for line in lines:
+        say(f"- {line}")
+    actions = ["restore all of these with the files"] if lines else []
+    if overwrites:
+        actions.append(f"replace the pool's files{', users, keys' if lines else ''} and settings where they differ")
+    if actions:
+        confirm(", and ".join(actions), yes=yes)
+    return bool(lines)
+
+
+@contextmanager
+def _advising_to_resume() -> Iterator[None]:
+    try:
+        yield
+    except StorageFullError:
+        say("The restore needs more room. What was restored stays; make room, and repeat the command to resume.")
+        raise
+    except (RalnodeError, KeyboardInterrupt):
+        say("The restore has stopped. What was restored stays; repeat the command to resume.")
+        raise

@@ -1,0 +1,127 @@
+"""Lists the pool's snapshots in a restic repository, and opens them for reading through one `restic mount`.
+
+Unlike `restic dump`, a mount lets a resumed restore skip files without downloading them. Nothing here takes a lock or
+writes, so the repository may be read-only.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import tempfile
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
+from datetime import datetime
+from pathlib import Path
+from typing import Final
+
+from ralnode.api import LocalError, NotFoundError, UnavailableError, UsageError
+from ralnode.cli import system
+from ralnode_offsite import restic
+
+_POLL_SECONDS: Final = 0.05
+
+
+@dataclass(frozen=True, slots=True)
+class SavedSnapshot:
+    """A snapshot that `ralnode offsite run` has made."""
+
+    id: str
+    time: datetime
+    is_complete: bool
+    tree: str
+    """The id of the blob that lists the top folder."""
+    paths: tuple[str, ...]
+    uid: int
+    """The user who made the snapshot. Files without a stored owner appear as that user's; likewise for `gid`."""
+    gid: int
+
+    @property
+    def short_id(self) -> str:
+        return self.id[:8]
+
+    def describe(self) -> str:
+        return f"snapshot {self.short_id} of {self.time.astimezone():%Y-%m-%d %H:%M}"
+
+
+def list_snapshots() -> list[SavedSnapshot]:
+    """Return the pool's snapshots, newest first. Raises LocalError."""
+    found = (
+        SavedSnapshot(
+            each["id"],
+            datetime.fromisoformat(each["time"]),
+            "complete" in (each.get("tags") or ()),
+            each["tree"],
+            tuple(each["paths"]),
+            each.get("uid", 0),
+            each.get("gid", 0),
+        )
+        for each in restic.query("snapshots", "--host=ralnode")
+    )
+    return sorted(found, key=lambda each: each.time, reverse=True)
+
+
+def newest_complete(snapshots: Sequence[SavedSnapshot]) -> SavedSnapshot | None:
+    return next((each for each in snapshots if each.is_complete), None)
+
+
+def choose_snapshot(snapshots: Sequence[SavedSnapshot], wanted: str) -> SavedSnapshot:
+    """Return the snapshot whose id begins with `wanted`, or the newest complete one for "" and `latest`."""
+    advice = "Nothing was changed. `restic snapshots --host ralnode` lists the ids for --snapshot"
+    if wanted in ("", "latest"):
+        if newest := newest_complete(snapshots):
+            return newest
+        raise NotFoundError(f"the repository has no complete snapshot of a pool. {advice}")
+    matches = [each for each in snapshots if each.id.startswith(wanted)]
+    if not matches:
+        raise NotFoundError(f"the repository has no snapshot {wanted!r} of a pool. {advice}")
+    if len(matches) > 1:
+        raise UsageError(f"several snapshots begin with {wanted!r}. {advice}")
+    return matches[0]
+
+
+@contextmanager
+def open_snapshots() -> Iterator[Path]:
+    """Yield a folder that has each snapshot under its short id, for this process alone. Raises RalnodeError.
+
+    The mount is detached as soon as it is open. So it ends with this process, even after a kill, and restic with it.
+    """
+    fusermount = shutil.which("fusermount3") or shutil.which("fusermount")
+    if not fusermount:
+        raise UnavailableError("this needs FUSE. On Debian and Ubuntu: sudo apt install fuse3")
+    with ExitStack() as stack:
+        try:
+            with _mount_point(fusermount) as folder:
+                command = ["restic", "mount", "--no-lock", "--no-default-permissions", str(folder)]
+                # If this process is killed early, restic ends when it writes its greeting to the pipe.
+                process = stack.enter_context(
+                    subprocess.Popen(
+                        command, env=system.environment(), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE
+                    )
+                )
+                stack.callback(process.kill)
+                while not (folder / "ids").exists():  # a large index may take any time to download
+                    if process.poll() is not None:
+                        raise LocalError("restic could not mount the repository. Nothing was changed")
+                    time.sleep(_POLL_SECONDS)
+                descriptor = os.open(folder / "ids", os.O_PATH)
+                stack.callback(os.close, descriptor)
+                stack.callback(process.kill)  # before the mount ends, or restic complains that it cannot unmount
+        except OSError as error:
+            raise LocalError(f"cannot mount the repository: {error.strerror}. Nothing was changed") from None
+        yield Path(f"/proc/self/fd/{descriptor}")
+
+
+@contextmanager
+def _mount_point(fusermount: str) -> Iterator[Path]:
+    """Yield a private folder. Afterwards detach what is mounted there, and remove the folder."""
+    folder = Path(tempfile.mkdtemp(prefix="ralnode-restore-"))
+    try:
+        yield folder
+    finally:
+        subprocess.run([fusermount, "-u", "-z", folder], env=system.environment(), capture_output=True, check=False)
+        with suppress(OSError):
+            folder.rmdir()

@@ -1,0 +1,157 @@
+"""Reads the files of a mounted snapshot, and describes them with the paths and attributes that they had in the pool."""
+
+from __future__ import annotations
+
+import base64
+import codecs
+import os
+import re
+import stat
+from collections.abc import Callable, Iterator
+from functools import cached_property, lru_cache
+from pathlib import Path
+from typing import Any, Final
+
+from ralnode.api import LocalError, NotFoundError
+from ralnode.api.filenames import escape_name, escape_target, unescape_path
+from ralnode.api.limits import MIB
+from ralnode.internal.posix_attributes import Attributes
+from ralnode_offsite import restic
+from ralnode_offsite.configuration import RECORD_NAMES
+from ralnode_offsite.restore.messages import SavedItem
+from ralnode_offsite.restore.progress import say
+from ralnode_offsite.restore.repository import SavedSnapshot
+
+_GO_STICKY: Final = 1 << 20
+"""The sticky bit in the modes that restic prints."""
+
+
+class SnapshotTree:
+    """The files of one snapshot. `snapshots` is the folder from `open_snapshots`."""
+
+    def __init__(self, snapshots: Path, snapshot: SavedSnapshot) -> None:
+        self.snapshot = snapshot
+        self._top = os.fsencode(snapshots / snapshot.short_id)
+        self._records = {Path(target).name for target in snapshot.paths}.intersection(RECORD_NAMES)
+
+    def read_record(self, name: str) -> bytes:
+        """Return one of ralnode's own files at the top. Raises LocalError."""
+        try:
+            return b"".join(self.read(name))
+        except OSError as error:
+            raise LocalError(f"cannot read {name!r} in the {self.snapshot.describe()}: {error.strerror}") from None
+
+    def read(self, path: str) -> Iterator[bytes]:
+        """Yield the content of a regular file. Raises OSError."""
+        with os.fdopen(os.open(self._local(path), os.O_RDONLY | os.O_NOFOLLOW), "rb", buffering=0) as file:
+            while piece := file.read(MIB):
+                yield piece
+
+    def find(self, path: str) -> list[SavedItem]:
+        """Return the folders above a path, and its own item. No link is followed. Raises RalnodeError."""
+        missing = NotFoundError(
+            f"the {self.snapshot.describe()} has no folder {path!r}. Nothing was changed. "
+            f"`restic ls {self.snapshot.short_id}` lists what it has"
+        )
+        found: list[SavedItem] = []
+        names = path.split("/") if path else []
+        for depth in range(1, len(names) + 1):
+            if path in self._records or (found and not found[-1].attributes.is_folder):
+                raise missing
+            try:
+                found.append(self._describe("/".join(names[:depth])))
+            except FileNotFoundError:
+                raise missing from None
+            except OSError as error:
+                raise LocalError(f"cannot read {path} in the repository: {error.strerror}") from None
+        return found
+
+    def walk(self, path: str, on_error: Callable[[str, OSError], None]) -> Iterator[SavedItem]:
+        """Yield the items above, at and below a path, each folder before its contents."""
+        found = self.find(path)
+        yield from found
+        if not found or found[-1].attributes.is_folder:
+            yield from self._below(path, on_error)
+
+    def _below(self, folder: str, on_error: Callable[[str, OSError], None]) -> Iterator[SavedItem]:
+        try:
+            names = sorted(map(escape_name, os.listdir(self._local(folder))))  # noqa: PTH208 - the names are bytes
+        except OSError as error:
+            on_error(folder or "/", error)
+            return
+        for path in (f"{folder}/{name}" if folder else name for name in names):
+            if path in self._records:
+                continue
+            try:
+                item = self._describe(path)
+            except OSError as error:
+                on_error(path, error)
+                continue
+            yield item
+            if item.attributes.is_folder:
+                yield from self._below(path, on_error)
+
+    def _local(self, path: str) -> bytes:
+        return self._top + b"/" + unescape_path(path)
+
+    def _describe(self, path: str) -> SavedItem:
+        local = self._local(path)
+        info = os.lstat(local)
+        mode = info.st_mode | (stat.S_ISVTX if self._sticky_paths and _as_listed(path) in self._sticky_paths else 0)
+        # A setuid file keeps its owner. It would otherwise run as whoever mounts the pool.
+        set_ids = 0 if stat.S_ISDIR(mode) else mode
+        attributes = Attributes(
+            mode,
+            info.st_mtime_ns,
+            info.st_uid if info.st_uid != self.snapshot.uid or set_ids & stat.S_ISUID else None,
+            info.st_gid if info.st_gid != self.snapshot.gid or set_ids & stat.S_ISGID else None,
+            self._device_number(path) if stat.S_ISCHR(mode) or stat.S_ISBLK(mode) else 0,
+            escape_target(os.readlink(local)) if stat.S_ISLNK(mode) else "",  # noqa: PTH115 - Path would tidy it
+            _read_xattrs(local) if stat.S_ISREG(mode) or stat.S_ISDIR(mode) else {},
+        )
+        return SavedItem(path, attributes, info.st_size if stat.S_ISREG(mode) else 0)
+
+    @cached_property
+    def _sticky_paths(self) -> set[str]:
+        """The paths that have the sticky bit, which the mount of restic 0.14 does not show."""
+        found = set()
+        try:
+            for each in restic.query("ls", self.snapshot.id):
+                if each.get("mode", 0) & _GO_STICKY:
+                    found.add(each["path"])
+        except LocalError:
+            # `ls` stops at a damaged folder. The walk reports that folder, and saves the others.
+            restic.check_reachable()
+            say("Warning: restic could not list all of the snapshot, so sticky bits may be missing.")
+        return found
+
+    def _device_number(self, path: str) -> int:
+        """Return a device file's number, which only the repository's own list of its folder has."""
+        node: dict[str, Any] = {"subtree": self.snapshot.tree}
+        for name in unescape_path(path).split(b"/"):
+            node = _list_tree(node["subtree"])[name]
+        return int(node.get("device", 0))
+
+
+def _read_xattrs(local: bytes) -> dict[str, str]:
+    names = (os.fsencode(name) for name in os.listxattr(local) if name.startswith("user."))
+    return {name.decode("latin-1"): base64.b64encode(os.getxattr(local, name)).decode() for name in names}
+
+
+def _as_listed(path: str) -> str:
+    """Return a path as `restic ls` prints it, with a replacement for each byte that is not UTF-8."""
+    return "/" + re.sub("[\udc80-\udcff]", "\ufffd", unescape_path(path).decode("utf-8", "surrogateescape"))
+
+
+@lru_cache(maxsize=128)  # the greatest depth of folders
+def _list_tree(blob: str) -> dict[bytes, dict[str, Any]]:
+    return {_unquote(node["name"]): node for tree in restic.query("cat", "blob", blob) for node in tree["nodes"]}
+
+
+def _unquote(name: str) -> bytes:
+    """Undo the escapes of a Go string, in which restic stores names."""
+
+    def decode(found: re.Match[bytes]) -> bytes:
+        return codecs.decode(found[0], "unicode_escape").encode("latin-1" if found[0].startswith(b"\\x") else "utf-8")
+
+    return re.sub(rb"\\(x..|u.{4}|U.{8}|.)", decode, name.encode())
