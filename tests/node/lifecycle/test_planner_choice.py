@@ -1,0 +1,309 @@
+"""`ralnode plan use` on whole nodes: the changeover, the refusals, and the way back."""
+
+import asyncio
+import sys
+import threading
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass
+
+import numpy as np
+import pytest
+from home_nodes import Home, add, know_each_other, whole
+from waits import until
+
+from ralnode.api import Health, NotFoundError, Plan, PluginError, Provider, RefusedError
+from ralnode.api.safety import is_safe
+from ralnode.core.plugins.host import Offer
+from ralnode.engine.cluster.features import PLANNER_CHOICE
+
+pytestmark = pytest.mark.slow
+BLOCK_COUNT = 12
+
+
+@dataclass(frozen=True)
+class Options:
+    depth: int = 1
+
+
+def everything(view):
+    return Plan(np.full(len(view.blocks), 255, np.uint8))
+
+
+class Mirror:
+    """A planner whose `plan` a test may replace while the nodes run."""
+
+    name = "mirror"
+
+    def __init__(self, version=1):
+        self.version, self.plan = version, everything
+
+
+class Lab(Home):
+    def __init__(self, path):
+        super().__init__(path)
+        self.mirror, self.stacks, self.released = Mirror(), {}, threading.Event()
+
+    def hang(self, *_):
+        self.released.wait()
+
+    def load_plugins(self):
+        plugins = super().load_plugins()
+        if build := self.build:
+            plugins.offers.append(Offer("planner", Provider("mirror", lambda *_: build(), Options), "mirror", "test"))
+        return plugins
+
+    async def start(self, name, capacity="100 MB", *, has_mirror=True, build=None, settings=""):
+        """Start a node, or restart it."""
+        await self.stop(name)
+        self.build = has_mirror and (build or (lambda: self.mirror))
+        (self.path / f"{name}.toml").write_text(settings)
+        self.environ["RALNODE_CONFIG"] = str(self.path / f"{name}.toml")
+        self.stacks[name] = AsyncExitStack()
+        return await self.stacks[name].enter_async_context(self.node(name, capacity, **{"use.ui": ""}))
+
+    async def stop(self, name):
+        await self.stacks.pop(name, AsyncExitStack()).aclose()
+
+    async def fill(self, *nodes):
+        await until(lambda: know_each_other(*nodes))
+        (self.path / "album").mkdir()
+        for number in range(BLOCK_COUNT):
+            (self.path / "album" / str(number)).write_bytes(bytes([number]) * 50_000)
+        await add(nodes[0], self.path / "album")
+        await settled("rendezvous", *nodes)
+
+
+@pytest.fixture
+async def lab(tmp_path, monkeypatch):
+    monkeypatch.setattr("ralnode.engine.engine._SETTLING_SECONDS", 0.0)
+    lab = Lab(tmp_path)
+    yield lab
+    lab.released.set()
+    for name in list(lab.stacks):
+        await lab.stop(name)
+
+
+async def use(node, name, **params):
+    return await node.api.command("plan_use", {"name": name, **params})
+
+
+async def refusal(node, name="mirror", **params):
+    with pytest.raises(RefusedError, match="Nothing was changed") as refused:
+        await use(node, name, **params)
+    assert not node.engine.planner_choice.name and PLANNER_CHOICE not in node.engine.active_features
+    return str(refused.value)
+
+
+def plans_with(name, node):
+    changes = node.status().plan_changes
+    return bool(changes) and changes[-1].planner.startswith(f"{name}/")
+
+
+async def settled(name, *nodes):
+    def is_settled(node):
+        is_healthy = node.status().health is Health.HEALTHY and node.engine.copies().is_whole
+        return is_healthy and len(node.engine.table) >= BLOCK_COUNT and plans_with(name, node)
+
+    await until(lambda: all(map(is_settled, nodes)))
+
+
+def copy_count(*nodes):
+    return sum(node.engine.table.figures().copy_bytes for node in nodes) // 50_000
+
+
+@asynccontextmanager
+async def always_safe(*nodes):
+    """Check the status after every turn of every engine."""
+    alarms, watchers = set(), [node.core_loop.watch for node in nodes]
+    for node, former in zip(nodes, watchers, strict=True):
+
+        def watch(events, effects, node=node, former=former):
+            former(events, effects)
+            status = node.status()
+            if not is_safe(status.health) and "Waiting for an answer" not in status.sentence:  # a busy test machine
+                alarms.add(status.sentence)
+
+        node.core_loop.watch = watch
+    yield
+    for node, former in zip(nodes, watchers, strict=True):
+        node.core_loop.watch = former
+    assert not alarms
+
+
+async def test_a_planner_is_swapped_in_and_out_and_the_pool_stays_safe_although_one_node_is_slow(lab, monkeypatch):
+    slow = Mirror()
+    slow.plan = lambda view: lab.hang() or everything(view)
+    a, b, c = nodes = await lab.start("a"), await lab.start("b"), await lab.start("c", build=lambda: slow)
+    await lab.fill(*nodes)
+    await until(lambda: copy_count(*nodes) == 2 * BLOCK_COUNT)
+    assert not (await use(a, "rendezvous"))["is_changed"]
+    preview = await a.api.command("plan_use_preview", {"name": "mirror"})
+    assert "About 600 kB will move" in preview["lines"][0] and "no way back" in preview["warnings"][0]
+    assert PLANNER_CHOICE not in a.engine.active_features
+    async with always_safe(*nodes):
+        assert (await use(a, "mirror"))["is_changed"]
+        await until(lambda: copy_count(a, b) == 2 * BLOCK_COUNT and "new plan" in b.status().sentence)
+        lab.released.set()
+        await settled("mirror", *nodes)
+        assert copy_count(*nodes) == 3 * BLOCK_COUNT
+        assert ("planner", "mirror") in c.chosen.active and PLANNER_CHOICE in c.engine.active_features
+        assert c.status().plan_changes[-1].reasons[0] == "the planner is now mirror/1"
+        await use(c, "rendezvous")
+        await settled("rendezvous", *nodes)
+        await until(lambda: copy_count(*nodes) == 2 * BLOCK_COUNT)
+
+
+async def test_the_refusal_names_every_machine_with_its_remedy(lab):
+    nodes = [
+        await lab.start("a"),
+        await lab.start("bare", has_mirror=False, settings='[use]\nplanner = "rendezvous"'),
+        await lab.start("newer", build=lambda: Mirror(2)),
+        await lab.start("deep", settings="[planner.mirror]\ndepth = 2"),
+        await lab.start("spelled", settings="[planner.mirror]\ndepth = 1"),
+        await lab.start("broken", build=sys.exit),
+        await lab.start("off"),
+    ]
+    await until(lambda: len(nodes[0].engine.nodes()) == len(nodes[0].engine.live()) == len(nodes))
+    await lab.stop("off")
+    expected = [
+        f"bare pins the planner rendezvous. To remove the pin, delete `planner` under [use] in {lab.path}/bare.toml",
+        "bare lacks the planner mirror. Install its plugin there",
+        "broken cannot run mirror (cannot build the planner 'mirror': SystemExit",
+        "deep has other options for mirror than a. Make [planner.mirror] the same",
+        "newer has mirror/2, and a has mirror/1. Install the same version",
+        "off is offline or does not answer. Switch it on",
+    ]
+    for line, start in zip((await refusal(nodes[0], force=True)).splitlines(), expected, strict=True):
+        assert line.startswith(start)
+    with pytest.raises(NotFoundError, match="did you mean 'mirror'"):
+        await use(nodes[0], "miror")
+
+
+async def test_a_planner_must_pass_a_trial_on_the_real_pool(lab, monkeypatch):
+    a, b = await lab.start("a"), await lab.start("b")
+    await lab.fill(a, b)
+    lab.mirror.plan = lambda view: 1 / 0
+    assert "ZeroDivisionError" in await refusal(a, force=True)
+    lab.mirror.plan = lambda view: None
+    assert "not a Plan" in await refusal(a, force=True)
+    lab.mirror.plan = lambda view: Plan(everything(view).mine * (view.me == view.nodes[0].id))
+    assert "leaves 600 kB more of copies without a place than rendezvous" in await refusal(a)
+    await use(a, "mirror", force=True)
+    await until(lambda: plans_with("mirror", b))
+    assert copy_count(a, b) == 2 * BLOCK_COUNT
+
+
+async def test_a_planner_that_overfills_or_hangs_is_refused_even_by_force(lab, monkeypatch):
+    a, small = await lab.start("a"), await lab.start("small", "20 MB")
+    await until(lambda: know_each_other(a, small) and len(a.engine.active_plan.holders) == 2)
+    await add(a, lab.path / "film", 21_000_000, copies=1)
+    await until(lambda: len(a.engine.table) and a.engine.table.is_planned)
+    assert "would overfill small." in await refusal(a, force=True)
+    monkeypatch.setattr("ralnode.control.commands.plan_preview.TRIAL_SECONDS_MAX", 0.5)
+    lab.mirror.name, lab.mirror.plan = "stuck", lab.hang
+    assert "made no plan for this pool" in await refusal(a, force=True)
+
+
+async def test_the_default_returns_despite_a_dead_machine_and_a_hung_planner(lab):
+    a, b, c = [await lab.start(name) for name in "abc"]
+    await lab.fill(a, b, c)
+    await use(a, "mirror")
+    await settled("mirror", a, b, c)
+    await lab.stop("c")
+    hung = set()
+    lab.mirror.plan = lambda view: hung.add(view.me) or lab.hang()
+    await add(a, lab.path / "letter", 1000)
+    b = await lab.start("b")
+    await until(lambda: a.identity.id in hung and b.engine.me.planner == "mirror/1")
+    assert b.engine.active_plan is None
+    preview = await b.api.command("plan_use_preview", {"name": "rendezvous"})
+    assert "c is offline, and follows the pool's choice when it returns." in preview["warnings"]
+    await use(b, "rendezvous")
+    await until(lambda: plans_with("rendezvous", a) and plans_with("rendezvous", b))
+    await settled("rendezvous", a, b, await lab.start("c"))
+
+
+async def test_a_node_that_has_lost_the_planner_starts_serves_and_keeps_its_copies(lab):
+    options = "[planner.mirror]\ndepth = 2"
+    with pytest.raises(PluginError, match="there is no planner 'mirror'"):
+        await lab.start("typo", has_mirror=False, settings=options)
+    a, b, c = [
+        await lab.start(name, size, settings=options)
+        for name, size in zip("abc", ("200MB", "200MB", "30MB"), strict=True)
+    ]
+    await lab.fill(a, b, c)
+    await use(a, "mirror")
+    await settled("mirror", a, b, c)
+    c = await lab.start("c", "30MB", has_mirror=False, settings=options)
+    advice = "The pool's planner `mirror` is missing on c: install its plugin there"
+    await until(lambda: know_each_other(a, b, c) and all(advice in node.status().sentence for node in (a, c)))
+    assert await whole(c, "album/3") == b"\3" * 50_000
+    await add(c, lab.path / "letter", 1000)
+    await until(lambda: all(node.engine.node(a.identity.id).report.planned_count > BLOCK_COUNT for node in (b, c)))
+    assert c.engine.me.report.planned_count < BLOCK_COUNT == copy_count(c)
+    await use(c, "rendezvous")
+    await settled("rendezvous", a, b, c)
+    await until(lambda: copy_count(c) < BLOCK_COUNT)
+
+
+async def test_a_laptop_holds_up_no_swap_and_follows_later(lab):
+    a, b, laptop = [await lab.start(name) for name in ("a", "b", "laptop")]
+    await until(lambda: know_each_other(a, b, laptop))
+    await laptop.admin.set_laptop(True, one_copy=False)
+    await until(lambda: all(len(node.engine.active_plan.holders) == 2 for node in (a, b)))
+    await lab.fill(a, b, laptop)
+    await lab.stop("laptop")
+    assert "laptop is offline, and follows" in (await use(a, "mirror"))["warnings"][0]
+    laptop = await lab.start("laptop", has_mirror=False)
+    await until(lambda: "`mirror` is missing on laptop" in laptop.status().sentence)
+    await settled("mirror", a, b)
+    await settled("mirror", await lab.start("laptop"))
+
+
+async def test_a_pin_outlasts_the_choice_and_the_status_says_so(lab):
+    a, b = await lab.start("a"), await lab.start("b", settings='[use]\nplanner = "mirror"')
+    await until(lambda: know_each_other(a, b) and len(a.engine.nodes()) == 2)
+    assert "b pins the planner mirror" in await refusal(a, "rendezvous")
+    assert "b pins mirror, and will follow no later choice" in (await use(a, "mirror"))["warnings"][0]
+    assert "b pins the planner mirror" in (await use(a, "rendezvous"))["warnings"][0]
+    await until(lambda: "The settings of b pin another planner" in a.status().sentence)
+    await until(lambda: a.status().health is Health.CHECKING)
+    assert b.engine.me.planner == "mirror/1"
+
+
+async def test_nodes_whose_planners_have_other_options_do_not_agree(lab):
+    pin = '[use]\nplanner = "mirror"\n'
+    a, b = await lab.start("a", settings=pin), await lab.start("b", settings=pin + "[planner.mirror]\ndepth = 2")
+    await until(lambda: know_each_other(a, b) and len({info.report.digest for info in a.engine.nodes()}) == 1)
+    await until(lambda: "has other options on b than on a" in a.status().sentence)
+    assert not a.status().plan_agreement and not is_safe(a.status().health)
+    await lab.start("b", settings=pin)
+    await until(lambda: a.status().plan_agreement and is_safe(a.status().health))
+
+
+async def test_the_status_names_a_planner_that_begins_to_fail(lab):
+    a = await lab.start("a")
+    await until(lambda: a.engine.active_plan)
+    await use(a, "mirror")
+    lab.mirror.plan = lambda view: 1 / 0
+    await add(a, lab.path / "letter", 1000)
+    await until(lambda: "The planner `mirror` fails on a" in a.status().sentence)
+    await use(a, "rendezvous")
+    await until(lambda: a.engine.table.is_planned and "fails" not in a.status().sentence)
+
+
+async def test_a_slow_command_does_not_overrule_a_later_choice(lab):
+    a, tried = await lab.start("a"), []
+    await until(lambda: a.engine.active_plan)
+    lab.mirror.plan = lambda view: tried.append(view) or lab.hang() or everything(view)
+    slow = asyncio.create_task(use(a, "mirror"))
+    await until(lambda: tried)
+    await use(a, "random")
+    lab.released.set()
+    with pytest.raises(RefusedError, match="somebody has chosen random meanwhile"):
+        await slow
+
+
+async def test_a_planner_whose_build_hangs_does_not_block_the_node(lab, monkeypatch):
+    monkeypatch.setattr("ralnode.core.plugins.planners.BUILD_SECONDS_MAX", 0.1)
+    assert "was not built within" in await refusal(await lab.start("a", build=lab.hang))
