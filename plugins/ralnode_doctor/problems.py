@@ -40,7 +40,7 @@ def check(target: Target) -> Iterator[Finding]:
     if target.status:
         yield from _check_planners(target.status)
     if target.status and target.status.health is Health.NO_ROOM and target.status.is_planner_at_fault:
-        yield warning("files", target.status.sentence, "set another [use] planner on every machine, and restart them")
+        yield warning("files", target.status.sentence, "choose another planner: ralnode plan use NAME")
     elif target.status and target.status.health in _REMEDIES:
         yield warning("files", target.status.sentence, _REMEDIES[target.status.health])
 
@@ -51,7 +51,7 @@ def _check_planners(status: ClusterStatus) -> Iterator[Finding]:
     for node in status.nodes:
         if node.planner and node.liveness is Liveness.ALIVE and (node.is_me or not node.laptop):
             users.setdefault(node.planner, []).append(node.name)
-    if len(users) > 1:
+    if len(users) > 1 and status.stored_health is not Health.MOVING:  # they differ briefly during a changeover
         found = "; ".join(f"{planner} on {', '.join(names)}" for planner, names in sorted(users.items()))
-        remedy = "set the same [use] planner on every machine, and restart the nodes that you change"
+        remedy = "run `ralnode plan use NAME`, which names each machine that lacks it or pins another in [use] planner"
         yield warning("planner", f"copies cannot be counted, because the planners differ: {found}", remedy)

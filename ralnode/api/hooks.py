@@ -97,7 +97,7 @@ def provide_gossip() -> Provider[Gossip] | None:
 
 @hookspec
 def provide_planner() -> Provider[Planner] | None:
-    """Offer a planner, which assigns blocks to nodes. A node runs exactly one, chosen by `[use] planner`."""
+    """Offer a planner, which assigns blocks to nodes. A node runs exactly one, chosen by `ralnode plan use`."""
 
 
 @hookspec

@@ -67,7 +67,7 @@ def command(
     ] = None,
     gossip_port: Annotated[int | None, typer.Option(help="UDP port for the other nodes.", show_default="9090")] = None,
     page_port: Annotated[int | None, typer.Option(help="Port of the status page.", show_default="9080")] = None,
-    planner: Annotated[Text, typer.Option(help="The planner to use.", show_default="rendezvous")] = None,
+    planner: Annotated[Text, typer.Option(help="Pin the planner on this node.", show_default="the pool's")] = None,
     plugins_dir: Annotated[
         list[Path] | None,
         typer.Option("--plugins-dir", metavar="FOLDER", parser=local_path, help="Also look for plugins here."),

@@ -29,7 +29,7 @@ def substitute(successor: Provider[Planner]) -> Provider[Planner]:
     def build(context: Context, _options: RarestOptions) -> Planner:
         context.log.warning(
             f"the planner {NAME} is retired: {SUCCESSOR} runs in its place, and [planner.{NAME}] has no effect. "
-            f'Set [use] planner = "{SUCCESSOR}"'
+            "Remove [use] planner"
         )
         return successor.build(context, successor.options())
 

@@ -51,4 +51,4 @@ def test_doctor_names_mixed_planners():
 def test_doctor_advises_another_planner_instead_of_more_room_if_the_planner_is_at_fault():
     poorly_planned = replace(status(0), health=Health.NO_ROOM, is_planner_at_fault=True)
     (finding,) = [each for each in problems.check(Target(None, None, poorly_planned)) if each.about == "files"]
-    assert "[use] planner" in finding.remedy
+    assert "ralnode plan use" in finding.remedy
