@@ -168,7 +168,8 @@ def _restore_key(client: NodeClient, key: SavedKey, report: AccessReport, *, ove
 @contextmanager
 def _noting_refusal(sentences: list[str], subject: str, *others: type[RalnodeError]) -> Iterator[None]:
     """Turn the pool's refusal of one item into a sentence, so that the other items are still restored."""
+    refusals: tuple[type[RalnodeError], ...] = (UsageError, RefusedError, NotFoundError, *others)
     try:
         yield
-    except (UsageError, RefusedError, NotFoundError, *others) as error:
+    except refusals as error:
         sentences.append(f"{subject} could not be restored: {str(error).partition('. Nothing was changed')[0]}.")
