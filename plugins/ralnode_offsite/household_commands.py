@@ -85,7 +85,7 @@ async def report_household(node: ControlAccess, _params: object) -> Household:
         password_roles=tuple(role for role in ("admin", "viewer") if web.get(role, "null") != "null"),
         address=address.get("name", "").partition(":")[0],
         has_https=address.get("root", "off") != "off",
-        planner=node.engine.chosen_planner or status.planner.partition("/")[0],
+        planner=node.engine.planner_choice.name or status.planner.partition("/")[0],
     )
 
 
