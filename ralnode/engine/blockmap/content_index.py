@@ -143,7 +143,7 @@ class ContentIndex:
         if any(map(len, taken)) or event.blocks or was_partial:
             state.wake_releaser(now)
             state.changes |= Change.CONTENTS
-        elif state.options.plan.needs_files:
+        elif state.planning.needs_files:
             state.changes |= Change.PLAN_INPUTS
 
     def lists_recalled(self, event: ev.ListsRecalled, _now: Instant) -> None:
