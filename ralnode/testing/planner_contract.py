@@ -29,7 +29,7 @@ from ralnode.compat.api.plugins import adapt
 from ralnode.compat.testing.planner_contract import check_source_plans
 from ralnode.testing._cpu_time import cpu_seconds, measure_slowness
 from ralnode.testing.planner_probe import described, fingerprint
-from ralnode.testing.planner_views import all_views, ample_view, large_view, node_id
+from ralnode.testing.planner_views import all_views, ample_view, grouped, large_view, node_id
 
 
 class PlannerContract:
@@ -96,12 +96,13 @@ class PlannerContract:
             assert not surplus.any(), f"{name}: {surplus.sum()} blocks with more copies than asked for"
 
     def test_with_ample_room_every_block_gets_its_copies(self) -> None:
-        """Count the distinct nodes that keep each block."""
+        """Count the distinct nodes that keep each block, without groups and with them."""
         if not self.covers_at_once and hasattr(self.build(), "needs_holdings"):
             return
-        view = ample_view()
-        lacking = copies_of(view.blocks, shares_of(self._planner(), view)) < view.blocks.copies
-        assert not lacking.any(), f"{lacking.sum()} blocks with fewer copies than asked for"
+        ample = ample_view()
+        for view in (ample, replace(ample, blocks=grouped(ample.blocks, 20))):
+            lacking = copies_of(view.blocks, shares_of(self._planner(), view)) < view.blocks.copies
+            assert not lacking.any(), f"{lacking.sum()} blocks with fewer copies than asked for"
 
     def test_owners_are_those_who_keep_the_block(self) -> None:
         for name, view, plan in self._plans():

@@ -7,15 +7,28 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 import numpy as np
+import numpy.typing as npt
 
 from ralnode.api import Blocks, NodeId, PlanNode, View
+from ralnode.api.limits import GROUP_COUNT
 from ralnode.api.mixing import mixed
 from ralnode.compat.api import restore
 
 BLOCK_BYTES = 1 << 18
+_GROUPED_VIEWS = {
+    "nearly full": 40,
+    "room for one copy and a half": 1,
+    "two zones": 40,
+    "no nodes": 3,
+    "no blocks": 1,
+    "a node of one byte": 3,
+    "no copies asked for": 3,
+}
+"""The views that are repeated with groups, and the number of files in each."""
 
 
 def node_id(number: int) -> NodeId:
@@ -39,7 +52,7 @@ def make_blocks(
 
 
 def joined(*parts: Blocks) -> Blocks:
-    """Merge sets of blocks, sorted by key and read-only, as planners get them."""
+    """Merge sets of blocks, sorted by key and read-only, as planners get them. The result has groups if all parts do."""
     keys = np.concatenate([part.keys for part in parts])
     order = np.argsort(keys, kind="stable")
     made = Blocks(
@@ -50,7 +63,19 @@ def joined(*parts: Blocks) -> Blocks:
     )
     for array in (made.keys, made.sizes, made.copies, made.priority):
         array.flags.writeable = False
-    return made
+    groups = [part.groups for part in parts if part.groups is not None]
+    return _with_groups(made, np.concatenate(groups)[order]) if len(groups) == len(parts) else made
+
+
+def grouped(blocks: Blocks, file_count: int) -> Blocks:
+    """Return the blocks with groups, as if they belonged to so many files of similar size."""
+    return _with_groups(blocks, mixed(blocks.keys % np.uint64(file_count)) % np.uint64(GROUP_COUNT))
+
+
+def _with_groups(blocks: Blocks, groups: npt.ArrayLike) -> Blocks:
+    column = np.array(groups, np.uint16)
+    column.flags.writeable = False
+    return replace(blocks, groups=column)
 
 
 def data_bytes(blocks: Blocks) -> int:
@@ -86,8 +111,11 @@ def large_view() -> View:
 
 
 def all_views() -> tuple[NamedView, ...]:
-    """Return the ordinary views, followed by the edge cases."""
-    return (*_ordinary(), *_odd())
+    """Return the ordinary views, the edge cases, and some of both again with groups."""
+    views = dict((*_ordinary(), *_odd()))
+    for name, file_count in _GROUPED_VIEWS.items():
+        views[f"{name}, with groups"] = replace(views[name], blocks=grouped(views[name].blocks, file_count))
+    return tuple(NamedView(*each) for each in views.items())
 
 
 def _ordinary() -> list[NamedView]:

@@ -237,8 +237,8 @@ class Safety:
         """Check S8: the same planner gives the same owners for the same view on every node."""
         if plan.owners is None:
             return
-        blocks = (view.blocks.keys, view.blocks.sizes, view.blocks.copies, view.blocks.priority)
-        facts = (planner, view.nodes, *(zlib.crc32(column.tobytes()) for column in blocks))
+        blocks = (view.blocks.keys, view.blocks.sizes, view.blocks.copies, view.blocks.priority, view.blocks.groups)
+        facts = (planner, view.nodes, *(zlib.crc32(column.tobytes()) for column in blocks if column is not None))
         other, owners = self._plans.setdefault(facts, (node.name, plan.owners.tobytes()))
         if owners != plan.owners.tobytes():
             raise self._violation("S8", node, f"plans otherwise than {other} with the same view")

@@ -40,11 +40,13 @@ class ScalingPlanner(Protocol):
     """
 
     def rule_for(self, nodes: tuple[PlanNode, ...], demand: Demand) -> Planner | None:
-        """Return a rule: a planner that places each block by its key, copies and priority alone. Return None if there
-        is none.
+        """Return a rule: a planner that places each block by its key, group, copies and priority alone. Return None if
+        there is none.
 
         This must be pure. `demand` is rounded up. The rule may be given any subset of the blocks, and must fill
         `Plan.owners` with distinct machines. While it equals (`==`) the previous rule, no block is placed again. If it
         overfills a node, or leaves out replicas for which there is space, `plan` is used instead.
+
+        A planner that sets `needs_group_bytes = True` gets the exact `demand.group_bytes`, and is asked for every plan.
         """
         ...
