@@ -21,6 +21,8 @@ from ralnode_planner_rendezvous.phases import Phase
 Owners: TypeAlias = npt.NDArray[np.int16]
 """The position in the view of a node, or `NOBODY`, for each block or for each replica (row) and block (column)."""
 
+Positions: TypeAlias = npt.NDArray[np.int64]
+
 NOBODY: Final = -1
 
 PAIRS_AT_ONCE: Final = 1 << 16

@@ -24,8 +24,8 @@ class RendezvousPlanner:
     """Gives each block to its nearest nodes by weighted hash, within each node's room, on distinct machines, and in
     distinct zones where possible. If the blocks have groups, it keeps each group on the same nodes.
 
-    The plan is exact to the byte if there is room to spare, or if there are at most about a million blocks (fewer with
-    more than eight nodes). Otherwise it is solved on bundles of blocks, or without groups on a sample.
+    The plan is exact to the byte if there is room to spare, or if there are few blocks: 65,536 with groups, and about a
+    million without (fewer with more than eight nodes). More blocks are solved in bundles, or else on a sample.
     """
 
     name = NAME

@@ -68,6 +68,10 @@ class Model:
         assert rows.sizes.tolist() == [100 * key for key in there]
         assert rows.copies.tolist() == [max(copies for _, copies, _ in found) for found in files]
         assert rows.priority.tolist() == [max(priority for _, _, priority in found) for found in files]
+        assert rows.groups.tolist() == [max(min(some) for some, _, _ in found) for found in files]
+        for (copies, priority), sizes in table.snapshot(with_groups=True).demand.group_bytes.items():
+            alike = rows[(rows.copies == copies) & (rows.priority == priority)]
+            assert (sizes == np.bincount(alike.groups, alike.sizes, len(sizes))).all()
         assert rows.held.tolist() == [self.disk[key] for key in there]
         assert table.figures().copy_bytes == sum(100 * key for key in there if self.disk[key] == COPY)
         assert (table.demand.block_count, table.demand.wanted_bytes(3)) == (len(there), wanted_bytes(rows.blocks, 3))
@@ -93,19 +97,20 @@ acts = st.one_of(
     st.tuples(st.just("change"), names, st.integers(1, 4), st.integers(-2, 2)),
     st.tuples(st.just("drop"), names),
     st.tuples(st.just("hold"), some_keys, st.sampled_from((ABSENT, CACHED, LINKED, COPY))),
-    st.tuples(st.sampled_from(["look", "sweep", "tidy", "begin plan", "take plan"])),
+    st.tuples(st.sampled_from(["look", "sweep", "tidy", "begin plan", "take plan", "use groups"])),
 )
 
 
 @dataclass(frozen=True)
 class Modulo:
-    """A planner that is its own rule: copy c of a block goes to the node at key + c, modulo the nodes."""
+    """A planner that is its own rule: copy c of a block goes to the node at key + group + c, modulo the nodes."""
 
     ranks_by_host = True
 
     def plan(self, view):
         blocks, count = view.blocks, len(view.nodes)
-        owners = [np.where(blocks.copies > copy, (blocks.keys.astype(int) + copy) % count, -1) for copy in range(count)]
+        first = blocks.keys.astype(int) + (0 if blocks.groups is None else blocks.groups)
+        owners = [np.where(blocks.copies > copy, (first + copy) % count, -1) for copy in range(count)]
         return planned(blocks, *owners[: int(blocks.copies.max(initial=1))])
 
     def rule_for(self, _nodes, _demand):
@@ -120,9 +125,15 @@ class Plans:
 
     def __init__(self, table):
         self.table, self.rule, self.task = table, None, None
+        self.with_groups = False
+
+    def use_groups(self):
+        self.with_groups = True
 
     def begin(self):
-        self.task = self.task or Task(swept(self.table).snapshot(), bool(len(self.table)), self.rule)
+        if self.task is None:
+            snapshot = swept(self.table).snapshot(with_groups=self.with_groups)
+            self.task = Task(snapshot, bool(len(self.table)), self.rule)
 
     def take(self):
         if self.task is not None:
@@ -135,7 +146,7 @@ class Plans:
         self.begin()
         self.take()
         rows = self.table.all_rows()
-        whole = Modulo().plan(replace(VIEW, blocks=rows.blocks))
+        whole = Modulo().plan(replace(VIEW, blocks=self.table.snapshot(with_groups=self.with_groups).blocks()))
         assert self.table.is_planned
         assert rows.rank.tolist() == whole.mine.tolist()
         assert rows.owner_table().tolist() == whole.owners.tolist()
@@ -175,6 +186,7 @@ def test_whatever_files_come_change_and_go_each_block_is_there_once_and_placed_a
                         "tidy": table.tidy,
                         "begin plan": plans.begin,
                         "take plan": plans.take,
+                        "use groups": plans.use_groups,
                     }
                     steps.get(word, lambda: model.check(table))()
         model.check(table)
@@ -196,7 +208,11 @@ def test_a_plan_holds_for_the_blocks_that_are_still_there(before, gone, new, me)
     assert not table.is_planned
     rows, known = table.all_rows(), before - gone
     owners = [[key % 3, (key + 1) % 3] if key in known else [-1, -1] for key in rows.keys.tolist()]
-    assert rows.owner_table().T.tolist() == owners
+    regrouped = known & new if known and min(new - gone, default=0) > min(known) else set()
+    assert rows.owner_table().T.tolist() == [
+        [-1 if key in regrouped else first, second]  # the next plan must place a block whose group has changed
+        for key, (first, second) in zip(rows.keys.tolist(), owners, strict=True)
+    ]
     assert rows[:0].owner_table().shape == (2, 0)
     assert rows.rank.tolist() == [each.index(me) + 1 if me in each else 0 for each in owners]
     take_plan(table, planned(rows.blocks, rows.keys % 3))

@@ -2,9 +2,12 @@
 
 import hashlib
 
+import numpy as np
 import pytest
+from planned_pool import PlannedPool
 
 from ralnode.api import PlanNode, View
+from ralnode.api.mixing import mixed
 from ralnode.testing.planner_probe import described
 from ralnode.testing.planner_views import joined, make_blocks
 from ralnode_planner_rendezvous import RendezvousPlanner
@@ -52,3 +55,22 @@ def test_a_golden_plan_in_full() -> None:
     assert plan.mine.tolist() == [
         1, 0, 0, 0, 0, 0, 2, 2, 0, 0, 0, 0, 1, 0, 2, 0, 2, 1, 1, 0, 2, 1, 0, 1, 0, 0, 1, 1, 1, 2, 0, 0, 2, 1, 0, 1, 1, 0, 0, 1, 0, 0, 1, 0, 1, 2, 0, 1,
     ]  # fmt: skip
+
+
+@pytest.mark.parametrize(
+    ("rooms", "zones", "golden"),
+    [
+        pytest.param([200, 300, 400, 800], "", "1141c39c067192c7", id="room to spare"),
+        pytest.param([60, 45, 30, 15], "", "7bc3fe722d6cf739", id="nearly full"),
+        pytest.param([36, 36, 72], "baa", "e830bae1acc7d93b", id="zones that need exchanges"),
+        pytest.param([20, 30, 40], "", "218752eb440b016b", id="short of room"),
+    ],
+)
+def test_golden_plans_with_groups(rooms: list[int], zones: str, golden: str) -> None:
+    """Cover the way from a file's keys to its owners, by rule and as a whole. The last file is heavy in a tight pool."""
+    pool, digest = PlannedPool([[1000 * room] for room in rooms], zones), hashlib.sha256()
+    pool.add(np.split(mixed(np.arange(70_000, dtype=np.uint64)), np.arange(1, 250) ** 2))
+    for may_use_rule in (True, False):
+        pool.plan(may_use_rule=may_use_rule)
+        digest.update(pool.owners().astype(np.int8).tobytes())
+    assert digest.hexdigest()[:16] == golden

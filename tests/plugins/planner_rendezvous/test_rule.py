@@ -31,17 +31,8 @@ def demand_of(blocks):
 def placed(nodes, blocks, *, may_use_rule=True):
     """Return whether a rule was used, and for each node which blocks it gets."""
     zeros = np.zeros(len(blocks), np.uint8)
-    rows = Rows(
-        blocks.keys,
-        blocks.sizes,
-        blocks.copies,
-        blocks.priority,
-        zeros,
-        zeros,
-        blocks.sizes,
-        zeros.astype(np.uint16),
-        (),
-    )
+    groups = zeros.astype(np.uint16)
+    rows = Rows(blocks.keys, blocks.sizes, blocks.copies, blocks.priority, zeros, zeros, blocks.sizes, groups, ())
     task = Task(Snapshot(1, [(rows, None)], demand_of(blocks)), may_use_rule)
     outcome = place(PLANNER, View(nodes[0].id, nodes, NO_ROWS.blocks), task, lambda planner, view: planner.plan(view))
     owners = np.array([each[:] for each in outcome.placed[0].owners])
