@@ -41,7 +41,7 @@ def sent(author: Author, change: Any) -> bytes:
 # --- merging --------------------------------------------------------------------------------------------------------
 
 KINDS = (
-    "publish", "publish", "forget", "share", "sync", "sync", "crash", "lose disk", "back up", "restore", "clock", "maintain",
+    "publish", "publish", "forget", "share", "choose", "sync", "sync", "crash", "lose disk", "back up", "restore", "clock", "maintain",
 )  # fmt: skip
 ACTS = st.lists(st.tuples(st.integers(0, 2), st.sampled_from(KINDS), st.integers(0, 9)), max_size=40)
 WRONG_MS = (0, -DAY_MS, 300 * DAY_MS, 60_000)
@@ -67,6 +67,8 @@ def test_whatever_happens_all_end_with_what_each_says_of_itself(
             author.forget(other)
         elif what == "share":
             author.share(members_only=number % 2 == 0)
+        elif what == "choose":
+            author.save(author.node_records.choose_planner(f"planner{number}", author.now))
         elif what == "sync":
             author.pull(other)
         elif what in ("crash", "lose disk"):
@@ -94,6 +96,7 @@ def test_whatever_happens_all_end_with_what_each_says_of_itself(
     settle(authors)
     for author in authors:
         assert author.node_records.members_only == authors[0].node_records.members_only
+        assert author.node_records.planner_choice == authors[0].node_records.planner_choice
         assert author.known() == {"ann": 5000, "bob": 5000, "eve": 5000}
         assert author.node_records.digest() == authors[0].node_records.digest()
         author.crash()

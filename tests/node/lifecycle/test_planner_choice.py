@@ -133,7 +133,7 @@ async def always_safe(*nodes):
 async def test_a_planner_is_swapped_in_and_out_and_the_pool_stays_safe_although_one_node_is_slow(lab, monkeypatch):
     slow = Mirror()
     slow.plan = lambda view: lab.hang() or everything(view)
-    a, b, c = nodes = await lab.start("a"), await lab.start("b"), await lab.start("c", build=lambda: slow)
+    a, b, c = nodes = await lab.start("a"), await lab.start("b"), await lab.start("c", "400 MB", build=lambda: slow)
     await lab.fill(*nodes)
     await until(lambda: copy_count(*nodes) == 2 * BLOCK_COUNT)
     assert not (await use(a, "rendezvous"))["is_changed"]
@@ -141,8 +141,11 @@ async def test_a_planner_is_swapped_in_and_out_and_the_pool_stays_safe_although_
     assert "About 600 kB will move" in preview["lines"][0] and "no way back" in preview["warnings"][0]
     assert PLANNER_CHOICE not in a.engine.active_features
     async with always_safe(*nodes):
-        assert (await use(a, "mirror"))["is_changed"]
-        await until(lambda: copy_count(a, b) == 2 * BLOCK_COUNT and "new plan" in b.status().sentence)
+        with monkeypatch.context() as patch:  # c shall see what the others lack before it has a plan of its own
+            for node in (a, b):
+                patch.setattr(node.engine._state.fetcher, "schedule", lambda *_: ([], []))
+            assert (await use(a, "mirror"))["is_changed"]
+            await until(lambda: c.engine.copies().missing_bytes)
         lab.released.set()
         await settled("mirror", *nodes)
         assert copy_count(*nodes) == 3 * BLOCK_COUNT
@@ -179,7 +182,7 @@ async def test_the_refusal_names_every_machine_with_its_remedy(lab):
         await use(nodes[0], "miror")
 
 
-async def test_a_planner_must_pass_a_trial_on_the_real_pool(lab, monkeypatch):
+async def test_a_planner_must_pass_a_trial_on_the_real_pool(lab):
     a, b = await lab.start("a"), await lab.start("b")
     await lab.fill(a, b)
     lab.mirror.plan = lambda view: 1 / 0
@@ -307,3 +310,16 @@ async def test_a_slow_command_does_not_overrule_a_later_choice(lab):
 async def test_a_planner_whose_build_hangs_does_not_block_the_node(lab, monkeypatch):
     monkeypatch.setattr("ralnode.core.plugins.planners.BUILD_SECONDS_MAX", 0.1)
     assert "was not built within" in await refusal(await lab.start("a", build=lab.hang))
+
+
+async def test_a_large_pool_leaves_its_rule_for_a_planner_that_reads_files_and_takes_it_up_again(lab, monkeypatch):
+    monkeypatch.setattr("ralnode.engine.placement.plan_scheduler.SMALL_POOL_BLOCKS_MAX", 1)
+    lab.mirror.needs_files = True
+    lab.mirror.plan = lambda view: Plan(everything(view).mine * (len(view.files) == BLOCK_COUNT))
+    a, *_ = nodes = [await lab.start(name) for name in "abc"]
+    await lab.fill(*nodes)
+    for name, copies in [("random", 3), ("mirror", 3), ("rendezvous", 2)]:
+        await use(a, name)
+        await settled(name, *nodes)
+        assert sum(node.engine.table.figures().planned_count for node in nodes) == copies * BLOCK_COUNT
+    assert a.engine.active_plan.rule is not None

@@ -38,13 +38,14 @@ def test_doctor_does_not_touch_a_disk_that_may_hang(kind, tmp_path, monkeypatch)
 
 
 def test_doctor_names_mixed_planners():
-    def found(**changes):
+    def found(health=Health.CHECKING, **changes):
         nodes = (node("attic", planner="rendezvous/2"), node("cellar", **{"planner": "random/1", **changes}))
-        findings = problems.check(Target(None, None, replace(status(0), nodes=nodes)))
+        findings = problems.check(Target(None, None, replace(status(0), nodes=nodes, health=health)))
         return [(each.level, each.found) for each in findings if each.about == "planner"]
 
     text = "copies cannot be counted, because the planners differ: random/1 on cellar; rendezvous/2 on attic"
     assert found() == [(Level.WARNING, text)]
+    assert found(Health.MOVING) == [], "the machines are changing over"
     assert found(planner="rendezvous/2") == found(planner="") == found(liveness=Liveness.DEAD) == []
 
 
