@@ -82,6 +82,7 @@ class Change:
     """The path and its new settings, used to preview how much trash the change would destroy."""
     original_holders: tuple[str, ...] = ()
     """The ids of the machines on which, as the user has been told, the originals of deleted files stay."""
+    preview_command: str = "preview"
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +95,8 @@ class Preview:
     typed_name: str = ""
     one_copy_helps: bool = False
     """Whether the refusal would be lifted if the user accepted that some files stay on one machine only."""
+    needs_force: bool = False
+    """Whether the refusal would be lifted if the user accepted a planner that places fewer copies."""
 
 
 class Actions:
@@ -127,9 +130,12 @@ class Actions:
             return Preview(change.lines, (warning,), typed_name=change.settings[0].rpartition("/")[2])
         if change.preview is None:
             return Preview(change.lines)
-        found = await self._node.command("preview", change.preview, change.node)
+        found = await self._node.command(change.preview_command, change.preview, change.node)
         lines, warnings = tuple(map(str, found["lines"])), tuple(map(str, found["warnings"]))
-        return Preview(lines, warnings, str(found["refusal"]), change.typed_name, bool(found["one_copy_helps"]))
+        refusal = str(found["refusal"]).removesuffix(" To use it anyway, say --force.")  # the page has a checkbox
+        return Preview(
+            lines, warnings, refusal, change.typed_name, bool(found["one_copy_helps"]), bool(found.get("needs_force"))
+        )
 
     async def perform(self, change: Change, by: str) -> tuple[Mapping[str, Any], str]:
         """Make a change, and return the command's answer and a sentence that reports it. `by` names the user in the
@@ -310,6 +316,16 @@ class Actions:
             lines=(READERS_SENTENCES[readers],),
         )  # fmt: skip
 
+    def planner(self, form: Form) -> Change:
+        """Use the planner `name` on all machines. With `force`, accept that it places fewer copies than the default."""
+        name, is_forced = form.text("name"), is_ticked(form, "force")
+        params = {"name": name, "force": is_forced}
+        fields = (("name", name), ("force", "yes")) if is_forced else (("name", name),)
+        return Change(
+            "planner", f"Use the planner {name}?", "Use it", "plan_use", params, fields, preview=params,
+            preview_command="plan_use_preview",
+        )  # fmt: skip
+
     def scrub(self, form: Form) -> Change:
         """Control the check of the blocks of `node`: `do` is `start`, `pause`, `resume` or `stop`."""
         node, word = self._find_node(form), form.text("do", "start")
@@ -352,6 +368,7 @@ ACTIONS: Final[Mapping[str, Callable[[Actions, Form], Change]]] = {
     "forget": Actions.forget,
     "share": Actions.share,
     "scrub": Actions.scrub,
+    "planner": Actions.planner,
 }
 
 
@@ -383,6 +400,9 @@ _DONE: Final[Mapping[str, Callable[[Mapping[str, Any]], str]]] = {
     "forget": lambda answer: f"{answer['node']} was forgotten",
     "share": lambda answer: f"{READERS_SHORT[answer['readers']]} {answer['unheard']}".strip(),
     "scrub": lambda answer: f"the check of {answer['node']} is {answer['state']}",
+    "planner": lambda answer: (
+        f"the pool {'now' if answer['is_changed'] else 'already'} uses the planner {answer['planner']}"
+    ),
 }
 """The functions that turn each action's answer into a sentence for the user and the event log."""
 
@@ -424,7 +444,7 @@ class ActionViews(Views):
         """Perform an action, whose fields are a JSON object.
 
         Answers with `done`, a sentence, and `answer`. With `dry_run` it changes nothing, and answers with `lines`,
-        `warnings`, `refusal`, `typed_name` and `one_copy_helps`.
+        `warnings`, `refusal`, `typed_name`, `one_copy_helps` and `needs_force`.
         """
         form: Form = request.state.form
         change, preview, problem = await self._prepare(request, form)

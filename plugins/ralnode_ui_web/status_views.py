@@ -92,7 +92,8 @@ class StatusViews(Views):
 
     async def details(self, request: Request) -> Response:
         usage = usage_panel(await self._node.command("usage_history", {}))
-        return self.tab(request, "details.html", View("details"), usage=usage)
+        planners = await self._node.command("planners", {}) if request.state.who.is_admin else None
+        return self.tab(request, "details.html", View("details"), usage=usage, planners=planners)
 
     def tab(self, request: Request, template: str, view: View, **values: Any) -> Response:
         """Render a page that the stream keeps up to date, passing `values` to its template.

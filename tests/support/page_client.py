@@ -206,7 +206,7 @@ class RecordingNode(ScriptedNode):
         return [t for t in calls if t.name not in ("preview", "preview_mv", "renamed_path", "plan", "plan_why", "list")]
 
     async def command(self, name: str, params: Mapping[str, Any], node: str | None = None) -> Mapping[str, Any]:
-        if name in ("metrics", "sources_page", "usage_history"):
+        if name in ("metrics", "sources_page", "usage_history", "planners"):
             return await super().command(name, params)
         if name in ("foresee", "left_out", "watched_originals"):
             raise NotFoundError(f"there is no command {name!r}")  # as a node of 636bb0d answers

@@ -158,6 +158,8 @@ class ScriptedNode:
             return {"metrics": [each._asdict() for each in self.metrics()]}
         if name == "usage_history":
             return usage_answer(self.usage_days)
+        if name == "planners":
+            return {"names": ["random", "rendezvous"], "default": "rendezvous", "current": "rendezvous"}
         if name == "sources_page":
             return {}
         raise AssertionError(name)
