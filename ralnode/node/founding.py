@@ -6,7 +6,7 @@ to an old pool whose machines are switched off, so it never activates anything.
 A freshly installed machine often runs as its own pool before it joins another. An activation spreads with the node
 records, and would move that pool's data and turn its older machines away. node.json therefore names the secret to which
 the saved records belong, and a start with another secret removes the activation before any peer sees it. If the new
-pool uses groups, the node learns that from its first peer.
+pool uses groups, the node learns that from its first peer. The former pool's choice of planner is removed likewise.
 """
 
 from __future__ import annotations
@@ -15,11 +15,12 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from ralnode.api import LocalError
-from ralnode.engine.cluster.features import FILE_GROUPS
+from ralnode.engine.cluster.features import FILE_GROUPS, PLANNER_CHOICE
 from ralnode.engine.cluster.node_records import RECORD, Documents, NodeRecords
+from ralnode.engine.cluster.planner_records import NO_CHOICE
 from ralnode.engine.cluster.signed_records import sign, trust
 from ralnode.engine.events import FeatureActivated
 from ralnode.identity.data_dir import DataDir
@@ -27,6 +28,8 @@ from ralnode.identity.identity import SECRET_FILE, NodeIdentity, open_identity
 
 if TYPE_CHECKING:
     from ralnode.node.node import Node
+
+_PLACEMENT_FEATURES: Final = frozenset({FILE_GROUPS, PLANNER_CHOICE})
 
 
 def open_or_found(data: DataDir, secret: bytes | None) -> NodeIdentity:
@@ -43,7 +46,7 @@ async def leave_former_pool(node: Node, saved: Mapping[bytes, bytes], *, has_fil
     fingerprint = node.identity.pool_fingerprint
     if fingerprint in node.data.pool_fingerprints():
         return saved
-    if changes := _without_groups(node.identity, saved, has_files=has_files):
+    if changes := _reset_placement(node.identity, saved, has_files=has_files):
         await node.storage.save_state(changes)
     await _declare_pool(node)
     return {name: document for name, document in {**saved, **changes}.items() if document is not None}
@@ -64,17 +67,18 @@ async def _declare_pool(node: Node) -> None:
         await node.admin.write_data_folder(partial(node.data.declare_pool, [node.identity.pool_fingerprint]))
 
 
-def _without_groups(identity: NodeIdentity, saved: Mapping[bytes, bytes], *, has_files: bool) -> Documents:
-    """Return the changes that take file groups out of the saved records. A peer's record is signed, and so is deleted."""
+def _reset_placement(identity: NodeIdentity, saved: Mapping[bytes, bytes], *, has_files: bool) -> Documents:
+    """Return the changes that clear the saved records. A peer's record cannot be rewritten, and so is deleted."""
     records = NodeRecords(identity.id, identity)
     records.load(saved)
     if has_files and len(records.node_infos()) > 1:
         return {}  # `join` refuses such a node, unless it returns to its own pool after a missed rotation
     changes: Documents = {
-        RECORD + node: None for node in records.known() if FILE_GROUPS in records.features_of(node).active
+        RECORD + node: None for node in records.known() if records.features_of(node).active & _PLACEMENT_FEATURES
     }
     own_name = RECORD + identity.id
     if own_name in changes and (own := trust(saved[own_name])).record is not None:
-        features = own.record.features._replace(active=own.record.features.active - {FILE_GROUPS})
-        changes[own_name] = sign(identity, own.number + 1, replace(own.record, features=features)).envelope
+        features = own.record.features._replace(active=own.record.features.active - _PLACEMENT_FEATURES)
+        record = replace(own.record, features=features, planner_choice=NO_CHOICE)
+        changes[own_name] = sign(identity, own.number + 1, record).envelope
     return changes

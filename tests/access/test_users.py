@@ -32,7 +32,7 @@ async def test_bad_users_are_refused_and_nothing_is_changed(house):
     ]:  # fmt: skip
         with pytest.raises(RalnodeError, match=reason):
             await house.run("user_add", **good | change)
-    assert house.node.engine.version_vector() == before and not house.node.engine.active_features
+    assert house.node.engine.version_vector() == before and "users" not in house.node.engine.active_features
     await house.run("user_add", **good)
     with pytest.raises(RalnodeError, match="already"):
         await house.run("user_add", **good | {"name": "TEEN"})

@@ -79,7 +79,7 @@ async def test_a_laptop_stores_more_than_it_has_room_for_and_is_never_one_of_the
 async def test_the_pool_knows_of_a_large_file_as_soon_as_the_laptop_has_acknowledged_it(tmp_path):
     home = Home(tmp_path)
     async with machine(home, "nas") as nas, joined_laptop(home, nas) as laptop:
-        await until(lambda: laptop.engine.active_features and laptop.writes.pusher.ready_peers())
+        await until(lambda: "laptops" in laptop.engine.active_features and laptop.writes.pusher.ready_peers())
         laptop.writes.pusher.wait_seconds = 60
         await add(laptop, tmp_path / "scan", 3_000_000)
         assert nas.engine.version_vector() == laptop.engine.version_vector()

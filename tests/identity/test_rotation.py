@@ -11,7 +11,7 @@ from waits import until
 from ralnode.api import Address
 from ralnode.identity import rotation
 from ralnode.identity.data_dir import DataDir
-from ralnode.identity.identity import SECRET_FILE, next_secret
+from ralnode.identity.identity import SECRET_FILE, next_secret, open_identity
 from ralnode.identity.secret_file import read_secret
 
 
@@ -27,10 +27,11 @@ def node(tmp_path, monkeypatch):
 
     peer = SimpleNamespace(id=b"peer", addresses=[Address("peer.invalid", 1)])
     engine = SimpleNamespace(me=SimpleNamespace(id=b"me"), nodes=lambda: [peer])
+    identity = open_identity(tmp_path, b"o" * 32)
     with DataDir(tmp_path) as data, monkeypatch.context() as patch:
         patch.setattr(os, "fsync", sync)
         patch.setattr(rotation, "STOP_DELAY_SECONDS", 0)
-        node.rotation = rotation.Rotation(SimpleNamespace(cluster_secret=b"o" * 32), data, engine, node.reopened.set)
+        node.rotation = rotation.Rotation(identity, data, engine, node.reopened.set)
         yield node
         node.disk_answers.set()
 

@@ -102,7 +102,7 @@ async def test_bad_keys_and_those_of_unknown_machines_get_no_hash(tmp_path):
                 await house.run("smb_register", public_key=key)
         with pytest.raises(RalnodeError):
             await house.node.api.command("smb_register", {"public_key": PUBLIC_KEY})
-        assert not house.node.engine.active_features
+        assert house.node.engine.active_features == {"file groups"}
         await house.node.api.change_pool_settings(
             KEYS_OWNER, {house.node.identity.id.hex(): "zz", "ab" * 32: PUBLIC_KEY}
         )

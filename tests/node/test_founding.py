@@ -1,0 +1,100 @@
+"""A new pool uses file groups at once, and no machine brings them into an older pool."""
+
+import os
+
+import pytest
+from home_nodes import Home, add, know_each_other
+from waits import until
+
+from ralnode.api import ConfigError
+from ralnode.control.commands.mutations import join_code
+from ralnode.engine.cluster.features import FILE_GROUPS, LARGE_FACTS
+from ralnode.identity.identity import SECRET_FILE
+from ralnode.identity.join_code import JoinCode
+from ralnode.node import assembly
+from ralnode.node.join_command import store
+
+
+def has_groups(node):
+    return FILE_GROUPS in node.engine.active_features
+
+
+@pytest.fixture
+async def old(tmp_path):
+    """A running node of a pool that has never activated groups."""
+    home = Home(tmp_path)
+    home.code = JoinCode(os.urandom(32)).encode()
+    async with home.node("old") as node:
+        yield node
+
+
+async def test_a_new_pool_plans_with_groups_on_every_machine(tmp_path):
+    home = Home(tmp_path)
+    async with home.node("first") as first, home.node("second") as second:
+        assert has_groups(first)
+        await until(lambda: know_each_other(first, second) and second.engine.active_plan.demand.has_groups)
+
+
+async def test_a_first_start_that_fails_still_founds_a_new_pool(tmp_path, monkeypatch):
+    def fail(_node):
+        raise ConfigError("a wrong setting")
+
+    with monkeypatch.context() as patch, pytest.raises(ConfigError):
+        patch.setattr(assembly, "build_plugins", fail)
+        await Home(tmp_path).node("first").__aenter__()
+    async with Home(tmp_path).node("first") as first:
+        assert has_groups(first)
+
+
+async def test_empty_machines_that_were_given_a_secret_do_not_take_their_pool_for_new(tmp_path, old):
+    """The pool's older machines may be switched off. A new disk gets its secret in the same way."""
+    store(tmp_path / "disk", JoinCode.decode(join_code(old)))
+    async with Home(tmp_path).node("disk") as disk:
+        await until(lambda: know_each_other(old, disk))
+        assert not has_groups(old) and not has_groups(disk)
+
+
+@pytest.mark.parametrize("way", ["join", "join --again", "settings", "copied secret", "lost node.json"])
+async def test_a_machine_that_ran_as_its_own_pool_joins_without_groups(tmp_path, old, way):
+    async with Home(tmp_path).node("fresh") as fresh:
+        assert has_groups(fresh)
+        await fresh.admin.require_feature(LARGE_FACTS, "a test")
+        await fresh.admin.choose_planner("random")
+        await add(fresh, tmp_path / "file", 100)
+    home, folder, code = Home(tmp_path), tmp_path / "fresh", JoinCode.decode(join_code(old))
+    if way in ("join", "settings", "lost node.json"):
+        (folder / SECRET_FILE).unlink()
+    if way == "lost node.json":
+        (folder / "node.json").unlink()
+    if way == "settings":
+        home.code = code.encode()
+    elif way == "copied secret":
+        (folder / SECRET_FILE).write_bytes(code.secret)
+    else:
+        store(folder, code, again=way == "join --again")
+    async with home.node("fresh") as fresh:
+        await fresh.admin.hint(code.addresses)
+        await until(lambda: "file" in old.engine.content_set.entries)
+        assert fresh.engine.active_features == old.engine.active_features == {LARGE_FACTS}
+        assert not old.engine.planner_choice.name
+    async with home.node("fresh") as fresh:
+        assert not has_groups(fresh)
+
+
+@pytest.mark.parametrize("name", ["fresh", "disk"])
+async def test_the_record_of_a_former_peer_brings_no_groups_along(tmp_path, old, name):
+    home = Home(tmp_path)
+    async with home.node("fresh") as fresh, home.node("disk") as disk:
+        await until(lambda: FILE_GROUPS in fresh.engine.features_of(disk.engine.me.id).active)
+    store(tmp_path / name, JoinCode.decode(join_code(old)), again=True)
+    for _ in range(2):
+        async with Home(tmp_path).node(name) as joined:
+            await until(lambda: len(joined.engine.live()) == 2)
+            assert not has_groups(old) and not has_groups(joined)
+
+
+async def test_a_rotation_keeps_the_groups_of_a_lone_machine(tmp_path):
+    async with Home(tmp_path).node("first") as first:
+        secret = await first.rotation.begin([], None)
+    async with Home(tmp_path).node("first") as first:
+        assert first.identity.cluster_secret == secret and has_groups(first)
