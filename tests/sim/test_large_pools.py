@@ -6,7 +6,8 @@ from random import Random
 import pytest
 from tables import shrink_limits
 
-from ralnode.engine.cluster.features import PATH_POLICY
+from ralnode.engine.cluster.features import FILE_GROUPS, PATH_POLICY
+from ralnode.engine.events import FeatureActivated
 from ralnode.testing.chaos_schedule import ChaosSchedule
 from ralnode.testing.simulation import cluster
 
@@ -21,6 +22,8 @@ def _low_limits(monkeypatch):
 def test_after_mixed_accidents_all_is_well(seed, parts):
     c = cluster(seed, 2 + seed % 3, parts)
     c.add_source("n0", 60)
+    if seed % 2:
+        c["n0"].send_event(FeatureActivated(FILE_GROUPS))
     ChaosSchedule(c, Random(seed)).play(20)
     c.settle()
 

@@ -16,6 +16,8 @@ from random import Random, SystemRandom
 import pytest
 
 from ralnode import __version__
+from ralnode.engine.cluster.features import FILE_GROUPS
+from ralnode.engine.events import FeatureActivated
 from ralnode.testing.chaos_schedule import ChaosSchedule
 from ralnode.testing.simulation import cluster
 from ralnode.testing.world import Parts
@@ -53,10 +55,12 @@ def fresh_seed(position: int, is_drawn: bool) -> int:
     return rng.randrange(100_000, 1_000_000_000)
 
 
-def play(seed: int, parts: Parts) -> None:
-    """Up to twelve nodes, twenty acts, then all must be well."""
+def play(seed: int, parts: Parts, *, may_group: bool = True) -> None:
+    """Up to twelve nodes, twenty acts, then all must be well. The pool of an odd seed uses file groups."""
     rng = Random(f"{seed}/play")
     c = cluster(seed, rng.choice(SIZES), parts)
+    if may_group and seed % 2:
+        c["n0"].send_event(FeatureActivated(FILE_GROUPS))
     faults = ChaosSchedule(c, rng)
     try:
         faults.play(ACTS)
@@ -76,6 +80,8 @@ def play(seed: int, parts: Parts) -> None:
 @pytest.mark.parametrize("seed", regressions())
 def test_seeds_that_failed_once_hold(seed: int, parts: Parts) -> None:
     play(seed, parts)
+    if seed % 2:  # it may have failed without groups
+        play(seed, parts, may_group=False)
 
 
 @pytest.mark.slow

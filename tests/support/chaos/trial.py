@@ -19,6 +19,7 @@ from pathlib import Path
 from random import Random
 
 import private_network
+from waits import wait_for
 
 from chaos import damage, pushes
 from chaos.auditor import Auditor, Complaint
@@ -98,9 +99,16 @@ class Trial:
             self.play(plan["count"], plan["only"])
         self.finish()
 
+    def _activate_groups(self):
+        """Give the pool file groups, as every new pool has. A preset secret makes it look like an upgraded one."""
+        if not any(node.is_old for node in self.nodes):
+            wait_for(lambda: self.nodes[0].client.command("plan_regroup"))
+            wait_for(lambda: all(node.client.command("plan_view")["has_groups"] for node in self.nodes))
+
     def start(self):
         for node in self.nodes:
             node.launch()
+        self._activate_groups()
         self._settle()
         self._workload = Workload(self, self._seed)
         while sum(change.is_acknowledged for change in self.ledger.changes()) < _FIRST_FILES:

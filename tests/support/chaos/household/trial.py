@@ -229,6 +229,7 @@ class Household(Trial):
         for node in self.nodes:
             node.launch()
         self._until(self.are_all_on, "the machines do not find each other")
+        self._activate_groups()
         self._resources.watch("the node on attic", self.attic.process)
         for mount in self._mounts:
             self._resources.watch(f"the mount on {mount.node.name}", mount.start().process)
