@@ -136,10 +136,6 @@ class PoolView:
         return self._state.node_records.planner_choice
 
     @property
-    def chosen_planner(self) -> str:
-        return self.planner_choice.name
-
-    @property
     def active_features(self) -> frozenset[str]:
         """The features that the cluster has activated."""
         return self._state.node_records.features.active

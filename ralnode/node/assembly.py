@@ -413,9 +413,9 @@ async def _start_engine(node: Node, names: NamespaceStore, repairs: Sequence[str
                 return replace(names.outline(), sources=tuple(sources)), False
         return names.outline(), True
 
-    saved = await node.storage.load_state(b"catalogue/")
+    stored = await node.storage.load_state(b"catalogue/")
     initial, is_loading = await asyncio.to_thread(read_initial_names)
-    saved = await founding.leave_former_pool(node, saved, has_files=bool(initial.entries))
+    saved = await founding.leave_former_pool(node, stored, has_files=bool(initial.entries))
     effects = node.engine.start(saved, initial, node.storage.usage(), clock(), is_loading=is_loading)
     if not node.engine.planner_choice.name:  # only now is it certain that a table for an unknown planner is a typo
         check_tables(node.plugins, node.config)
