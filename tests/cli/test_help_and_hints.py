@@ -16,6 +16,7 @@ COMMAND = CommandPlugin("Of the plugin.", "ralnode_sections:run", "Gardening")
 @hookimpl
 def register_commands(app):
     app.command("smart", rich_help_panel=SAFETY)(run)
+    app.command("tapes", rich_help_panel=SAFETY)(run)
     app.command("hello")(run)
 """
 
@@ -67,11 +68,11 @@ def test_a_terminal_shows_the_same_sections(capsys, monkeypatch):
 
 def test_a_plugin_chooses_the_section_of_its_commands(plugin, capsys):
     found = sections(capsys)
-    assert found["Keeping files safe"][-1] == "smart" and found["Added by plugins"] == ["hello"]
+    assert found["Keeping files safe"][-1] == "tapes" and found["Added by plugins"] == ["hello"]
     assert set(found["Gardening"]) == {"user", "storage", "clock"}
 
 
-@pytest.mark.parametrize("word", ["user", "storage", "clock"])
+@pytest.mark.parametrize("word", ["user", "storage", "clock", "smart"])
 def test_a_plugin_keeps_a_word_that_it_could_declare_in_0_2(plugin, capsys, word):
     assert main([word]) == 0
     assert capsys.readouterr() == ("theirs\n", "")
