@@ -22,6 +22,7 @@ from ralnode.internal.extension import Importer, NodeAccess, NodeExtension
 BUNDLED_COMMANDS: Final = {
     "left_out": "watch",
     "offsite": "offsite",
+    "offsite-restore": "offsite",
     "offsite.household": "offsite",
     "offsite.setup": "offsite",
     "offsite.user": "offsite",
@@ -46,6 +47,7 @@ BUNDLED_ROUTES: Final = {
     "export": "import",
     "backup": "backup",
     "folders": "watch",
+    "offsite": "offsite",
     "mount": "mount",
 }
 """The extension of each bundled route of the control socket, by the segment of its path that follows `/v1/`."""
