@@ -98,3 +98,15 @@ async def test_a_rotation_keeps_the_groups_of_a_lone_machine(tmp_path):
         secret = await first.rotation.begin([], None)
     async with Home(tmp_path).node("first") as first:
         assert first.identity.cluster_secret == secret and has_groups(first)
+
+
+async def test_a_machine_that_the_pool_finds_first_is_not_told_to_upgrade(tmp_path):
+    """The first message has no records, so the new machine does not know the pool's features yet."""
+    home = Home(tmp_path)
+    async with home.node("first") as first:
+        await add(first, tmp_path / "file", 100)
+        home.code = JoinCode(first.identity.cluster_secret).encode()
+        async with home.node("second") as second:
+            await first.admin.hint(second.engine.me.addresses)
+            await until(lambda: "file" in second.engine.content_set.entries)
+            assert not [line.text for line in second.engine.events if "Upgrade ralnode" in line.text]

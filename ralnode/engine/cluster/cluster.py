@@ -324,8 +324,16 @@ class Cluster:
         if self._state.me.laptop:  # the peer may have its changes now
             self._state.record_schedule.record_soon(now, 1.0)
         effects += self._activate_laptops(result.body, now)
-        effects += [] if self._is_activating_laptops(peer, result.body) else self._pull(peer)
+        effects += (
+            []
+            if self._awaits_first_record(peer, result.body) or self._is_activating_laptops(peer, result.body)
+            else self._pull(peer)
+        )
         return effects + self._clock_compared(peer, result.body, now)
+
+    def _awaits_first_record(self, peer: NodeId, body: SyncBody) -> bool:
+        """Tell whether a new peer's record comes with its next message. An earlier pull could lack the pool's features."""
+        return not self._state.node_records.version(peer) and not body.records and peer in body.digest
 
     def _activate_laptops(self, body: SyncBody, now: Instant) -> list[Effect]:
         """Activate the feature for a laptop that has sent this message, if all members support it.
