@@ -41,11 +41,11 @@ def open_or_found(data: DataDir, secret: bytes | None) -> NodeIdentity:
     return identity
 
 
-async def leave_former_pool(node: Node, saved: Mapping[bytes, bytes], *, has_files: bool) -> Mapping[bytes, bytes]:
+async def leave_former_pool(node: Node, saved: Mapping[bytes, bytes], *, has_files: bool) -> dict[bytes, bytes]:
     """Return the saved state without an activation that was made under another secret, and save it so."""
     fingerprint = node.identity.pool_fingerprint
     if fingerprint in node.data.pool_fingerprints():
-        return saved
+        return dict(saved)
     if changes := _reset_placement(node.identity, saved, has_files=has_files):
         await node.storage.save_state(changes)
     await _declare_pool(node)
