@@ -54,7 +54,7 @@ PAGE = (
     (EVERYBODY, "POST", "/sign-out"),
 )
 PAGE_ACTIONS = dict.fromkeys(["remove", "undelete", "move"], WRITERS) | dict.fromkeys(
-    ["empty", "set", "capacity", "drain", "undrain", "stop", "restart", "forget", "share", "scrub"], ADMINS
+    ["empty", "set", "capacity", "drain", "undrain", "stop", "restart", "forget", "share", "scrub", "planner"], ADMINS
 )
 
 WEBDAV = {"GET": "read", "HEAD": "read", "PROPFIND": "read"} | dict.fromkeys(
