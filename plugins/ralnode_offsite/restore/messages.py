@@ -8,7 +8,7 @@ from typing import Final
 
 from ralnode.internal.posix_attributes import Attributes
 
-COMMAND: Final = "offsite-restore"
+COMMAND: Final = "offsite.restore"
 """The control command that takes `RestoreParams`, and answers with `RestoreState`."""
 ROUTE: Final = "/v1/offsite/restore"
 """The route whose body is an `Offer` as one line of JSON, and then any content. It answers with an `Outcome` a line."""

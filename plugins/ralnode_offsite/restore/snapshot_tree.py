@@ -8,9 +8,10 @@ import os
 import re
 import stat
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import cached_property, lru_cache
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from ralnode.api import LocalError, NotFoundError
 from ralnode.api.filenames import escape_name, escape_target, unescape_path
@@ -22,6 +23,7 @@ from ralnode_offsite.restore.messages import SavedItem
 from ralnode_offsite.restore.progress import say
 from ralnode_offsite.restore.repository import SavedSnapshot
 
+T = TypeVar("T")
 _GO_STICKY: Final = 1 << 20
 """The sticky bit in the modes that restic prints."""
 
@@ -43,9 +45,13 @@ class SnapshotTree:
 
     def read(self, path: str) -> Iterator[bytes]:
         """Yield the content of a regular file. Raises OSError."""
-        with os.fdopen(os.open(self._local(path), os.O_RDONLY | os.O_NOFOLLOW), "rb", buffering=0) as file:
-            while piece := file.read(MIB):
+        descriptor = os.open(self._local(path), os.O_RDONLY | os.O_NOFOLLOW)
+        try:
+            while piece := os.read(descriptor, MIB):
                 yield piece
+        finally:
+            with suppress(OSError):  # restic may have ended
+                os.close(descriptor)
 
     def find(self, path: str) -> list[SavedItem]:
         """Return the folders above a path, and its own item. No link is followed. Raises RalnodeError."""
@@ -59,7 +65,7 @@ class SnapshotTree:
             if path in self._records or (found and not found[-1].attributes.is_folder):
                 raise missing
             try:
-                found.append(self._describe("/".join(names[:depth])))
+                found.append(_uninterrupted(self._describe, "/".join(names[:depth])))
             except FileNotFoundError:
                 raise missing from None
             except OSError as error:
@@ -75,7 +81,7 @@ class SnapshotTree:
 
     def _below(self, folder: str, on_error: Callable[[str, OSError], None]) -> Iterator[SavedItem]:
         try:
-            names = sorted(map(escape_name, os.listdir(self._local(folder))))  # noqa: PTH208 - the names are bytes
+            names = _uninterrupted(self._list, folder)
         except OSError as error:
             on_error(folder or "/", error)
             return
@@ -83,13 +89,16 @@ class SnapshotTree:
             if path in self._records:
                 continue
             try:
-                item = self._describe(path)
+                item = _uninterrupted(self._describe, path)
             except OSError as error:
                 on_error(path, error)
                 continue
             yield item
             if item.attributes.is_folder:
                 yield from self._below(path, on_error)
+
+    def _list(self, folder: str) -> list[str]:
+        return sorted(map(escape_name, os.listdir(self._local(folder))))  # noqa: PTH208 - the names are bytes
 
     def _local(self, path: str) -> bytes:
         return self._top + b"/" + unescape_path(path)
@@ -131,6 +140,13 @@ class SnapshotTree:
         for name in unescape_path(path).split(b"/"):
             node = _list_tree(node["subtree"])[name]
         return int(node.get("device", 0))
+
+
+def _uninterrupted(ask: Callable[[str], T], path: str) -> T:
+    """Repeat a request that restic has dropped because of a signal, as after Ctrl-Z. Python does so only for reads."""
+    while True:
+        with suppress(InterruptedError):
+            return ask(path)
 
 
 def _read_xattrs(local: bytes) -> dict[str, str]:

@@ -156,6 +156,7 @@ def test_an_interrupted_restore_leaves_only_whole_files_and_resumes_its_own_snap
         def has_stored_some():
             """Let the command run only while this process does, so that it cannot finish unseen."""
             command.send_signal(signal.SIGCONT)
+            assert command.poll() is None, command.stderr.read()
             found = file_count(new)
             command.send_signal(signal.SIGSTOP)
             return found
@@ -229,11 +230,10 @@ def test_bad_input_is_explained_and_begins_no_restore(repository, new):
 def test_a_full_pool_stops_the_restore_until_it_has_more_room(repository, new):
     files = {str(number): os.urandom(8_000_000) for number in range(16)}
     repository.save({f"films/{name}": content for name, content in files.items()})
-    new.run("capacity", "80MB", "--yes")
+    new.run("capacity", "80MB")
     done = repository.attempt(new)
     assert done.returncode == 74 and "needs more room" in done.stderr and is_unfinished(new)
-    print(done.stderr)
-    new.run("capacity", "160MB", "--yes")
+    new.run("capacity", "160MB")
     assert repository.restore(new)["present_count"]
     assert new.read("films") == files
 
@@ -258,7 +258,8 @@ def test_a_damaged_file_is_named_and_the_others_are_restored(repository, new):
 def test_a_snapshot_of_an_earlier_release_is_restored(repository, pool, new, commit):
     if commit == V0_2 and not shutil.which("rclone"):
         pytest.skip("0.2.0 needs rclone")
-    old, source = pool.machine("old").start(release(commit)), write_tree(repository.folder / "home", ODD)
+    old = pool.machine("old", gateway="webdav").start(release(commit))
+    source = write_tree(repository.folder / "home", ODD)
     (source / "nothing in it").mkdir()
     os.utime(source / "big.jpg", (1_500_000_000, 1_500_000_000))
     old.run("add", source, "--hidden", "--copies", "1")
@@ -294,3 +295,19 @@ def test_users_come_only_with_consent_with_the_whole_pool_and_from_the_newest_sn
     assert users() == []
     repository.restore(new, "--merge", "--snapshot", earlier, "--yes")
     assert users() == ["ann"]
+
+
+@pytest.mark.release
+def test_files_with_one_copy_fill_a_pool_whose_restoring_machine_is_smaller_than_they_are(repository, pool):
+    files = {"long": os.urandom(90_000_000), **{str(number): os.urandom(6_000_000) for number in range(10)}}
+    old = pool.machine("old", joins=False).start()
+    old.add("films", files, "--copies", "1")
+    repository.copy(old)
+    old.kill()
+    small, large = pool.machine("small").start(), pool.machine("large").start()
+    small.run("capacity", "80MB")
+    large.run("capacity", "150MB")
+    wait_for(lambda: sum(node["capacity_bytes"] for node in small.status()["nodes"]) == 230_000_000)
+    repository.restore(small, "--yes")
+    pool.settle(1)
+    assert large.read("films") == files
