@@ -22,7 +22,7 @@ from ralnode.internal.extension import Importer, NodeAccess, NodeExtension
 BUNDLED_COMMANDS: Final = {
     "left_out": "watch",
     "offsite": "offsite",
-    "offsite-restore": "offsite",
+    "offsite.restore": "offsite",
     "offsite.household": "offsite",
     "offsite.setup": "offsite",
     "offsite.user": "offsite",
