@@ -10,6 +10,7 @@ import pytest
 from ralnode.api import Planner
 from ralnode.cli.main import main
 from ralnode.testing.planner_contract import PlannerContract
+from ralnode.testing.planner_views import grouped, make_blocks, make_view
 
 ROOT = Path(__file__).parents[1]
 README = (ROOT / "README.md").read_text()
@@ -32,6 +33,21 @@ class TestThePlannerOfTheGuide(PlannerContract):
         exec(compile(planner_code(), "ralnode_mirror.py", "exec"), names)
         provider = names["provide_planner"]()
         return provider.build(None, provider.options())  # type: ignore[no-any-return]
+
+
+class TestThePlannerOfTheGuideWithGroups(TestThePlannerOfTheGuide):
+    def build(self) -> Planner:
+        text = (ROOT / "ralnode/docs/guide/planner.md").read_text()
+        (method,) = re.findall(r"## Keep files together.*?```python\n(.*?)```", text, re.DOTALL)
+        names: dict[str, Any] = {"__name__": "ralnode_mirror"}
+        exec(f"{planner_code()}\nclass WithGroups(MirrorPlanner):\n{method}", names)
+        return names["WithGroups"]()  # type: ignore[no-any-return]
+
+    def test_a_small_machine_divides_at_most_one_file(self) -> None:
+        blocks = grouped(make_blocks(1, 400), 20)
+        are_kept = self.build().plan(make_view([1, 1], blocks, room=1.0)).mine > 0
+        assert are_kept.sum() == 200
+        assert len(set(blocks.groups[are_kept]) & set(blocks.groups[~are_kept])) <= 1
 
 
 @pytest.mark.parametrize(("disks", "storable"), re.findall(r"^\| (\d.*?B) \| ([\d.]+) TB \|$", README, re.MULTILINE))
