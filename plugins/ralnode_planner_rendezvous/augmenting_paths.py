@@ -96,7 +96,8 @@ class Exchange:
                 return self._movable(self._has[move.source], move.source, move.target)
             self.work_left -= len(groups)
             waiting = left_over[self._owners[copy, left_over] == NOBODY]
-            return waiting[~self._has[self._hosts == self._hosts[move.target]].any(axis=0)[waiting]]
+            is_on_host = self._has[self._hosts == self._hosts[move.target]].any(axis=0)
+            return waiting.compress(~is_on_host[waiting])
 
         carried_bytes = min(self._weights[candidates(move)].sum() for move in chain)
         for move in reversed(chain):
