@@ -95,7 +95,7 @@ class Exchange:
             if move.source != NOBODY:
                 return self._movable(self._has[move.source], move.source, move.target)
             self.work_left -= len(groups)
-            waiting = left_over[self._owners[copy, left_over] == NOBODY]
+            waiting: Positions = left_over[self._owners[copy, left_over] == NOBODY]
             is_on_host = self._has[self._hosts == self._hosts[move.target]].any(axis=0)
             return waiting.compress(~is_on_host[waiting])
 
