@@ -25,9 +25,11 @@ class ArrivingFile:
     def __init__(self) -> None:
         self.group = SCATTERED
         self.leaf_count = 0
+        self.size_bytes = 0
         self._anchor = NO_KEYS
 
     def add(self, blocks: Sequence[Block]) -> None:
+        self.size_bytes += sum(len(block.data) for block in blocks)
         if leaves := [block.key for block in blocks if is_leaf(block)]:
             keys = np.concatenate([self._anchor, cids.short_keys(leaves)])
             self._anchor = anchor_of(keys)
@@ -78,6 +80,7 @@ class GroupGuess:
         return found
 
 
-def guessed_groups(keys: Keys, files: Sequence[ArrivingFile | None]) -> Groups:
-    """Return the likely group of each block, given the result of `GroupGuess.add`."""
-    return groups_of_blocks(keys, np.array([file.group if file else SCATTERED for file in files], np.uint16))
+def guessed_groups(keys: Keys, files: Sequence[ArrivingFile | None], grouped_bytes_max: int) -> Groups:
+    """Return the likely group of each block, given the result of `GroupGuess.add`. Larger files count as scattered."""
+    of_files = [file.group if file and file.size_bytes <= grouped_bytes_max else SCATTERED for file in files]
+    return groups_of_blocks(keys, np.array(of_files, np.uint16))

@@ -309,7 +309,7 @@ class WriteTransaction:
         self._writer = self._writer or self._open_writer()
         await self._writer.add(blocks, stored)
         if not self.is_spilling:
-            groups = guessed_groups(keys, files)
+            groups = guessed_groups(keys, files, self._writes.pusher.targets.grouped_bytes_max)
             if self.destination.policy.sync:
                 self.group_guess.note_preloaded(keys, groups)
             await self._preloader.add(blocks, groups)

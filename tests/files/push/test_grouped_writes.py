@@ -21,6 +21,7 @@ from ralnode.engine.blockmap.groups import anchor_of, group_of_file
 from ralnode.files.push import pusher, recipients, targets
 from ralnode.files.write.group_guess import GroupGuess
 from ralnode.namespace.write.add_rules import AddTarget
+from ralnode_planner_rendezvous.groups import HEAVY_PARTS
 
 
 @pytest.fixture
@@ -89,6 +90,27 @@ async def test_the_parts_of_an_upload_share_a_guess_and_sync_sends_no_block_twic
     for number in range(4):
         await upload_in_parts(writer, f"safe/wrong {number}", leaves_with_anchor_first(3)[::-1])
     assert sum(sent for _, sent in writer.transport.traffic().values()) < (8 + 4 * 3 + 1) * MIB
+
+
+async def test_a_file_that_is_too_large_for_one_group_is_pushed_to_the_owners_of_each_block(nodes):
+    writer, *peers = nodes
+    grouped_count = sum(node.room_bytes for node in writer.engine.active_plan.view.nodes) // HEAVY_PARTS // MIB
+    await upload_in_parts(writer, "safe/film", blocks := leaves_with_anchor_first(grouped_count + 12))
+    rest, table = blocks[grouped_count + 1 :], writer.engine.table
+    await until(lambda: table.has(keys_of(rest)).all() and table.is_planned)
+    for block, owners in zip(rest, writer.engine.holders_of(keys_of(rest)), strict=True):
+        (holder,) = await nodes_with_copies(peers, [block.key])
+        assert holder.identity.id in [peer.id for peer in owners]
+
+
+async def test_a_version_with_another_group_claims_its_old_blocks_where_they_are(nodes):
+    blocks = leaves_with_anchor_first(8)
+    await upload_in_parts(nodes[0], "safe/film", blocks)
+    await check_on_one_owner(nodes, "safe/film")
+    keys, rank = [block.key for block in blocks], nodes[0].pusher.rank
+    (holder,) = await nodes_with_copies(nodes[1:], keys)
+    orders = await rank(keys, np.arange(8, dtype=np.uint16), targets.Placement(2), prefers_near=False)
+    assert {order[0] for order in orders} == {holder.identity.id}
 
 
 async def spill(node, blocks, guess, file_ends=()):
