@@ -9,7 +9,7 @@ from waits import wait_for
 
 from ralnode.api.limits import MIB
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.release, pytest.mark.timeout(900)]
 
 
 def has_groups(machine):
