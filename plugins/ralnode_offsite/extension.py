@@ -40,7 +40,7 @@ class OffsiteParams:
     within_seconds: int = _WITHIN_SECONDS
     """The greatest allowed age of the copy, for `expect`."""
     began_unix_ms: int = 0
-    """The start of the run by this node's clock, for `succeed` and for the `begin` that it repeats before its tag."""
+    """The start of the run by this node's clock, with which `begin` and `succeed` detect an overlapping restore."""
     failure: str = ""
     """The reason for the failure, for `fail`."""
 

@@ -122,8 +122,8 @@ def _host(target: SavedTarget) -> str:
 
 
 def restore_access(client: NodeClient, configuration: Configuration, *, overwrite: bool = False) -> AccessReport:
-    """Bring back the users, keys and notifications. Pass the newest complete snapshot's record, so that no removed
-    user returns. Raises RalnodeError if the node fails.
+    """Bring back the users, keys and notifications. Pass the newest complete snapshot's record, since an older one
+    may have users who were removed since. Raises RalnodeError if the node fails.
     """
     saved, report = configuration.household, AccessReport()
     if saved is None:

@@ -84,7 +84,7 @@ def _number_and_rest(value: str) -> tuple[int, str]:
 
 def with_offsite(status: ClusterStatus, copy: OffsiteStatus | None) -> ClusterStatus:
     """Return the status with the off-site record. An overdue copy or an unfinished restore adds a problem to this node,
-    and makes the health at least AT_RISK. A laptop that is away has old news, so it reports neither.
+    and makes the health at least AT_RISK. A laptop that is away reports neither, since its record may be stale.
     """
     status = replace(status, offsite=copy)
     if copy is None or status.is_away:

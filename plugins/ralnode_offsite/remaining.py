@@ -14,7 +14,7 @@ from ralnode_offsite.configuration import Configuration, Household, LocalSetup, 
 _DEFAULT_PLANNER: Final = "rendezvous"
 _START_TIMER: Final = "systemctl enable --now ralnode-offsite.timer"
 _WITHOUT_RECORD: Final = (
-    "The snapshot records no users, keys, links or notifications, as those of 0.3.0 and earlier do not. Add them again.",
+    "The snapshot records no users, keys, links or notifications, because it predates 0.4.0. Add them again.",
     "On each machine, set up its shares, watched folders and mounts again.",
     f"On one machine, resume the off-site copy: {_START_TIMER}",
 )

@@ -88,7 +88,7 @@ class Exchange:
 
     def _repeat(self, chain: list[Move], left_over: Positions, copy: int, groups: Keys) -> None:
         """Send as many further blocks along a chain as it can carry. Groups are left over as a whole, and a search for
-        each of their blocks would use up the work.
+        each of their blocks would exhaust `work_left`.
         """
 
         def candidates(move: Move) -> Positions:

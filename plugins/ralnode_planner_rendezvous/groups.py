@@ -26,7 +26,7 @@ Sums: TypeAlias = npt.NDArray[np.int64]
 GROUP_KEYS: Final = mixed(np.arange(1, GROUP_COUNT + 1, dtype=np.uint64))
 """The key that is hashed for each group."""
 HEAVY_PARTS: Final = 32
-"""A group is heavy above this part of the pool's room. Kept together, it would fill some nodes while others are empty."""
+"""A group is heavy if it exceeds the pool's room divided by this. Kept together, it would fill the nodes unevenly."""
 
 
 def heavy_groups(group_bytes: Sums, nodes: Nodes) -> tuple[int, ...]:

@@ -25,7 +25,8 @@ class RendezvousPlanner:
     distinct zones where possible. If the blocks have groups, it keeps each group on the same nodes.
 
     The plan is exact to the byte if there is room to spare, or if there are few blocks: 65,536 with groups, and about a
-    million without (fewer with more than eight nodes). More blocks are solved in bundles, or else on a sample.
+    million without (fewer with more than eight nodes). More blocks are solved in bundles if they have groups, and
+    otherwise on a sample.
     """
 
     name = NAME

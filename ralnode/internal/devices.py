@@ -27,7 +27,7 @@ class Mount:
 
     point: Path
     disks: frozenset[str]
-    """The disks' kernel names, such as `sda`. Without a block device, this is the file system's device number."""
+    """The disks' kernel names, such as `sda`. Without a block device, this names the file system or the ZFS pool."""
 
 
 def mount_of(folder: Path) -> Mount:

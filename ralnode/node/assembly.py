@@ -149,7 +149,7 @@ def _open_data_folder(node: Node, stack: AsyncExitStack) -> None:
     check_data_dir(node.config, node.environ)
     node.data = stack.enter_context(DataDir(options.data_dir, options.disk_timeout_seconds))
     code = find_join_code(options, node.environ)
-    node.identity = founding.open_or_found(node.data, code.secret if code else None)
+    node.identity = founding.open_identity_noting_new_pool(node.data, code.secret if code else None)
     DataDirRecord.of(options.data_dir, node.environ).save(node.identity.id)
     record_start(node.config, node.environ)
     wanted_bytes = node.data.wanted_capacity(options.capacity_bytes)

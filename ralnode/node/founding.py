@@ -5,8 +5,8 @@ to an old pool whose machines are switched off, so it never activates anything.
 
 A freshly installed machine often runs as its own pool before it joins another. An activation spreads with the node
 records, and would move that pool's data and turn its older machines away. node.json therefore names the secret to which
-the saved records belong, and a start with another secret removes the activation before any peer sees it. If the new
-pool uses groups, the node learns that from its first peer. The former pool's choice of planner is removed likewise.
+the saved records belong, and a start with another secret removes the activation before any peer sees it. If the
+joined pool uses groups, the node learns that from its first peer. The former pool's choice of planner is removed likewise.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 _PLACEMENT_FEATURES: Final = frozenset({FILE_GROUPS, PLANNER_CHOICE})
 
 
-def open_or_found(data: DataDir, secret: bytes | None) -> NodeIdentity:
+def open_identity_noting_new_pool(data: DataDir, secret: bytes | None) -> NodeIdentity:
     """Open the node's identity as `open_identity` does, and note in node.json if that has created a pool."""
     is_founding = secret is None and not (data.path / SECRET_FILE).exists()
     identity = open_identity(data.path, secret)
@@ -56,7 +56,7 @@ async def activate_in_new_pool(node: Node) -> None:
     """Activate file groups at the first start of a pool that this node has created."""
     if not node.data.is_new_pool(node.identity.pool_fingerprint):
         return
-    if len(node.engine.ever_met()) == 1:  # or the first start failed, and an older release has run the pool since
+    if len(node.engine.ever_met()) == 1:  # it has peers if an older release ran the pool after a failed first start
         node.core_loop.turn([FeatureActivated(FILE_GROUPS)])
         await node.saver.flush()
     await _declare_pool(node)

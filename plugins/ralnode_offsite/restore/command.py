@@ -26,7 +26,7 @@ from ralnode_offsite.restore.messages import Restore, RestoreParams
 def restore(
     ctx: typer.Context,
     repository: Annotated[
-        str | None, typer.Argument(metavar="[REPOSITORY]", help="The restic repository; else RESTIC_REPOSITORY.")
+        str | None, typer.Argument(metavar="[REPOSITORY]", help="The restic repository. Default: RESTIC_REPOSITORY.")
     ] = None,
     password_file: Annotated[
         Path | None, typer.Option(metavar="FILE", help="Read the repository's password from this file.")
@@ -37,7 +37,7 @@ def restore(
     folder: Annotated[
         str | None, typer.Option(metavar="PATH", help="Restore only this folder or file, and no users or keys.")
     ] = None,
-    merge: Annotated[bool, typer.Option("--merge", help="If the pool has files there, add the missing ones.")] = False,
+    merge: Annotated[bool, typer.Option("--merge", help="Keep the pool's files, and add the missing ones.")] = False,
     overwrite: Annotated[
         bool, typer.Option("--overwrite", help="Also replace the files, settings and users that differ.")
     ] = False,
@@ -124,7 +124,7 @@ def _format_report(report: procedure.RestoreReport) -> str:
     restored = f"{count(files.restored_count, 'file')}, {format_size(files.restored_bytes)}"
     lines = [f"Restored {restored}, from snapshot {report.snapshot}."]
     if files.present_count:
-        lines.append(f"The pool had {count(files.present_count, 'file')} already.")
+        lines.append(f"Skipped {count(files.present_count, 'file')} that the pool already had.")
     if files.kept_count:
         lines.append(f"The pool has kept its own version of {count(files.kept_count, 'item')}.")
     lines += [*report.notes, *(report.access.lines() if report.access else ())]

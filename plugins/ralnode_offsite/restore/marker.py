@@ -25,7 +25,7 @@ from ralnode_offsite.restore.messages import Restore, RestoreParams, RestoreStat
 async def offsite_restore(node: NodeAccess, params: RestoreParams) -> RestoreState:
     """Apply an action to the record of the unfinished restore, and return that record."""
     if params.action in ("check", "begin"):
-        # This feature came with the first release that knows of unfinished restores.
+        # Block checks have nothing to do with a restore. They identify 0.4.0, the first release that honours its record.
         if older := node.engine.members_without_feature(BLOCK_CHECKS):
             raise RefusedError(
                 f"a restore needs a newer ralnode on {', '.join(older)}, which could otherwise make an off-site copy "

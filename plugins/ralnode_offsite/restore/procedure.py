@@ -63,7 +63,7 @@ def restore_pool(
             transfer, access = Transfer(client, tree, restore, say), None
             settings, notes = _read_settings(tree, transfer), list[str]()
             transfer.make_folders()
-            if newest and has_access:  # before the files, which a pool without users shows to all who open its page
+            if newest and has_access:  # before the files, since a pool without users asks for no sign-in
                 access = household.restore_access(client, newest, overwrite=params.overwrites)
             if settings:
                 household.restore_fewer_copies(client, settings, folder=params.folder)

@@ -119,7 +119,7 @@ async def _store_file(node: NodeAccess, offer: Offer, source: AsyncIterator[byte
 def _put(
     batch: WriteBatch, restore: Restore, item: SavedItem, content: Content | None, others: Facts, room_bytes: int
 ) -> Outcome:
-    """Write an item's row if the restore may. `content` is None for a file whose content has not been sent."""
+    """Write an item's row unless the pool's own must stay. `content` is None for a file whose content has not been sent."""
     try:
         check_not_hidden(item.path)
         batch.check_name(item.path)

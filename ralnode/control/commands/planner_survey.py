@@ -1,4 +1,4 @@
-"""Asks every node whether it could run a planner, and words what stands in the way. planner_choice.py decides from that.
+"""Asks every node whether it could run a planner, and says what stands in the way. planner_choice.py decides from that.
 
 The nodes are asked at the time of the command, because their records have no room for a list of their plugins.
 """
@@ -34,7 +34,8 @@ class Surveyed(NamedTuple):
 @command("planner_check")
 async def planner_check(node: ControlAccess, params: PlannerParams) -> PlannerCheck:
     """Tell whether this node could run a planner, and with which version and options."""
-    node.status()  # notes a whole pool before any peer changes over, so that moving replicas are not taken for missing
+    # Building the status records that the pool has all its replicas. The moves that follow are then not taken for repairs.
+    node.status()
     planners = node.planners
     check = PlannerCheck(pin=planners.pin, pin_remedy=pin_remedy(node.config) if planners.pin else "")
     try:
@@ -47,7 +48,7 @@ async def planner_check(node: ControlAccess, params: PlannerParams) -> PlannerCh
 
 
 def pin_remedy(config: Config) -> str:
-    """Say how to remove `[use] planner`, with the very commands for a service that `ralnode install` has set up."""
+    """Say how to remove `[use] planner`, with the exact commands for a service that `ralnode install` has set up."""
     origin, path = config.provenance.get("use.planner", "setting [use] planner"), config.path
     if path is None or origin != str(path):
         return f"restart it without the {origin.replace('environment', 'variable')}"

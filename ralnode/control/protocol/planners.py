@@ -55,7 +55,7 @@ class UsePreview(ChangePreview):
     needs_force: bool = False
     """Whether the planner places fewer copies than the default."""
     is_needed: bool = True
-    """Whether the pool uses another planner so far."""
+    """Whether the choice would change the planner."""
 
 
 @dataclass(frozen=True, slots=True)

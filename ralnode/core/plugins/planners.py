@@ -23,7 +23,7 @@ from ralnode.engine.encoding.fields import text
 
 DEFAULT_PLANNER: Final = DEFAULTS["planner"][0]
 BUILD_SECONDS_MAX: Final = 10.0
-"""The longest wait for a planner to be built. That takes no time, but the planner is a plugin and may hang."""
+"""The longest wait for a planner to be built. That is normally instant, but the planner is a plugin and may hang."""
 
 
 class InstalledPlanners:

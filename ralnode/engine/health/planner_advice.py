@@ -1,4 +1,4 @@
-"""`planner_advice` words what the owner must do about nodes that cannot follow the pool's choice of planner."""
+"""`planner_advice` says what the owner must do about nodes that cannot follow the pool's choice of planner."""
 
 from __future__ import annotations
 

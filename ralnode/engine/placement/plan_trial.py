@@ -25,7 +25,7 @@ class Measures(NamedTuple):
 
     share_bytes: list[int]
     gained_bytes: list[int]
-    """The part of each share of which the plan in force does not name that node as an owner."""
+    """The part of each share that the node does not own under the plan in force."""
     placed_bytes: int
     """The size of the replicas that count: those that were asked for, on different machines."""
 
