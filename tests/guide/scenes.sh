@@ -65,10 +65,19 @@ paper=http://backup.example:8000/paper/config # the server also carries the owne
 hand_over_paper() {
     sudo tar -C / -c etc/ralnode/offsite.{env,password} usr/local/bin/pool-restic | curl -fs --data-binary @- $paper
 }
+burn() { # nothing leaves the machine any more, but its disk stays for the later chapters
+    sudo ip rule add priority 1 blackhole
+    sudo systemctl stop ralnode
+}
+undo_fire() {
+    sudo ip rule del priority 1
+    sudo systemctl reset-failed ralnode
+    sudo systemctl start ralnode
+}
 start_again_from_paper() {
     name_provider
     sudo ./ralnode install --now
-    sudo apt-get install -y restic
+    sudo apt-get install -y restic fuse3
     curl -fs $paper | sudo tar -C / -x
 }
 
