@@ -30,6 +30,8 @@ LIVE: Final = (Liveness.ALIVE, Liveness.SUSPECT)
 _COPIES: Final = "copies"
 _UNREADABLE: Final = "unreadable"
 _LOSSES: Final = "losses-"
+_COUNTED_KINDS: Final = {MOUNT_LOST: _LOSSES, DISK_PREDICTS_FAILURE: f"disk-{_LOSSES}"}
+"""The problems that stand until they are dismissed. Their keys end with the count, so that each further case is sent."""
 _OFFSITE: Final = "offsite"
 _OFFLINE: Final = "offline-"
 _UNDER_WAY: Final = (Health.UNCOPIED, Health.REPAIRING, Health.CHECKING)
@@ -167,8 +169,8 @@ def _causes(before: ClusterStatus, status: ClusterStatus) -> Iterator[tuple[str,
                 is_expected = (problem.is_transient and has_changed) or (node.liveness not in LIVE and not node.laptop)
                 detail = one_line(problem.text, _DETAIL_CHARS_MAX) if problem.kind == DISK_PREDICTS_FAILURE else ""
                 cause = Cause(text, is_expected, _STALL_FACTOR if problem.is_transient else 1, detail)
-                # A loss stands until it is dismissed, so each further one needs a key of its own.
-                suffix = f"{_LOSSES}{problem.count}" if problem.kind == MOUNT_LOST else _key(problem.kind)
+                counted = _COUNTED_KINDS.get(problem.kind)
+                suffix = f"{counted}{problem.count}" if counted else _key(problem.kind)
                 yield _problem_key(node) + suffix, cause
     health = status.stored_health
     if health is Health.UNAVAILABLE:

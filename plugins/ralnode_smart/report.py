@@ -50,9 +50,9 @@ class DiskHistory:
         return (*(self.reading.failures or ()), *grown)
 
     def with_reading(self, new: Reading, now_ms: int) -> DiskHistory:
-        """Add a reading. A part that it lacks keeps its earlier value, so that a partial answer ends no warning."""
+        """Add a reading. A partial answer ends no warning, and does not renew an earlier pass."""
         old = self.reading
-        failures = old.failures if new.failures is None else new.failures
+        failures = (old.failures or None) if new.failures is None else new.failures
         counts = old.counts | new.counts
         has_new_failure = not set(failures or ()) <= set(old.failures or ())
         has_grown = any(count > old.counts.get(name, count) for name, count in counts.items())

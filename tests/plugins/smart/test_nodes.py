@@ -48,6 +48,11 @@ async def test_another_machine_shows_the_warning_with_its_remedy_and_can_dismiss
         incidents.observe(crowded, NotifyOptions().delay_seconds)
         message = incidents.due({}).message
         assert "1 disk may fail soon" in message.title and REMEDY in message.text
+        reported = incidents.due({}).changes
+        nodes = [replace(node, problems=[replace(each, count=2) for each in node.problems]) for node in status.nodes]
+        for delays in (2, 3):
+            incidents.observe(replace(status, nodes=nodes), delays * NotifyOptions().delay_seconds)
+        assert "2 disks may fail soon" in incidents.due(reported).message.title
 
         assert await states(attic, dismiss=True) == ["dismissed"]
         await until(lambda: "may fail" not in attic.status().sentence)

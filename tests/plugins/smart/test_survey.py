@@ -6,6 +6,7 @@ from smart_machine import PROGRAM, ata, attribute, nvme
 from ralnode.internal.devices import entry_of
 from ralnode.internal.layout import DISK_HEAD
 from ralnode_smart import smartctl
+from ralnode_smart.report import DiskHistory, Reading
 
 FAILED = ("it fails its own health check",)
 
@@ -155,3 +156,9 @@ def test_a_damaged_report_is_written_anew(machine, capsys):
     (machine.layout.smart_dir / "ralnode.json").write_text("[")
     assert machine.read(ata(passed=False), 8).warnings == FAILED
     assert "counted anew" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("before", "after"), [((), None), (("failed",), ("failed",))])
+def test_a_reading_without_a_verdict_keeps_a_failure_but_renews_no_pass(before, after):
+    history = DiskHistory("sda", "", Reading(failures=before))
+    assert history.with_reading(Reading(counts={"bad sectors": 0}), 1).reading.failures == after
