@@ -25,6 +25,7 @@ import typer
 from ralnode.api import ConfigError, LocalError, UnavailableError
 from ralnode.api.files import atomic_write
 from ralnode.cli import system
+from ralnode.cli.text import clean_lines
 
 _UNREAD_FILES: Final = 3
 """restic's exit code when the snapshot lacks files."""
@@ -196,7 +197,7 @@ def _relay_stderr(reasons: list[str]) -> Iterator[int]:
             for line in lines:
                 reasons[:] = [reason for phrase, reason in _REASONS.items() if phrase in line.lower()][:1] or reasons
                 with suppress(OSError):
-                    os.write(sys.stderr.fileno(), line)
+                    os.write(sys.stderr.fileno(), _as_text(line))
 
     thread = threading.Thread(target=pass_on, name="restic's errors", daemon=True)
     thread.start()
@@ -205,6 +206,14 @@ def _relay_stderr(reasons: list[str]) -> Iterator[int]:
     finally:
         os.close(sink)
         thread.join(_STDERR_DRAIN_SECONDS)
+
+
+def _as_text(line: bytes) -> bytes:
+    """Return a line of restic's errors for people. restic 0.18 prints its last error as JSON."""
+    match _parse_objects(line):
+        case [{"message_type": "exit_error", "message": str(message)}]:
+            return f"{clean_lines(message)}\n".encode(errors="replace")
+    return line
 
 
 def _parse_objects(line: bytes) -> list[dict[str, Any]]:

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
 
-from ralnode.api import RefusedError, UsageError
+from ralnode.api import ChangedError, RefusedError, UsageError
 from ralnode.core.clock import clock
 from ralnode.engine.cluster.features import BLOCK_CHECKS
 from ralnode.internal.extension import NodeAccess
@@ -49,10 +49,10 @@ def check_may_copy(record: Mapping[str, str], began_unix_ms: int) -> None:
 
 
 def current_restore(txn: ReadTransaction, began_unix_ms: int) -> Restore:
-    """Return the unfinished restore that began at this time. Raise RefusedError if it has been ended."""
+    """Return the unfinished restore that began at this time. Raise ChangedError if it has been ended."""
     restore = unfinished_restore(read_settings(txn, OWNER))
     if restore is None or restore.began_unix_ms != began_unix_ms:
-        raise RefusedError("another command has finished this restore, or given it up")
+        raise ChangedError("another command has finished this restore, or given it up")
     return restore
 
 

@@ -37,8 +37,8 @@ class Restore:
 
     @property
     def command_line(self) -> str:
-        """Return the command that resumes this restore."""
-        words = ["ralnode", "offsite", "restore", "--snapshot", self.snapshot]
+        """Return the command that resumes this restore. The pool is not told the repository, which may hold a secret."""
+        words = ["ralnode", "offsite", "restore", "REPOSITORY", "--snapshot", self.snapshot]
         words += ["--folder", self.folder] if self.folder else []
         return shlex.join([*words, "--overwrite"] if self.overwrites else words)
 

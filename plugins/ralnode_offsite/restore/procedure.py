@@ -59,8 +59,8 @@ def restore_pool(
         restore = _ask(client, replace(params, action="begin"))
         if restore is None:
             raise UnavailableError("another command has given this restore up")
-        with _advising_to_resume():
-            transfer, access = Transfer(client, tree, restore, say), None
+        transfer, access = Transfer(client, tree, restore, say), None
+        with _advising_to_resume(transfer.counts):
             settings, notes = _read_settings(tree, transfer), list[str]()
             transfer.make_folders()
             if newest and has_access:  # before the files, since a pool without users asks for no sign-in
@@ -143,11 +143,13 @@ def _confirm(newest: Configuration | None, *, overwrites: bool, yes: bool) -> bo
 
 
 @contextmanager
-def _advising_to_resume() -> Iterator[None]:
+def _advising_to_resume(counts: Counts) -> Iterator[None]:
     try:
         yield
     except StorageFullError:
-        say("The restore needs more room. What was restored stays; make room, and repeat the command to resume.")
+        left = format_size(counts.size_bytes - counts.restored_bytes - counts.skipped_bytes)
+        say(f"The restore needs more room: about {left} of files are left, not counting their further copies.")
+        say("What was restored stays; make room, and repeat the command to resume.")
         raise
     except (RalnodeError, KeyboardInterrupt):
         say("The restore has stopped. What was restored stays; repeat the command to resume.")

@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Mapping
 from dataclasses import replace
 from typing import Final
 
-from ralnode.api import BadNameError, Facts, OccupiedError, PeerError, RefusedError, UsageError
+from ralnode.api import BadNameError, ChangedError, Facts, OccupiedError, PeerError, RefusedError, UsageError
 from ralnode.control.protocol.jsonable import from_jsonable, to_jsonable
 from ralnode.control.streams import NDJSON, Answer
 from ralnode.engine.cluster.features import LARGE_FACTS
@@ -31,8 +31,10 @@ _OFFER_BYTES_MAX: Final = 16 << 20
 _WITHOUT_CONTENT: Final = {stat.S_IFDIR: Content(Kind.FOLDER), stat.S_IFLNK: Content(Kind.LINK)}
 
 
-class _NotNeededError(RefusedError):
-    """Ends the commit of content that gets no row, so that its blocks are freed."""
+class _NotNeededError(ChangedError):
+    """Ends the commit of content that gets no row, so that its blocks are freed. Small files share a commit, in
+    which a ChangedError concerns only one of them.
+    """
 
     def __init__(self, outcome: Outcome) -> None:
         super().__init__(outcome.state)

@@ -37,6 +37,8 @@ class Counts:
     restored_count: int = 0
     restored_bytes: int = 0
     present_count: int = 0
+    skipped_bytes: int = 0
+    """The size of the files that the pool had already, or has kept in its own version."""
     kept_count: int = 0
     failed_count: int = 0
 
@@ -127,6 +129,8 @@ class Transfer:
 
     def _count(self, item: SavedItem, outcome: Outcome) -> None:
         is_folder = item.attributes.is_folder
+        if outcome.state in (messages.PRESENT, messages.KEPT):
+            self.counts.skipped_bytes += item.size_bytes
         if outcome.state == messages.FAILED:
             if not item.path.startswith(self._failed_folders):
                 self.fail(f"{item.path} and its contents" if is_folder else item.path, outcome.reason)

@@ -221,7 +221,7 @@ def test_bad_input_is_explained_and_begins_no_restore(repository, new):
         (("--password-file", repository.folder / "wrong"), 74, "the password does not open"),
     ):
         done = repository.attempt(new, *flags)
-        assert done.returncode == code and words in done.stderr, done
+        assert done.returncode == code and words in done.stderr and "message_type" not in done.stderr, done
     assert new.attempt("offsite", "restore", "--give-up", "--yes").returncode == 66
     assert not is_unfinished(new) and new.names() == []
 
@@ -232,7 +232,7 @@ def test_a_full_pool_stops_the_restore_until_it_has_more_room(repository, new):
     repository.save({f"films/{name}": content for name, content in files.items()})
     new.run("capacity", "80MB")
     done = repository.attempt(new)
-    assert done.returncode == 74 and "needs more room" in done.stderr and is_unfinished(new)
+    assert done.returncode == 74 and "MB of files are left" in done.stderr and is_unfinished(new)
     new.run("capacity", "160MB")
     assert repository.restore(new)["present_count"]
     assert new.read("films") == files

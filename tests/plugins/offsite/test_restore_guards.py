@@ -3,6 +3,7 @@
 import json
 import os
 import stat
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from releases import V0_3, Pool, release
@@ -126,3 +127,22 @@ def test_the_large_streams_of_smb_clients_are_stored(nas):
     attributes = Attributes(FILE.mode, FILE.mtime_ns, xattrs={"user.DosStream.a": "AAAA" * 3000})
     began_ms = begin(nas, folder="streams")
     assert [offer(nas, began_ms, "streams", b"a", attributes) for _ in range(2)] == ["restored", "present"]
+
+
+def test_small_files_that_share_a_commit_each_get_their_own_outcome(nas):
+    def send(number):
+        began_ms, content, _ = cases[number % 3]
+        try:
+            return offer(nas, began_ms, f"group/{number}", content)
+        except RefusedError:
+            return "refused"
+
+    ended_ms = begin(nas, folder="group")
+    for number in range(48):
+        offer(nas, ended_ms, f"group/{number}", b"old")
+    end(nas)
+    current_ms = begin(nas, folder="group", overwrites=True)
+    cases = [(current_ms, b"old", "present"), (current_ms, b"new", "restored"), (ended_ms, b"late", "refused")]
+    with ThreadPoolExecutor(16) as threads:
+        assert list(threads.map(send, range(48))) == [state for _, _, state in cases] * 16
+    assert nas.read("group") == {str(number): b"new" if number % 3 == 1 else b"old" for number in range(48)}
