@@ -3,7 +3,7 @@
 from contextlib import closing
 
 import pytest
-from name_tables import Tables, content
+from name_tables import Node, Tables, content
 
 from ralnode.namespace.model.renamed_paths import current_path, note_rename
 from ralnode.namespace.model.rows import Content, Kind
@@ -81,3 +81,54 @@ def test_a_write_stays_in_a_folder_whose_rename_moves_no_right(pool):
     rename(attic, is_shared=False)
     cellar.put("family/late", content("late"))
     assert_files(pool, {"home/list": "first", "family/late": "late"})
+
+
+@pytest.mark.parametrize("first", [1, 2])
+def test_late_writes_that_conflict_with_each_other_are_both_kept(pool, first):
+    attic, one, other = pool.nodes[0], pool.nodes[first], pool.nodes[3 - first]
+    rename(attic)
+    for node in pool.nodes[1:]:
+        node.put("family/list", content("one" if node is one else "other"))
+    one.pull(other)
+    other.pull(one)
+    one.pull(attic)
+    other.pull(one)
+    assert_files(pool, {"home/list": "one", "home/list (2)": "other"})
+
+
+def test_a_machine_that_joins_keeps_its_own_folder_of_the_old_name_out_of_the_shared_one():
+    with closing(Tables(2, 2)) as pool:
+        attic, newcomer = pool.nodes
+        attic.put("family/list", content("first"))
+        newcomer.put("family/diary", content("draft"))
+        rename(attic)
+        newcomer.put("family/diary", content("private"))
+        attic.pull(newcomer)
+        assert_files(pool, {"home/list": "first", "family/diary": "private"})
+
+
+def test_late_writes_follow_the_first_change_that_another_machine_makes(pool):
+    attic, cellar, _ = pool.nodes
+    attic.put("family/list", content("edited"))
+    rename(cellar)
+    assert_files(pool, {"home/list": "edited"})
+
+
+def test_late_writes_follow_although_the_node_has_restarted(pool):
+    attic, cellar, _ = pool.nodes
+    rename(attic)
+    cellar.put("family/late", content("late"))
+    cellar.names._begin(cellar.table, b"next", 0)
+    assert_files(pool, {"home/list": "first", "home/late": "late"})
+
+
+def test_a_restored_node_leaves_what_it_once_wrote_under_the_old_name_on_purpose(pool):
+    attic, cellar, _ = pool.nodes
+    restored = Node(pool, 1, 2)
+    restored.names._begin(restored.table, b"next", 0)
+    restored.pull(attic)
+    rename(attic)
+    cellar.pull(attic)
+    cellar.put("family/private", content("private"))
+    pool.nodes.append(restored)
+    assert_files(pool, {"home/list": "first", "family/private": "private"})

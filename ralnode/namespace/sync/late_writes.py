@@ -13,7 +13,7 @@ from ralnode.api import RalnodeError
 from ralnode.namespace.model.conflicts import resolve_one
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.renamed_paths import current_path, notes_along, write_receipt
-from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, decode_facts, is_within, split
+from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, Writer, decode_facts, is_within, node_of, split
 from ralnode.namespace.model.table import within
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.keep_both import free_path
@@ -28,12 +28,15 @@ def move_late_writes(batch: WriteBatch, note: Row, was_known: Callable[[Dot], bo
     if old.startswith(HIDDEN) or new.startswith(HIDDEN):
         return
     batch.rows.clock += 1
+    if _is_newcomer(batch, old, new, was_known):  # its folder of the old name has never been the shared one
+        write_receipt(batch, note)
+        return
 
     def renamed(path: str) -> str:
         return current_path(table, new + path[len(old) :], since_ms=note.born, begun_ms=note.born)
 
     staying = []
-    for row in _own_rows(batch, old):
+    for row in _own_rows(batch, old, was_known):
         # A name that this node had already seen renamed stands for another folder, which may have other readers.
         if any(was_known(each.id) and each.born < row.born for each, _, _ in notes_along(table, row.path)):
             staying.append(row.path)
@@ -44,7 +47,7 @@ def move_late_writes(batch: WriteBatch, note: Row, was_known: Callable[[Dot], bo
         except RalnodeError as error:
             staying.append(row.path)
             batch.touched.notes.append(f"{row.path} stays there, although {old} is now called {new}: {error}")
-    for row in _own_rows(batch, old):
+    for row in _own_rows(batch, old, was_known):
         if row.content.kind is Kind.FOLDER and not any(is_within(path, row.path) for path in staying):
             batch.end([row])
             batch.touched.add_roots(resolve_one(table, row.path))
@@ -55,23 +58,52 @@ def move_late_writes(batch: WriteBatch, note: Row, was_known: Callable[[Dot], bo
     write_receipt(batch, note)
 
 
-def _own_rows(batch: WriteBatch, folder: str) -> list[Row]:
-    where, values = within(folder)
-    me = batch.table.local_id_of(batch.rows.next_dot.writer)
-    return list(
-        batch.table.rows(f"{where} AND +r.ended = {NEVER} AND +r.writer = :me ORDER BY r.parent", me=me, **values)
+def _is_this_node(batch: WriteBatch, writer: Writer) -> bool:
+    """Tell whether a writer is this node in any of its runs."""
+    return node_of(writer) == node_of(batch.rows.next_dot.writer)
+
+
+def _is_newcomer(batch: WriteBatch, old: str, new: str, was_known: Callable[[Dot], bool]) -> bool:
+    """Tell whether this node knew no other node's change before the merge, and no file that the rename has moved."""
+    table, (where, values) = batch.table, within(old)
+    if any(was_known(Dot(writer, 1)) and not _is_this_node(batch, writer) for writer in table.version_vector()):
+        return False
+    ended = [row for row in table.rows(f"{where} AND +r.ended < {NEVER}", **values) if was_known(row.id)]
+    return not any(
+        moved.has_content(row.content, row.facts)
+        for row in ended
+        for moved in table.ever_at(new + row.path[len(old) :])
     )
 
 
+def _own_rows(batch: WriteBatch, folder: str, was_known: Callable[[Dot], bool]) -> list[Row]:
+    """List this node's live rows, except those that a restored node gets back. They may have known of the rename."""
+    where, values = within(folder)
+    return [
+        row
+        for row in batch.table.rows(f"{where} AND +r.ended = {NEVER} ORDER BY r.parent", **values)
+        if row.id.writer == batch.rows.next_dot.writer or (_is_this_node(batch, row.id.writer) and was_known(row.id))
+    ]
+
+
+def _was_replaced(batch: WriteBatch, row: Row, was_known: Callable[[Dot], bool]) -> bool:
+    """Tell whether a row had ended here before the merge. Otherwise it is the other side of a conflict."""
+    if row.ended == NEVER or row.is_conflict_copy:
+        return False
+    table, query = batch.table, "SELECT writer, number FROM changes WHERE row_writer = ? AND row_number = ?"
+    changes = table.db.execute(query, batch.rows.key(row)).fetchall()
+    return any(was_known(Dot(table.writer_of(writer), number)) for writer, number in changes)
+
+
 def _move(batch: WriteBatch, row: Row, target: str, was_known: Callable[[Dot], bool]) -> None:
-    """Move a file, or copy a folder's own row. A file replaces only a content that this node has seen."""
+    """Move a file, or copy a folder's own row. A file replaces only a content that this node had replaced."""
     table, there = batch.table, batch.table.shown_at(target)
     if row.content.kind is Kind.FOLDER:
         if table.is_unused(target):
             batch.put(target, row.content, row.facts)
         return
-    seen = (each for each in table.ever_at(row.path) if was_known(each.id))
-    if there is None or not any(each.has_content(there.content, there.facts) for each in seen):
+    replaced = (each for each in table.ever_at(row.path) if _was_replaced(batch, each, was_known))
+    if there is None or not any(each.has_content(there.content, there.facts) for each in replaced):
         target = free_path(table, target, row.content, row.facts)
     batch.put(target, row.content, row.facts, keeps=True)
     batch.unlink(table.shown_path(row))
