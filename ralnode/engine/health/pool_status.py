@@ -160,6 +160,8 @@ class HealthAssessor:
         """The start times of `_whole_holders`. A node that has restarted since may have come back without its
         replicas.
         """
+        self._with_lost_copies: Set[str] = frozenset()
+        """The entries that have lost replicas on live nodes. Under a later plan, their repair would look like a move."""
         self._away: tuple[object, _OfflineImpact] = (None, _OfflineImpact())
         self._damaged: tuple[Damaged, _Unreadable] | None = None
         self._lacks_room_since: float | None = None
@@ -176,8 +178,6 @@ class HealthAssessor:
             self._whole_starts = {info.id: info.started_unix_ms for info in planned}
             is_by_machine = all(info.host for info in planned)  # else the plan counts nodes
             self._whole_machine_count = inputs.machines.count(inputs.holders) if is_by_machine else len(inputs.holders)
-        if inputs.me in inputs.changing:  # peers may already report what the next plan moves, which is no loss
-            self._whole_digest = b""
         if inputs.copies.unplaced_bytes and self._lacks_room_since is None:
             self._lacks_room_since = inputs.now.seconds
         elif not inputs.copies.unplaced_bytes and not inputs.copies.disagreeing:  # plans differ after every write
@@ -191,6 +191,9 @@ class HealthAssessor:
             info.report.missing_count and self._whole_starts.get(info.id, info.started_unix_ms) != info.started_unix_ms
             for info in planned
         )
+        self._note_lost_copies(inputs, missing, is_loss=is_after_restart or inputs.digest == self._whole_digest)
+        if inputs.me in inputs.changing:  # peers may already report what the next plan moves, which is no loss
+            self._whole_digest = b""
         shortfall = _Shortfall(missing, unreadable.entries, is_unsure, is_lossy, is_after_restart)
         entries = tuple(
             self._entry(inputs, entry, self._health(inputs, away, entry, shortfall))
@@ -247,6 +250,12 @@ class HealthAssessor:
             is_unreadable_count_exact=inputs.is_damage_exact and not (inputs.is_settling and unreadable.file_count),
         )
 
+    def _note_lost_copies(self, inputs: HealthInputs, missing: Set[str], *, is_loss: bool) -> None:
+        """Remember the entries that have lost replicas, until all nodes report on one plan that they lack nothing."""
+        if not inputs.copies.disagreeing:
+            lacking = set(missing if inputs.copies.are_all_named else self._content_set.entries)
+            self._with_lost_copies = lacking if is_loss else lacking & self._with_lost_copies
+
     def _entry(self, inputs: HealthInputs, entry: Entry, health: Health) -> EntryStatus:
         return EntryStatus(
             name=entry.name,
@@ -273,6 +282,8 @@ class HealthAssessor:
         ):
             return Health.REPAIRING
         if was_whole and not copies.are_all_named and inputs.digest == self._whole_digest:
+            return Health.REPAIRING
+        if was_whole and name in self._with_lost_copies:
             return Health.REPAIRING
         if name in shortfall.missing:
             if not was_whole:

@@ -8,7 +8,9 @@ from dataclasses import dataclass
 
 import numpy as np
 import pytest
+from grouped_pools import has_settled, leaves_of, nodes_with_copies
 from home_nodes import Home, add, know_each_other, whole
+from rotting import rot
 from waits import until
 
 from ralnode.api import Health, NotFoundError, Plan, PluginError, Provider, RefusedError
@@ -323,3 +325,21 @@ async def test_a_large_pool_leaves_its_rule_for_a_planner_that_reads_files_and_t
         await settled(name, *nodes)
         assert sum(node.engine.table.figures().planned_count for node in nodes) == copies * BLOCK_COUNT
     assert a.engine.active_plan.rule is not None
+
+
+async def test_a_swap_does_not_pass_a_lost_copy_off_as_a_move(lab, monkeypatch):
+    nodes = [await lab.start(name) for name in "abc"]
+    await lab.fill(*nodes)
+    await until(lambda: has_settled(nodes, 2 * BLOCK_COUNT * 50_000))
+    damaged = (await nodes_with_copies(nodes, await leaves_of(nodes[0], "album/3")))[0]
+    lab.mirror.plan = lambda view: Plan(everything(view).mine * (view.me != damaged.identity.id))
+    with monkeypatch.context() as patch:
+        for node in nodes:
+            patch.setattr(node.engine._state.fetcher, "schedule", lambda *_: ([], []))
+        rot(damaged.data.path, b"\3" * 50_000)
+        await damaged.api.command("verify", {})
+        await until(lambda: all(node.status().health is Health.REPAIRING for node in nodes))
+        await use(damaged, "mirror")
+        await until(lambda: all(plans_with("mirror", node) and node.status().plan_agreement for node in nodes))
+        assert {node.status().health for node in nodes} == {Health.REPAIRING}
+    await settled("mirror", *nodes)
