@@ -180,7 +180,7 @@ def _different_plans(status: ClusterStatus) -> Iterator[Repair]:
             planners.setdefault(node.planner, []).append(node.name)
     if len(planners) > 1 and status.stored_health is not Health.MOVING:  # they differ briefly during a changeover
         used = "; ".join(f"{planner} on {listed(sorted(names))}" for planner, names in sorted(planners.items()))
-        text = f"{used}. Some blocks may get too many or too few copies. Use the same planner on all machines."
+        text = f"{used}. Some blocks may get too many or too few copies. Choose one for all with ralnode plan use NAME."
         yield Repair("warning", "Machines use different planners", text, command="ralnode plugins")
     versions = sorted({node.version for node in _up(status) if node.version})
     if len(versions) > 1:

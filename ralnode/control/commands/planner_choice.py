@@ -55,8 +55,13 @@ async def plan_use(node: ControlAccess, params: UseParams) -> UseAnswer:
     # A repeated choice is recorded too, so that it wins over an earlier one of which this node has yet to hear.
     if preview.is_needed or node.engine.planner_choice.name:
         await node.admin.choose_planner(name)
-    lines = (f"The pool now uses the planner {name}.",) if preview.is_needed else preview.lines
+    lines = (f"The pool now uses {_describe_use(preview)}.",) if preview.is_needed else preview.lines
     return UseAnswer(name, preview.is_needed, lines, preview.warnings)
+
+
+def _describe_use(preview: UsePreview) -> str:
+    pins = f", except on {', '.join(preview.pinned)}, where another is pinned" if preview.pinned else ""
+    return f"the planner {preview.target}{pins}"
 
 
 async def _review(node: ControlAccess, params: UseParams) -> UsePreview:
@@ -71,11 +76,12 @@ async def _review(node: ControlAccess, params: UseParams) -> UsePreview:
             " (a new plugin needs a restart of ralnode; see `ralnode plugins`). Nothing was changed"
         )
     refusals, warnings = _judge_nodes(node, name, found)
-    preview = UsePreview(name, (), tuple(warnings), "\n".join(refusals))
+    pinned = tuple(info.name for info, check in found if check and check.pin and check.pin != name)
+    preview = UsePreview(name, (), tuple(warnings), "\n".join(refusals), pinned=pinned)
     if refusals:
         return preview
     if name == (chosen or DEFAULT_PLANNER):
-        return replace(preview, lines=(f"The pool already uses the planner {name}.",), is_needed=False)
+        return replace(preview, lines=(f"The pool already uses {_describe_use(preview)}.",), is_needed=False)
     if name == DEFAULT_PLANNER:
         return preview
     preview = replace(preview, warnings=(*warnings, *activation_warnings(node.engine, PLANNER_CHOICE)))

@@ -56,6 +56,8 @@ class UsePreview(ChangePreview):
     """Whether the planner places fewer copies than the default."""
     is_needed: bool = True
     """Whether the choice would change the planner."""
+    pinned: tuple[str, ...] = ()
+    """The names of the nodes whose settings pin another planner."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -39,7 +39,7 @@ def find_caveat(
     if others := [info for info in compared if info.planner != me.planner]:
         return (
             f"{others[0].name} uses the planner {others[0].planner} and {me.name} uses {me.planner}, so copies cannot be "
-            "counted. Give all machines the same planner."
+            "counted. Give all machines the same planner with `ralnode plan use`."
         )
     if names := [info.name for info in compared if info.id in copies.other_options]:
         return (

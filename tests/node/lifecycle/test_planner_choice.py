@@ -270,7 +270,12 @@ async def test_a_pin_outlasts_the_choice_and_the_status_says_so(lab):
     await until(lambda: know_each_other(a, b) and len(a.engine.nodes()) == 2)
     assert "b pins the planner mirror" in await refusal(a, "rendezvous")
     assert "b pins mirror, and will follow no later choice" in (await use(a, "mirror"))["warnings"][0]
-    assert "b pins the planner mirror" in (await use(a, "rendezvous"))["warnings"][0]
+    for when in ("now", "already"):
+        answer = await use(a, "rendezvous")
+        assert "b pins the planner mirror" in answer["warnings"][0]
+        assert (
+            answer["lines"][0] == f"The pool {when} uses the planner rendezvous, except on b, where another is pinned."
+        )
     await until(lambda: "The settings of b pin another planner" in a.status().sentence)
     await until(lambda: a.status().health is Health.CHECKING)
     assert b.engine.me.planner == "mirror/1"
