@@ -47,6 +47,7 @@ def test_a_block_or_comment_that_would_be_passed_over_is_refused(text):
         ("a.jpg  2026-12-01 09:30", "a.jpg 2027-01-02 10:00", True),
         ("saved in 0.3 s (12 MB/s)", "saved in 11 s (900 kB/s)", True),
         ("join ral1abc", "join ral1xyz", True),
+        ("from snapshot 7f94fef2.", "from snapshot 0a1b2c3d.", True),
         ("nas ▏········· 7.1 MB of 2.0 TB", "nas ·········· 900 kB of 2.0 TB", True),
         ("[...]\n", "anything", True),
         ("nas ·········· 7.1 MB of 2.0 TB", "nas ·········· 7.1 MB of 1.0 TB", False),

@@ -32,7 +32,7 @@ _SIZE = r"[\d.]+ (?:[kKMGT]i?)?B"
 _VOLATILE = [
     (r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d(?::[\d.]+)?Z?", "<time>"),
     (r"\b[\d.]+ (?:ms|s)\b|\b\d+ min(?= ago)|(?<=offline for )\d+ min|(?<=\) in )\d+:\d\d", "<duration>"),
-    (r"\bral1\w+|\b12D3Koo\w+|\b[0-9a-f]{10,16}\b|\b[a-z2-7]{32}\b", "<id>"),
+    (r"\bral1\w+|\b12D3Koo\w+|\b[0-9a-f]{10,16}\b|\b[a-z2-7]{32}\b|(?<=snapshot )[0-9a-f]{8}\b", "<id>"),
     # A table has its columns of traffic, and their caption, only while data moves.
     (rf"{_SIZE}/s|[\w.]+ kb/s|Another machine's IN and OUT are its traffic with this one\.|  (?:IN|OUT)\b", ""),
     # Any machine may be the first to claim the pool's name.
