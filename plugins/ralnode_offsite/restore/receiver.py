@@ -8,13 +8,14 @@ from __future__ import annotations
 import asyncio
 import json
 import stat
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Container, Mapping
 from dataclasses import replace
 from typing import Final
 
-from ralnode.api import BadNameError, ChangedError, Facts, OccupiedError, PeerError, RefusedError, UsageError
+from ralnode.api import BadNameError, ChangedError, Facts, OccupiedError, PeerError, RefusedError, Root, UsageError
 from ralnode.control.protocol.jsonable import from_jsonable, to_jsonable
 from ralnode.control.streams import NDJSON, Answer
+from ralnode.core.clock import clock
 from ralnode.engine.cluster.features import LARGE_FACTS
 from ralnode.files.tree.access import check_not_hidden
 from ralnode.internal.extension import NodeAccess
@@ -84,12 +85,14 @@ async def _store_rows(node: NodeAccess, offer: Offer) -> list[Outcome]:
     for folder in sorted({item.path if item.attributes.is_folder else split(item.path)[0] for item in offer.items}):
         await node.namespace.expander.expand_above(joined(folder, "-"))
     node.namespace_db.check_room()
-    room_bytes = xattr_room(node)
+    room_bytes, lost = xattr_room(node), frozenset(node.engine.damage(clock()))
 
     def work(batch: WriteBatch) -> list[Outcome]:
         restore = current_restore(ReadTransaction(batch.table), offer.began_unix_ms)
         return [
-            _put(batch, restore, item, _WITHOUT_CONTENT.get(stat.S_IFMT(item.attributes.mode)), Facts(), room_bytes)
+            _put(
+                batch, restore, item, _WITHOUT_CONTENT.get(stat.S_IFMT(item.attributes.mode)), Facts(), room_bytes, lost
+            )
             for item in offer.items
         ]
 
@@ -100,10 +103,11 @@ async def _store_file(node: NodeAccess, offer: Offer, source: AsyncIterator[byte
     (item,) = offer.items
     room_bytes = xattr_room(node)
     staged = await node.tree.stage(source, path=item.path, size_bytes=item.size_bytes)
+    lost = {staged.cid} if staged.cid in node.engine.damage(clock()) else set()
 
     def name(content: Content, batch: WriteBatch) -> Outcome:
         restore = current_restore(ReadTransaction(batch.table), offer.began_unix_ms)
-        outcome = _put(batch, restore, item, content, Facts(etag=staged.md5), room_bytes)
+        outcome = _put(batch, restore, item, content, Facts(etag=staged.md5), room_bytes, lost)
         if outcome.state != RESTORED:
             raise _NotNeededError(outcome)
         return outcome
@@ -119,18 +123,33 @@ async def _store_file(node: NodeAccess, offer: Offer, source: AsyncIterator[byte
 
 
 def _put(
-    batch: WriteBatch, restore: Restore, item: SavedItem, content: Content | None, others: Facts, room_bytes: int
+    batch: WriteBatch,
+    restore: Restore,
+    item: SavedItem,
+    content: Content | None,
+    others: Facts,
+    room_bytes: int,
+    lost: Container[Root],
 ) -> Outcome:
-    """Write an item's row unless the pool's own must stay. `content` is None for a file whose content has not been sent."""
+    """Write an item's row unless the pool's own must stay. `content` is None for a file whose content has not been sent.
+
+    `lost` has the contents that the pool cannot read. Committing their blocks mends them without a new row.
+    """
     try:
         check_not_hidden(item.path)
         batch.check_name(item.path)
-        if (state := _compare(batch, restore, item, content)) != NEEDED:
+        state, row = _compare(batch, restore, item, content), batch.table.shown_at(item.path)
+        if state != NEEDED:
+            if row and row.content.root in lost and row.content.size_bytes == item.size_bytes:
+                return Outcome(NEEDED if content is None else RESTORED)
             return Outcome(state)
         facts = facts_with(item.attributes, others, room_bytes)
         if content is None:
-            batch.check_free(item.path, Kind.FILE, batch.table.shown_at(item.path))
+            batch.check_free(item.path, Kind.FILE, row)
             return Outcome(NEEDED)
+        loses_content = row and row.content.size_bytes and row.content.root != content.root
+        if loses_content and not batch.policies.at(item.path).keep_seconds:
+            return Outcome(FAILED, "no history would keep the pool's version; remove it, or use `ralnode set --keep`")
         batch.put(item.path, content, facts, keeps=True, is_separate=True)
     except OccupiedError:
         return Outcome(FAILED, "the pool has a file in place of a folder, or the reverse; move that away")
@@ -155,7 +174,8 @@ def _compare(batch: WriteBatch, restore: Restore, item: SavedItem, content: Cont
         # Damage can leave a file's size and date as they were, so only its content shows that it is the same.
         is_same = row is not None and content is not None and row.content.root == content.root
         return PRESENT if is_same and _looks_same(row, item) else NEEDED
-    return PRESENT if _looks_same(row, item) else KEPT
+    differs = row is not None and content is not None and row.content.root != content.root
+    return PRESENT if not differs and _looks_same(row, item) else KEPT
 
 
 def _looks_same(row: Row | None, item: SavedItem) -> bool:
