@@ -16,7 +16,7 @@ from ralnode.api.offsite import OffsiteStatus
 from ralnode.api.quantities import format_duration
 from ralnode.api.tree_answers import PolicyAnswer, PolicyPreview
 from ralnode.cli.client import NodeClient
-from ralnode.namespace.model.rows import is_within
+from ralnode.namespace.model.rows import folders_above, is_within
 from ralnode_offsite.configuration import Configuration, SavedKey, SavedTarget, SavedUser
 from ralnode_offsite.folder_settings import own_settings, set_command
 from ralnode_offsite.remaining import remaining_steps as remaining_steps
@@ -45,11 +45,14 @@ class AccessReport:
 def restore_fewer_copies(client: NodeClient, configuration: Configuration, folder: str = "") -> None:
     """Lower the copies of the folders that are still empty, so that their files need no more room than they had.
 
+    The folders below those get their own copies too, which they would otherwise inherit meanwhile.
     Call this before the files are stored. `restore_settings` later applies or reports all that this leaves out.
     """
     default_copies = client.ask(ClusterStatus, "status").default_copies
-    for path, saved in (configuration.settings or {}).items():
-        if is_within(path, folder) and saved.get("copies", default_copies) < default_copies:
+    settings = {path: saved for path, saved in (configuration.settings or {}).items() if is_within(path, folder)}
+    fewer = {path for path, saved in settings.items() if saved.get("copies", default_copies) < default_copies}
+    for path, saved in settings.items():
+        if "copies" in saved and fewer.intersection([*folders_above(path), path]):
             with suppress(NotFoundError, RefusedError):
                 own = own_settings(client.ask(PolicyAnswer, "set", {"path": path}), default_copies)
                 if "copies" not in own and not client.command("show", {"path": path})["file_count"]:
@@ -57,10 +60,11 @@ def restore_fewer_copies(client: NodeClient, configuration: Configuration, folde
 
 
 def restore_settings(
-    client: NodeClient, configuration: Configuration, folder: str = "", *, overwrite: bool = False
+    client: NodeClient, configuration: Configuration, folder: str = "", *, overwrite: bool = False, merge: bool = False
 ) -> list[str]:
     """Apply the settings at and below `folder`, and return sentences on those that were left out or cannot be met.
 
+    With `merge`, the pool has files of its own there, so no copies or history are lowered.
     Call this after the files are stored, since a quota or `sync` could refuse them. Raises RalnodeError.
     """
     if configuration.settings is None:
@@ -70,7 +74,7 @@ def restore_settings(
     for path, saved in configuration.settings.items():
         with _noting_refusal(notes, f"The settings of {path}"):
             if is_within(path, folder):
-                notes += _apply_settings(client, path, saved, default_copies, overwrite=overwrite)
+                notes += _apply_settings(client, path, saved, default_copies, overwrite=overwrite, merge=merge)
             elif is_within(folder, path):
                 policy = client.ask(PolicyAnswer, "set", {"path": path}).policy
                 if other := {name: value for name, value in saved.items() if getattr(policy, name) != value}:
@@ -79,11 +83,16 @@ def restore_settings(
 
 
 def _apply_settings(
-    client: NodeClient, path: str, saved: Mapping[str, int], default_copies: int, *, overwrite: bool
+    client: NodeClient, path: str, saved: Mapping[str, int], default_copies: int, *, overwrite: bool, merge: bool
 ) -> Iterator[str]:
-    own = own_settings(client.ask(PolicyAnswer, "set", {"path": path}), default_copies)
+    present = client.ask(PolicyAnswer, "set", {"path": path})
+    own = own_settings(present, default_copies)
     change = {name: value for name, value in saved.items() if own.get(name) != value}
-    if not overwrite and (left := {name: change.pop(name) for name in own if name in change}):
+    lower = [
+        name for name in change.keys() & {"copies", "keep_seconds"} if change[name] < getattr(present.policy, name)
+    ]
+    staying = {*own, *lower} if merge else set(own)
+    if not overwrite and (left := {name: change.pop(name) for name in staying if name in change}):
         yield f"{path} keeps its present settings. To restore the old ones: {set_command(path, left)}"
     if client.ask(PolicyPreview, "preview_set", {"path": path, "settings": change}).version_count:
         left = {"keep_seconds": change.pop("keep_seconds")}
@@ -142,6 +151,16 @@ def restore_access(client: NodeClient, configuration: Configuration, *, overwrit
     if saved.offsite_within_seconds and not client.ask(OffsiteStatus, "offsite").expected_unix_ms:
         with _noting_refusal(report.failures, "The warning of an overdue copy"):
             client.command("offsite", {"action": "expect", "within_seconds": saved.offsite_within_seconds})
+    return report
+
+
+def recall_keys(client: NodeClient, configuration: Configuration) -> AccessReport:
+    """Report the secrets of the restored keys that still exist, since an interrupted restore has not shown them."""
+    report = AccessReport()
+    for key in configuration.household.keys if configuration.household else ():
+        answer = client.command("offsite.key", {**asdict(key), "may_add": False})
+        if answer["is_restored"]:
+            report.keys[key.name] = answer["secret"]
     return report
 
 

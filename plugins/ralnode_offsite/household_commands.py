@@ -61,6 +61,7 @@ class RestoreUserParams(SavedUser):
 @dataclass(frozen=True, slots=True)
 class RestoreKeyParams(SavedKey):
     overwrite: bool = False
+    may_add: bool = True
 
 
 async def report_household(node: ControlAccess, _params: object) -> Household:
@@ -154,8 +155,10 @@ async def restore_key(node: ControlAccess, params: RestoreKeyParams) -> dict[str
     """
     if params.scope not in SCOPES:
         raise UsageError(f"{params.scope[:40]!r} is not a scope of a key. Nothing was changed")
-    owner = node.users.named(params.user) if params.user else None
     key = node.program_keys.all().get(params.name)
+    if key is None and not params.may_add:
+        return {"is_restored": False}
+    owner = node.users.named(params.user) if params.user else None
     if key and (key.scope, key.folder, key.user) != (params.scope, params.folder, params.user):
         if not params.overwrite:
             return {"is_restored": False}

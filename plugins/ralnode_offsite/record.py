@@ -9,7 +9,7 @@ it.
 | `expect` | the allowed age in seconds (0 for off), and the time in ms since which a copy has been expected |
 | `success` | the time in ms at which the last complete run began, and its machine |
 | `failure` | the reason why a later run failed |
-| `restore` | the time in ms at which an unfinished restore began, its snapshot, `keep` or `overwrite`, and its folder |
+| `restore` | the time in ms at which an unfinished restore began, its snapshot, its mode (`keep`, `merge` or `overwrite`) with a comma and `Restore.access`, and its folder |
 | `restored` | the time in ms at which the last restore was finished or given up |
 """
 
@@ -57,9 +57,8 @@ def _parse(values: Mapping[str, str]) -> OffsiteStatus | None:
 
 def format_restore(restore: Restore) -> str:
     """Return the value of the key `restore`."""
-    return (
-        f"{restore.began_unix_ms} {restore.snapshot} {'overwrite' if restore.overwrites else 'keep'} {restore.folder}"
-    )
+    mode = "overwrite" if restore.overwrites else "merge" if restore.merges else "keep"
+    return f"{restore.began_unix_ms} {restore.snapshot} {mode},{restore.access} {restore.folder}"
 
 
 def unfinished_restore(values: Mapping[str, str]) -> Restore | None:
@@ -69,7 +68,8 @@ def unfinished_restore(values: Mapping[str, str]) -> Restore | None:
     began_ms, rest = _number_and_rest(values["restore"])
     snapshot, _, rest = rest.partition(" ")
     mode, _, folder = rest.partition(" ")
-    return Restore(snapshot, folder, mode == "overwrite", began_ms)
+    mode, _, access = mode.partition(",")
+    return Restore(snapshot, folder, mode == "overwrite", began_ms, mode == "merge", access)
 
 
 def restore_ended_ms(values: Mapping[str, str]) -> int:

@@ -5,13 +5,13 @@ that root had set up on each machine. Nothing here runs a command.
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from ralnode.core.clock import clock
+from ralnode.core.plugins.planners import DEFAULT_PLANNER
 from ralnode_offsite.configuration import Configuration, Household, LocalSetup, SavedMachine, SavedWatch
 
-_DEFAULT_PLANNER: Final = "rendezvous"
 _START_TIMER: Final = "systemctl enable --now ralnode-offsite.timer"
 _WITHOUT_RECORD: Final = (
     "The snapshot records no users, keys, links or notifications, because it predates 0.4.0. Add them again.",
@@ -25,11 +25,12 @@ def remaining_steps(configuration: Configuration) -> list[str]:
     saved = configuration.household
     if saved is None:
         return list(_WITHOUT_RECORD)
-    steps = [f"On {machine.name}, {step}" for machine in saved.machines for step in _machine_steps(machine)]
+    settings = configuration.settings or {}
+    steps = [f"On {machine.name}, {step}" for machine in saved.machines for step in _machine_steps(machine, settings)]
     return [*steps, *_pool_steps(saved), *_link_steps(saved, clock().unix_ms)]
 
 
-def _machine_steps(machine: SavedMachine) -> Iterator[str]:
+def _machine_steps(machine: SavedMachine, settings: Mapping[str, Mapping[str, int]]) -> Iterator[str]:
     if machine.is_laptop:
         yield "join as a laptop: ralnode join CODE --no-storage"
     if machine.zone:
@@ -37,7 +38,11 @@ def _machine_steps(machine: SavedMachine) -> Iterator[str]:
     if machine.serves_smb:
         yield "serve SMB, which works for each user after one sign-in on the page: ralnode smb enable"
     for name, folder in machine.shares.items():
-        yield f"add a share: {_command('smb add', folder or '/', f'--name={name}', '--user=ACCOUNT')}"
+        # The pool does not know which shares were for Time Machine, but their folders have these two settings.
+        own, hint = settings.get(folder, {}), ""
+        if own.get("keep_seconds") == 0 and own.get("quota_bytes"):
+            hint = f", with `--time-machine --quota={own['quota_bytes']}B` if it held a Mac's backups"
+        yield f"add a share{hint}: {_command('smb add', folder or '/', f'--name={name}', '--user=ACCOUNT')}"
     if machine.setup is None:
         yield "check for watched folders, mounts and keys of its page. It did not report them to the snapshot."
     else:
@@ -75,7 +80,7 @@ def _pool_steps(saved: Household) -> Iterator[str]:
         yield "Turn HTTPS on, and replace the old root certificate on every device: ralnode https enable"
     for role in saved.password_roles:
         yield f"Set the page's shared password: ralnode password --role {shlex.quote(role)}"
-    if saved.planner not in ("", _DEFAULT_PLANNER):
+    if saved.planner not in ("", DEFAULT_PLANNER):
         yield f"Install the pool's planner on every machine, and choose it: {_command('plan use', saved.planner)}"
 
 

@@ -13,7 +13,7 @@ from typing import Final, Literal, TypeAlias
 from ralnode.api.laptop import LaptopReport
 from ralnode.api.model import Liveness
 from ralnode.api.offsite import OffsiteStatus
-from ralnode.api.problems import OFFSITE_OVERDUE, Problem
+from ralnode.api.problems import OFFSITE_OVERDUE, RESTORE_UNFINISHED, Problem
 from ralnode.compat.api import restore
 
 Readers: TypeAlias = Literal["members", "lan"]
@@ -144,7 +144,7 @@ class NodeStatus:
     @property
     def problem_warning(self) -> str:
         """Describe the problems that need somebody's help."""
-        own = (each for each in self.problems if each.kind != OFFSITE_OVERDUE)
+        own = (each for each in self.problems if each.kind not in (OFFSITE_OVERDUE, RESTORE_UNFINISHED))
         return "; ".join(each.text or each.summary for each in own if not each.is_transient)
 
     @property

@@ -75,7 +75,7 @@ def restore(
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     report = procedure.restore_pool(ctx, node_client(ctx), params, with_users=not no_users, yes=yes)
     show(ctx, report, _format_report)
-    if not report.is_finished or (report.access and report.access.failures):
+    if not report.is_finished:
         raise typer.Exit(LocalError.exit_code)
 
 
@@ -115,8 +115,11 @@ def _set_only(name: str, value: str, alternatives: tuple[str, ...]) -> None:
 
 
 def _format_given_up(ended: Restore) -> str:
-    rest = ended.command_line + ("" if ended.overwrites else " --merge")
-    return clean(f"The restore was given up, and its files stay. To restore the others later, run: {rest}")
+    rest = ended.command_line + ("" if ended.overwrites else " --merge") + (" --no-users" if ended.access else "")
+    return clean(
+        "The restore was given up, and its files stay. Their settings, such as copies and quotas, may be missing. "
+        f"To restore the rest later, run: {rest}"
+    )
 
 
 def _format_report(report: procedure.RestoreReport) -> str:

@@ -19,7 +19,7 @@ from ralnode.namespace.model.rows import Kind, folders_above
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode_offsite.record import OWNER, format_restore, load_record, restore_ended_ms, unfinished_restore
-from ralnode_offsite.restore.messages import Restore, RestoreParams, RestoreState
+from ralnode_offsite.restore.messages import DECLINED, RESTORED, Restore, RestoreParams, RestoreState
 
 
 async def offsite_restore(node: NodeAccess, params: RestoreParams) -> RestoreState:
@@ -33,10 +33,12 @@ async def offsite_restore(node: NodeAccess, params: RestoreParams) -> RestoreSta
                 "that is gone for good"
             )
         await node.namespace.change(partial(_begin, params, clock().unix_ms))
+    elif params.action == "note":
+        await node.namespace.change(partial(_note_access, params))
     elif params.action == "end":
         await node.namespace.remove(partial(_end, params.began_unix_ms, clock().unix_ms))  # also on a full disk
     elif params.action != "show":
-        raise UsageError("the action is show, check, begin or end. Nothing was changed")
+        raise UsageError("the action is show, check, begin, note or end. Nothing was changed")
     return RestoreState(unfinished_restore(await load_record(node)))
 
 
@@ -60,9 +62,9 @@ def _begin(params: RestoreParams, now_ms: int, batch: WriteBatch) -> None:
     if not re.fullmatch("[0-9a-f]{8}", params.snapshot):
         raise UsageError("a snapshot's id has 8 hexadecimal digits. Nothing was changed")
     txn = ReadTransaction(batch.table)
-    wanted = Restore(params.snapshot, params.folder, params.overwrites, now_ms)
+    wanted = Restore(params.snapshot, params.folder, params.overwrites, now_ms, params.merges)
     if earlier := unfinished_restore(read_settings(txn, OWNER)):
-        if replace(earlier, began_unix_ms=now_ms) != wanted:
+        if earlier.command_line != wanted.command_line:
             raise RefusedError(f"another restore is unfinished. Nothing was changed. {_ways_out(earlier)}")
         return
     if not (params.merges or params.overwrites) and (example := _any_file(txn, params.folder)):
@@ -72,6 +74,13 @@ def _begin(params: RestoreParams, now_ms: int, batch: WriteBatch) -> None:
         )
     if params.action == "begin":
         write_settings(batch, OWNER, {"restore": format_restore(wanted)})
+
+
+def _note_access(params: RestoreParams, batch: WriteBatch) -> None:
+    if params.access not in (RESTORED, DECLINED):
+        raise UsageError(f"the access is {RESTORED} or {DECLINED}. Nothing was changed")
+    restore = current_restore(ReadTransaction(batch.table), params.began_unix_ms)
+    write_settings(batch, OWNER, {"restore": format_restore(replace(restore, access=params.access))})
 
 
 def _end(began_unix_ms: int, now_ms: int, batch: WriteBatch) -> None:

@@ -21,11 +21,13 @@ KEPT: Final = "kept"
 NEEDED: Final = "needed"
 """The item must be offered again, with its content."""
 FAILED: Final = "failed"
+DECLINED: Final = "declined"
+"""The owner wants no users, keys or notifications from this restore."""
 
 
 @dataclass(frozen=True, slots=True)
 class Restore:
-    """The choices of a restore, which a later command must repeat in order to resume it."""
+    """The choices of a restore, of which a later command must repeat the first three in order to resume it."""
 
     snapshot: str = ""
     """The snapshot's short id."""
@@ -34,6 +36,10 @@ class Restore:
     overwrites: bool = False
     began_unix_ms: int = 0
     """The start by the node's clock, which the node fills in."""
+    merges: bool = False
+    """Whether it began with --merge, so that the pool may have files of its own there."""
+    access: str = ""
+    """`RESTORED` or `DECLINED` once the users, keys and notifications are dealt with. Resuming then adds none."""
 
     @property
     def command_line(self) -> str:
@@ -48,14 +54,16 @@ class RestoreParams:
     """The parameters of `COMMAND`."""
 
     action: str = "show"
-    """`show`, `begin` or `end`; or `check`, which refuses like `begin` but changes nothing."""
+    """`show`, `begin`, `note` or `end`; or `check`, which refuses like `begin` but changes nothing."""
     snapshot: str = ""
     folder: str = ""
     overwrites: bool = False
     merges: bool = False
     """Whether the restore may begin although the pool has files there."""
     began_unix_ms: int = 0
-    """The start of the restore that `end` refers to."""
+    """The start of the restore that `note` and `end` refer to."""
+    access: str = ""
+    """The value that `note` records as `Restore.access`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,7 +17,7 @@ from ralnode.cli.text import count
 from ralnode_offsite import household
 from ralnode_offsite.configuration import Configuration, read_configuration
 from ralnode_offsite.restore import repository
-from ralnode_offsite.restore.messages import COMMAND, Restore, RestoreParams, RestoreState
+from ralnode_offsite.restore.messages import COMMAND, DECLINED, RESTORED, Restore, RestoreParams, RestoreState
 from ralnode_offsite.restore.progress import RestoreMeter, say
 from ralnode_offsite.restore.snapshot_tree import SnapshotTree
 from ralnode_offsite.restore.transfer import Counts, Transfer
@@ -54,17 +54,24 @@ def restore_pool(
         if not snapshot.is_complete:
             say("Warning: this snapshot is incomplete, so it may lack files.")
         tree.find(params.folder)
-        newest = _read_household(mounted, snapshots) if with_users and not params.folder else None
-        has_access = _confirm(newest, overwrites=params.overwrites, yes=yes)
+        settled = earlier.access if earlier else ""
+        if settled:
+            say(f"The users, keys and notifications were {settled} in an earlier attempt, and stay as they are.")
+        wants_users = with_users and not params.folder and settled != DECLINED
+        newest = _read_household(mounted, snapshots, snapshot) if wants_users else None
+        has_access = _confirm(None if settled else newest, overwrites=params.overwrites, yes=yes)
         restore = _ask(client, replace(params, action="begin"))
         if restore is None:
             raise UnavailableError("another command has given this restore up")
+        if not (with_users or settled):
+            _note_access(client, restore, DECLINED)
         transfer, access = Transfer(client, tree, restore, say), None
         with _advising_to_resume(transfer.counts):
             settings, notes = _read_settings(tree, transfer), list[str]()
             transfer.make_folders()
-            if newest and has_access:  # before the files, since a pool without users asks for no sign-in
-                access = household.restore_access(client, newest, overwrite=params.overwrites)
+            if newest and (has_access or settled):  # before the files, since a pool without users asks for no sign-in
+                access = _restore_access(client, newest, restore)
+                transfer.counts.failed_count += len(access.failures)
             if settings:
                 household.restore_fewer_copies(client, settings, folder=params.folder)
             counts = transfer.counts
@@ -72,7 +79,9 @@ def restore_pool(
             with RestoreMeter(ctx, counts.size_bytes) as meter:
                 transfer.store_files(meter.advance)
             if settings:  # after the files, which a quota or `sync` could refuse
-                notes = household.restore_settings(client, settings, folder=params.folder, overwrite=params.overwrites)
+                notes = household.restore_settings(
+                    client, settings, params.folder, overwrite=restore.overwrites, merge=restore.merges
+                )
             if not counts.failed_count:
                 _end(client, restore)
     steps = household.remaining_steps(newest) if newest else []
@@ -91,6 +100,20 @@ def give_up(client: NodeClient, *, yes: bool) -> Restore:
 
 def _ask(client: NodeClient, params: RestoreParams) -> Restore | None:
     return client.ask(RestoreState, COMMAND, asdict(params)).unfinished
+
+
+def _restore_access(client: NodeClient, newest: Configuration, restore: Restore) -> household.AccessReport:
+    """Restore the users, keys and notifications only once, so that resuming brings back none that was removed since."""
+    if restore.access:
+        return household.recall_keys(client, newest)
+    report = household.restore_access(client, newest, overwrite=restore.overwrites)
+    if not report.failures:
+        _note_access(client, restore, RESTORED)
+    return report
+
+
+def _note_access(client: NodeClient, restore: Restore, access: str) -> None:
+    _ask(client, RestoreParams("note", began_unix_ms=restore.began_unix_ms, access=access))
 
 
 def _end(client: NodeClient, restore: Restore) -> None:
@@ -115,12 +138,16 @@ def _read_settings(tree: SnapshotTree, transfer: Transfer) -> Configuration | No
         return None
 
 
-def _read_household(mounted: Path, snapshots: list[repository.SavedSnapshot]) -> Configuration | None:
+def _read_household(
+    mounted: Path, snapshots: list[repository.SavedSnapshot], chosen: repository.SavedSnapshot
+) -> Configuration | None:
     """Return the configuration of the newest complete snapshot, so that old files bring back no removed user."""
     newest = repository.newest_complete(snapshots)
     if newest is None:
         say("Warning: no snapshot is complete, so no users, keys or notifications are restored.")
         return None
+    if newest != chosen:
+        say(f"The newest complete one, {newest.describe()}, decides on the users.")
     try:
         return read_configuration(newest.paths, SnapshotTree(mounted, newest).read_record)
     except LocalError as error:

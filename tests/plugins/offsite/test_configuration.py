@@ -77,3 +77,12 @@ def test_the_steps_name_mounts_silent_machines_and_the_planner():
     expected = ["/mnt/films", "On attic, check", "address set home", "https enable", "plan use mirror"]
     assert all(map(str.__contains__, steps := remaining_steps(Configuration(household=saved)), expected))
     assert len(steps) == len(expected)
+
+
+def test_a_share_with_the_settings_of_time_machine_is_listed_with_its_options():
+    saved = Household(
+        (), (), (), machines=(SavedMachine("nas", shares={"mac": "mac", "docs": "docs"}, setup=LocalSetup()),)
+    )
+    settings = {"mac": {"keep_seconds": 0, "quota_bytes": 500}, "docs": {"quota_bytes": 500}}
+    mac, docs = remaining_steps(Configuration(settings, saved))
+    assert "--time-machine --quota=500B" in mac and "--time-machine" not in docs

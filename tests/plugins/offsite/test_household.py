@@ -215,3 +215,9 @@ def test_a_node_of_0_3_0_is_listed_as_silent_and_cannot_make_a_complete_record()
         assert [each.setup is None for each in configuration_of(nas).household.machines] == [True, False]
         files, omission = records_of(attic)
         assert HOUSEHOLD_NAME not in files and "older release" in omission
+
+
+def test_a_folder_with_more_copies_does_not_inherit_fewer_while_its_files_arrive(new):
+    run(new, "set", path="media/family", settings={"priority": 1}, create=True)
+    household.restore_fewer_copies(new.client, Configuration({"media": {"copies": 1}, "media/family": {"copies": 3}}))
+    assert [run(new, "set", path=path)["policy"]["copies"] for path in ("media", "media/family")] == [1, 3]

@@ -13,6 +13,9 @@ from mounts import Mount, describe_tree, differences
 from releases import V0_2, V0_3, Pool, release, write_tree
 from waits import wait_for
 
+from ralnode_offsite.configuration import HOUSEHOLD_NAME
+from ralnode_offsite.folder_settings import SCRIPT_NAME
+
 pytestmark = pytest.mark.skipif(
     not (all(map(shutil.which, ("restic", "fusermount3"))) and os.access("/dev/fuse", os.W_OK)),
     reason="needs /dev/fuse, and: apt-get install restic fuse3",
@@ -55,10 +58,12 @@ class Repository:
         invocation["env"] |= self.variables
         return json.loads(subprocess.run(**invocation, check=True, stdout=subprocess.PIPE).stdout)["id"]
 
-    def save(self, files, tag="complete"):
+    def save(self, files, tag="complete", records=None):
         """Add files to a local folder, and make a snapshot of it without a pool."""
         source = write_tree(self.folder / "source", files)
-        printed = self.restic("backup", "--host=ralnode", f"--tag={tag}", "--json", "--quiet", ".", cwd=source)
+        write_tree(self.folder, records or {})
+        targets = [".", *(f"../{name}" for name in records or ())]
+        printed = self.restic("backup", "--host=ralnode", f"--tag={tag}", "--json", "--quiet", *targets, cwd=source)
         return json.loads(printed.splitlines()[-1])["snapshot_id"]
 
     def invocation(self, machine, *flags):
@@ -293,6 +298,7 @@ def test_users_come_only_with_consent_with_the_whole_pool_and_from_the_newest_sn
     repository.restore(new, "--folder", "home/ann", "--yes")
     repository.restore(new, "--merge", "--no-users", "--yes")
     assert users() == []
+    assert "The newest complete one, snapshot " in repository.attempt(new, "--merge", "--snapshot", earlier).stderr
     repository.restore(new, "--merge", "--snapshot", earlier, "--yes")
     assert users() == ["ann"]
 
@@ -311,3 +317,48 @@ def test_files_with_one_copy_fill_a_pool_whose_restoring_machine_is_smaller_than
     repository.restore(small, "--yes")
     pool.settle(1)
     assert large.read("films") == files
+
+
+def save_household(repository, machine, **changes):
+    """Make a snapshot with the file `docs/a`, the user ann and two keys, none of which the machine keeps."""
+    machine.client.command("user_add", {"name": "ann", "password": "a long old password", "read": ["/"]})
+    (ann,) = machine.client.command("offsite.household")["users"]
+    machine.client.command("user_remove", {"name": "ann"})
+    keys = [{"name": name, "scope": "read", "folder": "docs", "user": ""} for name in ("tv", "stolen")]
+    record = {"format": 1, "users": [ann | changes], "keys": keys, "targets": []}
+    repository.save({"docs/a": b"a"}, records={HOUSEHOLD_NAME: json.dumps(record).encode()})
+
+
+@pytest.mark.release
+def test_a_refused_user_leaves_the_restore_unfinished_until_the_users_are_declined(repository, new):
+    save_household(repository, new, password_hash="[]")
+    assert repository.attempt(new, "--yes").returncode == 74 and is_unfinished(new)
+    repository.restore(new, "--no-users")
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("flag", ["--yes", "--no-users"])
+def test_resuming_lets_nobody_in_who_was_declined_or_has_been_removed(repository, new, flag):
+    save_household(repository, new)
+    new.add("docs", {"a/in the way": b"x"})
+    first = repository.attempt(new, "--merge", flag)
+    assert is_unfinished(new)
+    if flag == "--yes":
+        new.client.command("user_remove", {"name": "ann"})
+        new.client.command("token", {"action": "remove", "name": "stolen"})
+    new.client.command("rm", {"path": "docs/a"})
+    access = json.loads(repository.attempt(new, "--yes").stdout)["access"]
+    assert not is_unfinished(new) and not new.client.command("user_list")["users"]
+    if flag == "--yes":  # an interrupted attempt shows no secret
+        assert access["keys"] == {"tv": json.loads(first.stdout)["access"]["keys"]["tv"]}
+
+
+@pytest.mark.release
+def test_a_merge_lowers_no_protection_of_living_files_even_when_it_is_resumed(repository, new):
+    script = b"ralnode set --copies=1 --keep=0 --priority=3 -- docs\n"
+    repository.save({"docs/a": b"a"}, records={SCRIPT_NAME: script})
+    new.add("docs", {"a/in the way": b"x"})
+    for flags in (["--merge"], []):
+        assert "ralnode set --copies=1 --keep=0 -- docs" in repository.attempt(new, *flags).stdout
+        policy = new.client.command("set", {"path": "docs"})["policy"]
+        assert (policy["copies"], policy["priority"]) == (2, 3) and policy["keep_seconds"]

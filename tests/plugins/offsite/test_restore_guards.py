@@ -9,7 +9,7 @@ import pytest
 from releases import V0_3, Pool, release
 from waits import wait_for
 
-from ralnode.api import RalnodeError, RefusedError, UsageError
+from ralnode.api import ClusterStatus, RalnodeError, RefusedError, UsageError
 from ralnode.control.protocol.jsonable import to_jsonable
 from ralnode.internal.posix_attributes import Attributes
 from ralnode_offsite.restore.messages import COMMAND, ROUTE, Offer, SavedItem
@@ -96,6 +96,7 @@ def test_no_machine_makes_a_copy_or_another_restore_until_the_restore_is_given_u
     began_ms = begin(nas, folder="my photos")
     wait_for(lambda: "--folder 'my photos'" in (attic.status()["offsite"] or {}).get("unfinished_restore", ""))
     assert attic.status()["health"] == "at risk" and "A restore is unfinished" in attic.status()["sentence"]
+    assert not any(node.problem_warning for node in attic.client.ask(ClusterStatus, "status").nodes)
     refused = attic.attempt("offsite", "run")
     assert refused.returncode == 77 and b"--give-up" in refused.stderr
     assert begin(attic, folder="my photos") == began_ms
@@ -103,7 +104,7 @@ def test_no_machine_makes_a_copy_or_another_restore_until_the_restore_is_given_u
         with pytest.raises(RefusedError, match="another restore is unfinished"):
             begin(attic, **{"folder": "my photos", **other})
     assert attic.attempt("offsite", "restore", "--give-up").returncode == 64
-    attic.run("offsite", "restore", "--give-up", "--yes")
+    assert b"settings" in attic.attempt("offsite", "restore", "--give-up", "--yes").stdout
     wait_for(lambda: "restore" not in nas.status()["sentence"])
     with pytest.raises(RefusedError, match="given it up"):
         offer(nas, began_ms, "my photos/late", b"late")
@@ -146,3 +147,37 @@ def test_small_files_that_share_a_commit_each_get_their_own_outcome(nas):
     with ThreadPoolExecutor(16) as threads:
         assert list(threads.map(send, range(48))) == [state for _, _, state in cases] * 16
     assert nas.read("group") == {str(number): b"new" if number % 3 == 1 else b"old" for number in range(48)}
+
+
+def test_overwrite_destroys_no_version_in_a_folder_without_history(nas):
+    nas.add("unkept", {"other": b"mine", "same": b"saved"})
+    nas.client.command("set", {"path": "unkept", "settings": {"keep_seconds": 0}})
+    began_ms = begin(nas, folder="unkept", overwrites=True)
+    assert [offer(nas, began_ms, f"unkept/{name}", b"saved") for name in ("other", "same")] == ["failed", "restored"]
+    assert nas.read("unkept/other") == b"mine"
+
+
+@pytest.mark.parametrize("choice", ["merges", pytest.param("overwrites", marks=pytest.mark.release)])
+def test_files_whose_machines_have_died_become_whole_again(choice):
+    files = {f"films/{number}": os.urandom(1_200_000 if number % 2 else 100) for number in range(32)}
+    with Pool() as pool:
+        nas, attic = pool.machine("nas").start(), pool.machine("attic").start()
+        pool.settle(0)
+        attic.client.command("set", {"path": "films", "settings": {"copies": 1}, "create": True})
+        began_ms = begin(attic)
+        for path, content in files.items():
+            offer(attic, began_ms, path, content)
+        end(attic)
+        pool.settle(1)
+        wait_for(lambda: not nas.client.command(COMMAND)["unfinished"])
+        attic.stop()
+        wait_for(lambda: nas.status()["health"] == "data unavailable")
+        began_ms = begin(nas, **{choice: True})
+        needed = [path for path in files if offer(nas, began_ms, path, size_bytes=len(files[path])) == "needed"]
+        if choice == "merges":
+            assert 0 < len(needed) < len(files)
+            assert offer(nas, began_ms, needed[0], bytes(len(files[needed[0]]))) == "kept"
+        assert "restored" in [offer(nas, began_ms, path, files[path]) for path in needed]
+        end(nas)
+        wait_for(lambda: nas.status()["health"] != "data unavailable")
+        assert {f"films/{name}": content for name, content in nas.read("films").items()} == files
