@@ -43,7 +43,9 @@ PLACEHOLDERS = {
 }
 """The words that a reader replaces with something that an earlier command has printed."""
 
-REPORT = re.compile(r"sudo ralnode (status|nodes|ls|log|show|plan|watch list|watch left-out|drain --state)\b")
+REPORT = re.compile(
+    r"sudo ralnode (status|nodes|ls|log|show|plan(?! use| regroup)|watch list|watch left-out|drain --state)\b"
+)
 """These commands change nothing, so they may be repeated while the pool settles."""
 
 

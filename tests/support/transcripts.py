@@ -35,6 +35,8 @@ _VOLATILE = [
     (r"\bral1\w+|\b12D3Koo\w+|\b[0-9a-f]{10,16}\b|\b[a-z2-7]{32}\b|(?<=snapshot )[0-9a-f]{8}\b", "<id>"),
     # A table has its columns of traffic, and their caption, only while data moves.
     (rf"{_SIZE}/s|[\w.]+ kb/s|Another machine's IN and OUT are its traffic with this one\.|  (?:IN|OUT)\b", ""),
+    # The guide's copies add up to about 254.5 MB, so a few bytes decide the rounding.
+    (r"25[45] MB(?= of copies)", "<total>"),
     # Any machine may be the first to claim the pool's name.
     (r"holds the name\.|can take over\.", "<candidate>"),
     # A new disk may or may not have met the pool by the time that `disk add` looks.
