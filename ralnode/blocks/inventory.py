@@ -112,6 +112,8 @@ class Inventory:
         self._interiors: dict[asyncio.Task[None], events.FetchInterior] = {}
         self._list_slots = asyncio.Semaphore(LIST_TASKS_MAX)
         self._listings: set[asyncio.Task[None]] = set()
+        self._removed_meanwhile: dict[object, list[Keys]] = {}
+        """For each running listing, the blocks whose release or deletion has ended since it began."""
 
     # --- interior nodes ---------------------------------------------------------------------------------------------
 
@@ -196,8 +198,28 @@ class Inventory:
     async def _list(self, sources: Sequence[Source]) -> None:
         for portion in portions(sources):
             async with self._list_slots:
-                found = await retry_while_disk_fails(self.storage, partial(self.dag.list_blocks, portion))
+                found = await self._list_current(portion)
             await self.inbox.put(events.BlocksListed(tuple(found)))
+
+    async def _list_current(self, sources: Sequence[Source]) -> Sequence[events.Listed]:
+        """List some contents, and do so again if one of their leaves was removed meanwhile. The engine hears of that
+        removal first, and the outdated listing would then make it count a replica that is gone.
+        """
+        while True:
+            removed = self._removed_meanwhile.setdefault(listing := object(), [])
+            try:
+                found = await retry_while_disk_fails(self.storage, partial(self.dag.list_blocks, sources))
+            finally:
+                del self._removed_meanwhile[listing]
+            leaves = (each.leaves.keys for each in found if each.leaves is not None)
+            if not removed or not np.isin(np.concatenate([NO_KEYS, *leaves]), np.concatenate(removed)).any():
+                return found
+
+    async def _report_removal(self, event: events.BlocksReleased | events.BlocksDeleted) -> None:
+        for removed in self._removed_meanwhile.values():
+            removed.append(event.keys)
+        self.on_usage_changed()
+        await self.inbox.put(event)
 
     async def watch(self, lost: LostBlocks) -> None:
         """Report to the engine the blocks that turn out to be damaged, or whose linked file has changed. Run until
@@ -261,8 +283,7 @@ class Inventory:
             self.log_event("warning", f"blocks that others have could not be let go of: {error}")
         finally:
             watch.end()
-        self.on_usage_changed()
-        await self.inbox.put(events.BlocksReleased(effect.number, keys))
+        await self._report_removal(events.BlocksReleased(effect.number, keys))
 
     async def _no_longer_replicas(self, keys: Sequence[BlockKey]) -> Keys:
         """Return the blocks that a failed release has already turned into cache. Peers must not be told that these are
@@ -294,8 +315,7 @@ class Inventory:
             self.log_event("warning", f"could not delete all blocks of what was removed ({count:,} are gone): {error}")
         finally:
             watch.end()
-        self.on_usage_changed()
-        await self.inbox.put(events.BlocksDeleted(effect.number, distinct(keys)))
+        await self._report_removal(events.BlocksDeleted(effect.number, distinct(keys)))
 
     def begin_copies(self, _effect: events.ListCopies) -> None:
         self.tasks.spawn("list copies", self._copies())

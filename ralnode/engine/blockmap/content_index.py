@@ -168,6 +168,14 @@ class ContentIndex:
         self._state.interiors.stored(numbers)
         self._state.indexer.ask(numbers[self._state.content_set.known.flags[numbers]])
 
+    def blocks_stored(self, event: ev.BlocksStored) -> None:
+        """Leave the fetched blocks that no listed content uses to `free_unused_blocks`. Their content may have gone
+        meanwhile, or may only have lost an interior node.
+        """
+        if len(unused := self._state.table.unused_among(event.keys)):
+            self._state.table.queue_unused(unused, is_erased=False)
+            self._has_dropped = True
+
     def copies_listed(self, event: ev.CopiesListed, now: Instant) -> list[Effect]:
         """Release those of the listed replicas that belong to no content. Interrupted work leaves such replicas behind.
 

@@ -167,13 +167,11 @@ class Replicator:
             state.log.add(now, "warning", f"node {state.name(event.peer)} sent wrong metadata: {event.reason}")
         self.is_due = True
 
-    def blocks_stored(self, event: ev.BlocksStored, now: Instant) -> list[Effect]:
+    def blocks_stored(self, event: ev.BlocksStored, now: Instant) -> None:
         self._state.table.set_held(event.keys, COPY)
         self._state.fetcher.blocks_stored(event.task, event.keys, event.size_bytes)
         holder = self._state.fetcher.holder_of(event.task)
         self.is_due |= holder is not None and not self._state.fetcher.is_occupied(holder)
-        unused = self._state.table.unused_among(event.keys)
-        return [self._state.releaser.release_unused(unused)] if len(unused) else []
 
     def blocks_kept(self, event: ev.BlocksKept, now: Instant) -> None:
         self._state.table.set_held(event.keys, COPY)

@@ -3,6 +3,7 @@
 The rot leaves the segment's stamp alone, so a store still trusts the blocks that it has hashed recently.
 """
 
+import asyncio
 import os
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
@@ -19,6 +20,7 @@ from ralnode.api import Held
 from ralnode.api.limits import MIB
 from ralnode.blocks.block_check import checked_states
 from ralnode.dag import cid as cids
+from ralnode.engine import events
 from ralnode.engine.blockmap.block_rows import ABSENT, COPY
 from ralnode.engine.cluster import features
 from ralnode.files.ingest.model import AddOptions, UploadFile
@@ -185,6 +187,46 @@ async def test_one_sound_copy_is_too_few_even_if_the_peer_with_the_other_misses_
         monkeypatch.setattr(checker.finder, "who_has", nobody_answers)
         monkeypatch.setattr(checker, "_sound_on", only_here)
         assert await checker.find_blocks_to_keep(list(blocks), 0.0) == list(blocks)
+
+
+async def test_a_leaf_that_arrives_while_its_interior_node_is_missing_is_not_released(tmp_path, monkeypatch):
+    async with pool(Home(tmp_path)) as (writer, peer):
+        blocks = await stored_everywhere((writer, peer), os.urandom(2 * MIB))
+        *leaves, interior = blocks
+        keys, may_fetch, fetch = np.sort(cids.short_keys(leaves)), asyncio.Event(), peer.inventory._fetch_interior
+
+        async def fetch_later(effect):
+            await may_fetch.wait()
+            await fetch(effect)
+
+        monkeypatch.setattr(peer.inventory, "_fetch_interior", fetch_later)
+        rot(peer.data.path, blocks[interior])
+        await checked_states(peer.storage, [interior], 0)
+        await until(lambda: not peer.engine.table.has(keys).any())
+        peer.core_loop.turn([events.BlocksStored(0, keys, 0)])
+        assert not peer.engine._state.releaser.leaving_count
+        may_fetch.set()
+        await until(lambda: is_sound(peer, blocks))
+
+
+@pytest.mark.parametrize("removal", ["_release", "_delete"])
+async def test_a_listing_that_a_removal_overtakes_reports_no_copy(tmp_path, monkeypatch, removal):
+    async with Home(tmp_path).node("ann") as node:
+        leaf, _, root = await stored_everywhere((node,), os.urandom(2 * MIB))
+        inventory, keys = replace(node.inventory, inbox=asyncio.Queue()), cids.short_keys([leaf])
+        list_blocks, removals = inventory.dag.list_blocks, [getattr(inventory, removal)]
+
+        async def overtaken(sources):
+            found = await list_blocks(sources)
+            if removals:
+                await removals.pop()(events.ReleaseBlocks(1, keys), inventory.guard.watch())
+            return found
+
+        monkeypatch.setattr(inventory.dag, "list_blocks", overtaken)
+        await inventory._list([node.engine.content_set.get(root)])
+        inventory.inbox.get_nowait()
+        (listed,) = inventory.inbox.get_nowait().files
+        assert (listed.held == COPY).tolist() == (listed.leaves.keys != keys[0]).tolist()
 
 
 async def test_a_store_without_checks_has_its_blocks_hashed_by_the_node():
