@@ -14,8 +14,8 @@ from rich.text import Text
 from ralnode.api import UsageError
 from ralnode.api.quantities import format_size
 from ralnode.cli.answer_output import ask_and_show
-from ralnode.cli.commands.plan_regroup import regroup
-from ralnode.cli.commands.plan_use import use
+from ralnode.cli.plan_regroup import regroup
+from ralnode.cli.plan_use import use
 from ralnode.cli.table import grid
 from ralnode.cli.text import clean, count
 from ralnode.control.protocol.answers import PlanAnswer, WhyAnswer
