@@ -268,7 +268,9 @@ class Smb:
         top = max((each for each in names if not each or is_within(paths[0], each)), key=len)
         commands = commands.format(*(path.removeprefix(top).lstrip("/") or "." for path in paths))
         output = self._machine.smb(names[top], self._user, self._password, commands)
-        if not (status := re.search(r"NT_STATUS_(?!OBJECT_NAME_COLLISION making)(\w+)", output)):
+        # A folder cannot be made if it exists. Of the share's own folder, Samba then calls the name invalid.
+        existing = r"OBJECT_NAME_COLLISION making|OBJECT_NAME_INVALID making remote directory \\\.\n"
+        if not (status := re.search(rf"NT_STATUS_(?!{existing})(\w+)", output)):
             return
         lines = reversed(self._machine.read_logs().splitlines())
         words = next((line for line in lines if top in line and re.search("quota|room", line)), "")
