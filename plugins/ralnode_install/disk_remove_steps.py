@@ -127,12 +127,13 @@ def _forget(main: Disk, node_id: str) -> None:
 
 
 def _remove_files(disk: Disk) -> None:
-    """Delete the unit's configuration, grants and drop-ins, and its state folder unless that holds a node. Then reload
-    systemd.
+    """Delete the unit's configuration, grants, health report and drop-ins, and its state folder unless that holds a
+    node. Then reload systemd.
     """
     layout, state = disk.layout, disk.layout.state_dir(disk.unit)
     disk.config.unlink()
     layout.reader_grants(disk.config).unlink(missing_ok=True)
+    layout.smart_report(disk.config).unlink(missing_ok=True)
     for place in data_folder_dropin.installed(layout):
         if place.parent == layout.drop_in_dir(disk.unit):
             data_folder_dropin.removal_step(place).do()

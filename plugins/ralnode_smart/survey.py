@@ -29,7 +29,7 @@ _ABSENT_MAX: Final = 64
 def main(root: Path) -> None:
     """Renew the reports of all nodes of the installation below `root`, and delete those of removed nodes."""
     layout = Layout(root)
-    configs = {layout.smart_dir / f"{layout.unit_of(config)}.json": config for config in layout.configs}
+    configs = {layout.smart_report(config): config for config in layout.configs}
     try:
         for path in set(layout.smart_dir.glob("*.json")) - configs.keys():
             path.unlink()

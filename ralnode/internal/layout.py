@@ -71,6 +71,10 @@ class Layout:
         """Return root's folder with the reports on the disks' health. No node's state folder can have this name."""
         return self.at("/var/lib/ralnode.smart")
 
+    def smart_report(self, config: Path) -> Path:
+        """Return the report on the health of the disks of the node with this configuration."""
+        return self.smart_dir / f"{self.unit_of(config)}.json"
+
     @property
     def debian_program(self) -> Path:
         """Return the path of the Debian package's executable, which exists while that package is installed."""
