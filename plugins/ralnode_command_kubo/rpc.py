@@ -22,6 +22,7 @@ from ralnode.api import RefusedError, UnavailableError, UsageError
 from ralnode.api.credentials import DENIED, access_denied, authorization_headers, redacted, without_credentials
 from ralnode.api.httpaddress import GatewayAddress
 from ralnode.api.paths import check_path
+from ralnode.api.trust import client_context
 from ralnode.dag import cid as cids
 
 ANSWER_SECONDS: Final = 60.0
@@ -66,8 +67,11 @@ class Kubo:
         """The source to give to the node's pulls. It holds the credentials, so never show it."""
         self._headers = {"User-Agent": "ralnode", **authorization_headers(url)}
         self._address = address = GatewayAddress.parse(self.url)
-        kind = http.client.HTTPSConnection if address.scheme == "https" else http.client.HTTPConnection
-        self._connection = kind(address.host, address.port, timeout=ANSWER_SECONDS)
+        self._connection = (
+            http.client.HTTPSConnection(address.host, address.port, timeout=ANSWER_SECONDS, context=client_context())
+            if address.scheme == "https"
+            else http.client.HTTPConnection(address.host, address.port, timeout=ANSWER_SECONDS)
+        )
 
     @classmethod
     def at(cls, where: str) -> Kubo:

@@ -22,6 +22,8 @@ def client_context() -> ssl.SSLContext:
     and neither SSL_CERT_FILE nor SSL_CERT_DIR is set, the first of `BUNDLES` that exists is used.
     """
     context = ssl.create_default_context()
+    # Python 3.13 turned this flag on. It refuses many home-made authorities, such as those without a key usage.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     is_chosen = os.environ.get("SSL_CERT_FILE") or os.environ.get("SSL_CERT_DIR")
     if not is_chosen and not context.cert_store_stats()["x509_ca"]:
         bundle = next((each for each in BUNDLES if each.is_file()), None)
