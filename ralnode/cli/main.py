@@ -19,6 +19,7 @@ from ralnode.cli.assembly import PLUGIN_COMMANDS, build
 from ralnode.cli.command_table import RESERVED
 from ralnode.cli.lazy import load
 from ralnode.cli.option_checks import refuse_repeated
+from ralnode.cli.path_errors import restore_path_errors
 
 INTERRUPTED: Final = 130
 BROKEN_PIPE: Final = 141
@@ -70,6 +71,7 @@ def _reader_is_gone() -> int:
 
 def entry() -> Any:
     """Run the command line, or a daemon that `--NAME FOLDER` names, and end the process."""
+    restore_path_errors()
     line = split_line(sys.argv[1:])
     is_daemon_line = len(sys.argv) == 3 and not line.options and line.rest[0].startswith("--")
     if is_daemon_line and (daemon := load(PLUGIN_COMMANDS, "find_daemon")(line.rest[0].removeprefix("--"))):
