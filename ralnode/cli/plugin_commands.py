@@ -109,6 +109,7 @@ def _loading(name: str, *, is_required: bool = True) -> Iterator[None]:
         yield
     except (Exception, SystemExit) as error:
         message = f"the plugin for the command {name!r} cannot be loaded: {type(error).__name__}: {error}"
+        message += load("ralnode.core.plugins.python_advice", "advice_for")(error)
         if is_required:
             raise load("ralnode.api.errors", "PluginError")(message) from error
         warn(message)

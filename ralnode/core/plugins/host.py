@@ -21,6 +21,7 @@ from ralnode.cliapi import CommandPlugin
 from ralnode.core.config.parsing import suggest
 from ralnode.core.plugins import rarest
 from ralnode.core.plugins.finder import BUILT_IN, NEWER_COMMANDS, Candidate, Refused, Where, find
+from ralnode.core.plugins.python_advice import advice_for
 from ralnode.core.plugins.roles import ROLES
 
 _NAME: Final = re.compile(r"[a-z][a-z0-9_-]{0,63}")
@@ -268,7 +269,7 @@ def _import(candidate: Candidate) -> Any:
     except PluginError as error:
         raise _RefusedError(str(error)) from error
     except BaseException as error:  # sys.exit() at import must not end the node
-        raise _RefusedError(f"cannot be imported: {_describe_error(error)}") from error
+        raise _RefusedError(f"cannot be imported: {_describe_error(error)}{advice_for(error)}") from error
 
 
 def _call(implementation: pluggy.HookImpl, arguments: dict[str, Any]) -> Any:
@@ -279,7 +280,7 @@ def _call(implementation: pluggy.HookImpl, arguments: dict[str, Any]) -> Any:
         raise
     except BaseException as error:
         name = getattr(function, "__name__", "hook")
-        raise _RefusedError(f"{name}() failed: {_describe_error(error)}") from error
+        raise _RefusedError(f"{name}() failed: {_describe_error(error)}{advice_for(error)}") from error
 
 
 def _check_provider(hook: str, provider: Any) -> None:
