@@ -22,6 +22,7 @@ from ralnode.internal.layout import Layout
 from ralnode_install.install_steps import check, install_steps, packaged_install_steps
 from ralnode_install.node_migration import Choice, hold_service, plan_nodes
 from ralnode_install.plan import Plan, StepReport, carry_out_and_print
+from ralnode_install.plugin_check import check_upgrade, package_warnings
 from ralnode_install.program import build_of, this_program
 from ralnode_install.service_rights import unreadable_notes
 
@@ -66,8 +67,8 @@ def command(
     """Copies it to /opt/ralnode and creates the user ralnode, systemd units, the command in /usr/local/bin, a commented
     configuration file, a man page and shell completions. The node that you have run so far becomes the service; stop it
     first. Run this again after changing data_dir, to move the node, or sources_dir. With the Debian package it does only
-    that. Run it from a newer executable to upgrade: nodes restart, configuration and data are kept. To undo: ralnode
-    uninstall.
+    that. Run it from a newer executable to upgrade: nodes restart, configuration and data are kept. An upgrade that would
+    lose a drop-in plugin is refused. To undo: ralnode uninstall.
 
     \b
     Examples:
@@ -86,9 +87,13 @@ def command(
     if postinst and not dry_run:
         if folder := hold_service(layout):
             typer.echo(f"ralnode: found a node in {clean(str(folder))}; the service waits for it to be carried over")
+        for warning in package_warnings(layout):
+            typer.echo(f"ralnode: {clean(warning)}", err=True)
         return
+    plugin_notes = [] if is_packaged else check_upgrade(layout, program)
     has_run_before = bool(layout.data_dirs)
     nodes = _plan(layout, Choice(account.invoker(), source, is_new=new_node))
+    nodes.notes += plugin_notes
     if is_packaged:
         steps = packaged_install_steps(layout, nodes, start=now)
     else:
