@@ -54,6 +54,11 @@ class Change:
     def row_count(self) -> int:
         return ROWS_PER_CHANGE
 
+    @property
+    def only_appends(self) -> bool:
+        """Tell whether recovery.py could repeat this change from the segments alone. Ask after its blocks are written."""
+        return False
+
     def apply(self, transaction: Transaction) -> Any:
         raise NotImplementedError
 
@@ -96,6 +101,14 @@ class PutBlocks(Change):
     def is_void(self) -> bool:
         """Tell whether the put changes nothing, and so needs no transaction."""
         return not self._keys and not self._known and not self.blocks
+
+    @property
+    def only_appends(self) -> bool:
+        """Tell whether the put only adds new replicas. Recovery would take a staged block for a replica too, and would
+        leave the row of a cached or damaged block as it was.
+        """
+        replaces = any(key in self.damaged or key in self.linked for key in self._keys)
+        return not (self._is_staged or self._known or replaces)
 
     def until(self, before: int, minute: int) -> int:
         """Return the new `until` (see cache.py) of a block that is already stored."""

@@ -1,6 +1,9 @@
 """`Committer` makes a group of changes durable. It syncs the segments, applies the changes in one SQLite transaction,
 answers the callers, and checkpoints the WAL when that is due.
 
+A group that only appends replicas waits for one fsync, that of its segment. If a power cut undoes its transaction, the
+next start finds the records again (recovery.py). Every other change syncs the index, and with it all earlier commits.
+
 The writer (writer.py) runs it while the next group is being written. Errors pass through to the writer, which handles
 them once both activities have stopped.
 """
@@ -15,6 +18,8 @@ from typing import Any, Final, NamedTuple
 
 from ralnode.api import BlockKey, StorageError
 from ralnode.api.disk_errors import describe
+from ralnode.api.limits import MIB
+from ralnode_storage_sqlite import carfile
 from ralnode_storage_sqlite.admission import Admission, PendingChange
 from ralnode_storage_sqlite.changes import CompactBlocks, PutBlocks, SealTail
 from ralnode_storage_sqlite.index import Place
@@ -31,6 +36,8 @@ _MANY_ROWS: Final = 1000
 """The rows in a commit from which SQLite's cache is emptied afterwards. Such a commit fills it with pages that the next
 hardly needs.
 """
+UNSYNCED_BYTES_MAX: Final = 64 * MIB
+"""The most bytes of blocks whose rows are not synced. The start after a power cut must write and hash them again."""
 
 
 @dataclass(slots=True)
@@ -83,6 +90,7 @@ class Committer:
         self._key_filter = parts.key_filter
         self._log = parts.log
         self._admission = admission
+        self._unsynced_bytes = 0
 
     async def commit(self, group: Group) -> None:
         """Commit a group, and answer the changes that have not failed. OSError and sqlite3.Error pass through."""
@@ -104,7 +112,10 @@ class Committer:
         cache = self._account.cache
         minute = cache.minute
         transaction = Transaction(self._index.writer, group.places, time.time_ns() // 1_000_000, minute)
-        answers, sizes = await self._threads.sync(self._make_durable, group, entries, transaction)
+        is_synced = self._must_sync_index(group, entries)
+        answers, sizes = await self._threads.sync(self._make_durable, group, entries, transaction, is_synced)
+        if group.ends:  # any other group may have changed no row, and SQLite then syncs nothing
+            self._unsynced_bytes = 0 if is_synced else self._unsynced_bytes + group.size_bytes
         self._key_filter.add(transaction.added)
         for entry, answer in zip(entries, answers, strict=True):
             if isinstance(answer, StorageError):
@@ -123,15 +134,26 @@ class Committer:
         self._admission.settle(group.entries)
         return answers
 
+    def _must_sync_index(self, group: Group, entries: Sequence[PendingChange]) -> bool:
+        """Tell whether a group needs more than the sync of its segments. The index must know every segment, so that a
+        start notices when a segment or its disk is missing. A block that looks like a pad would not be recovered.
+        """
+        return (
+            group.has_new_file
+            or self._unsynced_bytes + group.size_bytes > UNSYNCED_BYTES_MAX
+            or not all(entry.change.only_appends for entry in entries)
+            or any(carfile.is_pad(key, place.length) for key, place in group.places.items())
+        )
+
     def _make_durable(
-        self, group: Group, entries: Sequence[PendingChange], transaction: Transaction
+        self, group: Group, entries: Sequence[PendingChange], transaction: Transaction, is_synced: bool
     ) -> tuple[list[Any], _Sizes | None]:
         """Sync the segments and run the transaction. This blocks, and is one call because a trip to a thread costs more
         than a statement.
         """
         self._segments.sync(group.ends, group.has_new_file)
         try:
-            transaction.begin()
+            transaction.begin(is_synced=is_synced)
             answers = [_apply(entry, transaction) for entry in entries]
             if transaction.minute != self._account.cache.saved_minute:
                 transaction.rows("UPDATE meta SET value = ? WHERE name = 'minutes'", (transaction.minute,))
@@ -182,7 +204,7 @@ class Committer:
         sql = f"PRAGMA wal_checkpoint({'TRUNCATE' if is_too_long else 'RESTART'})"
         rows = await self._threads.sync(Transaction(self._index.writer, {}).rows, sql)
         if rows and not rows[0][0]:
-            self._account.wal_filled_bytes = 0
+            self._account.wal_filled_bytes = self._unsynced_bytes = 0
             if is_too_long:
                 await self._threads.sync(self._disk.preallocate, self._dir.wal, limit_bytes)
                 self._account.wal_bytes = limit_bytes

@@ -1,9 +1,10 @@
 """`recover` makes the index and the segments agree whenever the store is opened (lifecycle.py). A record that verifies
 is always taken into the index, never cut off.
 
-After a crash, records may lie beyond the end that the index knows. They are read and indexed, and a torn last record is
-cut off. An index that is damaged, missing, older than the segments or made for other segments is rebuilt (rebuild.py),
-since it may name bytes that are gone and lack blocks anywhere.
+After a crash, records may lie beyond the end that the index knows. After a power cut, these include the records of
+answered puts (committer.py). They are read and indexed, and a torn last record is cut off. An index that is damaged,
+missing, older than the segments or made for other segments is rebuilt (rebuild.py), since it may name bytes that are
+gone and lack blocks anywhere.
 """
 
 from __future__ import annotations

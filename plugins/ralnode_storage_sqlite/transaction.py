@@ -39,7 +39,11 @@ class Transaction:
         self.added: list[BlockKey] = []
         """The blocks whose rows this transaction has inserted."""
 
-    def begin(self) -> None:
+    def begin(self, *, is_synced: bool = True) -> None:
+        """Begin the transaction. Without `is_synced`, a power cut may undo it until a checkpoint, or until a synced
+        transaction changes a row.
+        """
+        self._connection.execute(f"PRAGMA synchronous = {'FULL' if is_synced else 'NORMAL'}")
         self._connection.execute("BEGIN IMMEDIATE")
 
     def commit(self, ends: Mapping[int, int]) -> None:
