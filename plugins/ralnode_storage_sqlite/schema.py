@@ -174,6 +174,7 @@ def connect(path: Path, *, read_only: bool = False) -> sqlite3.Connection:
         else:
             connection.execute("PRAGMA journal_mode = WAL")
             connection.execute("PRAGMA synchronous = FULL")
+            connection.execute("PRAGMA secure_delete = ON")  # builds of SQLite differ in their default
             connection.execute("PRAGMA cache_size = -6144")  # KiB; a larger transaction writes its pages repeatedly
     except BaseException:
         connection.close()
