@@ -1,0 +1,99 @@
+"""Lets a draft take over leaves of a stored file without reading them, for `copy_file_range`.
+
+The source becomes a part of the draft's spill (files/write/spill.py). Its blocks therefore stay until the draft ends,
+even if the source is erased or the node restarts. The mount treats a borrowed leaf like one that it has staged.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+from typing import Final
+
+import numpy as np
+
+from ralnode.api import Keys, Root
+from ralnode.blocks.finder import WantedBlocks
+from ralnode.dag import cid as cids
+from ralnode.dag.build import Leaf
+from ralnode.engine.blockmap.block_rows import COPY
+from ralnode.engine.blockmap.key_sets import distinct
+from ralnode.files.write.spill import Spill
+from ralnode.files.write.transaction import WriteTransaction
+from ralnode.internal.extension import NodeAccess
+from ralnode.namespace.model.encodings import HIDDEN_ROW
+from ralnode.namespace.write.batch import WriteBatch
+from ralnode_command_mount import messages
+from ralnode_command_mount.node.leaves import aligned_leaves
+
+_PAUSES_SECONDS: Final = (0, 0.02, 0.04, 0.08, 0.16, 0.32, 0.64)
+"""The pause before each question to peers that have yet to learn of the part. After the last, the bytes are copied."""
+
+
+class BorrowedLeaves:
+    """The leaves that one draft has borrowed on this connection."""
+
+    def __init__(self) -> None:
+        self._sources: dict[Root, list[Leaf]] = {}
+        """The leaves of each source. The list is empty if the source has been declined."""
+        self._borrowed: set[bytes] = set()
+
+    async def borrow(
+        self, node: NodeAccess, transaction: WriteTransaction, request: messages.Borrow
+    ) -> list[tuple[str, int]]:
+        """Answer a request."""
+        if request.root not in self._sources:
+            self._sources[request.root] = await _hold(node, transaction, request.root)
+        leaves = self._sources[request.root][request.first_index : request.first_index + request.leaf_count]
+        keys = [leaf.cid for leaf in leaves]
+        if not await _have_replicas(node, distinct(cids.short_keys(keys))):
+            self._sources[request.root] = []
+            return []
+        self._borrowed.update(keys)
+        return [(leaf.cid.hex(), leaf.content_bytes) for leaf in leaves]
+
+    def on_peers(self, node: NodeAccess) -> list[bytes]:
+        """Return the leaves that only peers keep. The commit inherits them, so that those peers may be offline by then."""
+        keys, table = list(self._borrowed), node.engine.table
+        short = cids.short_keys(keys)
+        return [keys[at] for at in np.flatnonzero(table.has(short) & (table.held_of(short) != COPY))]
+
+
+async def _hold(node: NodeAccess, transaction: WriteTransaction, root: Root) -> list[Leaf]:
+    """Keep a content for as long as a transaction lasts, and return its leaves. Return none if it cannot be borrowed."""
+    source, destination = node.engine.content_set.get(root), transaction.destination
+    if source is None or root not in node.engine.table:
+        return []
+    # Under `sync`, only the commit would find a damaged source. Further copies need room, which a write reserves.
+    if destination.has_sync or (destination.needs_all_copies and destination.policy.copies > source.copies):
+        return []
+    leaves = await aligned_leaves(root, lambda keys: node.writes.finder.get(WantedBlocks(None, keys)))
+    write_part = partial(_write_part, node.writes.spiller.spills[transaction.id], root)
+    return leaves if leaves and await node.namespace_db.change(write_part) else []
+
+
+def _write_part(spill: Spill, root: Root, batch: WriteBatch) -> bool:
+    """Write a part with a content, and return True, unless that content has been erased."""
+    rows = list(batch.table.rows(f"r.root = :root AND r.root != x'' AND NOT {HIDDEN_ROW} LIMIT 1", root=root))
+    if rows:
+        spill.write_parts([rows[0].content], batch)
+    return bool(rows)
+
+
+async def _have_replicas(node: NodeAccess, keys: Keys) -> bool:
+    """Tell whether each leaf has a replica here, or on a peer that knows the part and so will not free it.
+
+    A linked file does not count, since its owner may change it.
+    """
+    missing, version_vector = keys[node.engine.table.held_of(keys) != COPY], node.engine.version_vector()
+    if not len(missing):
+        return True
+    are_found = np.zeros(len(missing), bool)
+    for pause_seconds in _PAUSES_SECONDS:
+        await asyncio.sleep(pause_seconds)
+        answers = await node.writes.finder.who_has(missing, version_vector, is_urgent=True, asks_laptops=False)
+        for answer in answers.values():
+            are_found |= answer.copies
+        if are_found.all() or not any(answer.is_behind for answer in answers.values()):
+            break
+    return bool(are_found.all())
