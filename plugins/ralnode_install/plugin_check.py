@@ -86,12 +86,13 @@ def _compare(layout: Layout, unit: str, new_program: Path) -> Iterator[str]:
         )
     if not new.refusals:
         return
-    lost = _try_plugins(layout, unit, layout.program).loaded - new.loaded
+    installed = _try_plugins(layout, unit, layout.program)
+    lost = set(new.refusals) if installed.failure else installed.loaded - new.loaded
     if lost:
         reasons = [new.refusals.get(name, f"this executable does not find the plugin {name}") for name in sorted(lost)]
         raise RefusedError(
-            f"{'; '.join(reasons)}. Nothing was changed, because the installed ralnode loads {', '.join(sorted(lost))} "
-            f"for {unit}.service. Update the plugin, or remove it if you do not use it, and run this again"
+            f"{'; '.join(reasons)}. Nothing was changed, because {unit}.service may need {', '.join(sorted(lost))}. "
+            "Update the plugin, or remove it if you do not use it, and run this again"
         )
     yield from new.refusals.values()
 
