@@ -22,17 +22,27 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from measured import cpu_seconds
-from pairs import Figure, has_programs, leave_out, options, report, seconds, sized, speed_ratio
+from measured import cpu_seconds, node_pid
+from pairs import (
+    Figure,
+    add_executable_option,
+    collect,
+    has_programs,
+    leave_out,
+    options,
+    report,
+    seconds,
+    sized,
+    speed_ratio,
+)
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 
 from interop_kubo import Kubo
 from interop_pool import SingleNode
 from interop_tools import TOOLS
+from spawned_node import SOURCE
 from waits import free_port, wait_for
-
-from ralnode.cliapi.process import program
 
 MIB = 1 << 20
 KUBO = TOOLS / "bin" / "ipfs"
@@ -51,6 +61,12 @@ events {{ worker_connections 128; }}
 http {{ access_log off; sendfile on; client_body_temp_path {folder}; proxy_temp_path {folder}; fastcgi_temp_path {folder};
 uwsgi_temp_path {folder}; scgi_temp_path {folder}; server {{ listen 127.0.0.1:{port}; root {folder}/www; }} }}
 """
+
+
+class MeasuredNode(SingleNode):
+    @property
+    def pid(self) -> int:
+        return node_pid(self.socket)
 
 
 class Cost(NamedTuple):
@@ -209,13 +225,13 @@ def _store(*, is_durable: bool) -> dict[str, object]:
     return {"Datastore.Spec": {"type": "mount", "mounts": mounts}} if is_durable else {}
 
 
-def copying(film: Path) -> Iterator[Figure]:
+def copying(film: Path, program: Sequence[str]) -> Iterator[Figure]:
     """A new file each time, to a second node that knows the first one. Ours counts from the moment the file has its name."""
     size_bytes = film.stat().st_size
     capacity_bytes = (SLOW_PAIRS + 2) * size_bytes + SPARE_BYTES
     with contextlib.ExitStack() as stack:
-        a = stack.enter_context(SingleNode(film.with_name("a"), capacity_bytes))
-        b = stack.enter_context(SingleNode(film.with_name("b"), capacity_bytes, a))
+        a = stack.enter_context(MeasuredNode(film.with_name("a"), capacity_bytes, program=program))
+        b = stack.enter_context(MeasuredNode(film.with_name("b"), capacity_bytes, a, program=program))
         kubos = {each: _two_kubos(film.with_name(f"kubos-{each}"), stack, is_durable=each) for each in DURABILITIES}
         wait_for(lambda: len(b.status()["nodes"]) == 2 == len(a.status()["nodes"]), 120, "two nodes", tolerated=())
         turns = []
@@ -229,7 +245,7 @@ def copying(film: Path) -> Iterator[Figure]:
 
 def _our_copy(file: Path, a: SingleNode, b: SingleNode, turn: int) -> Cost:
     all_bytes = (turn + 1) * file.stat().st_size
-    line = [*program(), "--socket", a.socket, "add", file, "--name", f"film {turn}"]
+    line = [*a.program, "--socket", a.socket, "add", file, "--name", f"film {turn}"]
     os.sync()
     wait_for_copy = partial(wait_for, seconds=300, what="the copy", pause_seconds=0.03)
     with subprocess.Popen(line, stdout=subprocess.DEVNULL) as add:
@@ -288,21 +304,22 @@ def serving(film: Path, ours: SingleNode, parts: Sequence[str]) -> Iterator[Figu
             yield reading_first(film, ours, kubo, root)
 
 
-def measure(film: Path, parts: Sequence[str]) -> Iterator[Figure]:
+def measure(film: Path, parts: Sequence[str], program: Sequence[str]) -> Iterator[Figure]:
     (place := film.with_name("node")).mkdir()
-    with SingleNode(place, 8 * film.stat().st_size + SPARE_BYTES) as ours:
+    with MeasuredNode(place, 8 * film.stat().st_size + SPARE_BYTES, program=program) as ours:
         if "reading" in parts or "blocks" in parts:
             yield from serving(film, ours, parts)
         if "adding" in parts:
             yield from (adding(film, ours, is_durable=each) for each in DURABILITIES)
     if "copying" in parts:
-        yield from copying(film)
+        yield from copying(film, program)
 
 
 def main() -> int:
     parser = options(__doc__)
     parser.add_argument("--mib", type=int, default=sized(1024, 4), help="of the file (default: %(default)s)")
     parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS)
+    add_executable_option(parser, SOURCE)
     arguments = parser.parse_args()
     if arguments.mib < 2:
         parser.error("it takes at least 2 MiB")
@@ -310,7 +327,8 @@ def main() -> int:
         leave_out("the figures that need Kubo, which `sh packaging/interop` fetches")
         return report([])
     with tempfile.TemporaryDirectory(prefix="ral-") as folder:
-        return report(list(measure(make_file(Path(folder, "film"), arguments.mib), arguments.only)))
+        film = make_file(Path(folder, "film"), arguments.mib)
+        return report(collect(measure(film, arguments.only, arguments.program)))
 
 
 if __name__ == "__main__":

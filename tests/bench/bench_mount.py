@@ -3,12 +3,15 @@
 CPU is that of the mount plus that of its server, until both are at rest again. Every round has new content, which no mount has
 seen before; the servers' files are in the kernel's cache. SeaweedFS has no cheap way to a very large file or to a million
 files. So it edits a smaller file, and its memory is given with the listing.
+
+The cases from `serial` on use three machines with two copies and fsyncs of 15 ms, beside MooseFS with its fsync options on.
+`serial` counts the fsyncs for which one call waits. The others time a command, and count the CPU and the fsyncs of the mount
+and all servers until the copies are made.
 """
 
 from __future__ import annotations
 
 import argparse
-import math
 import os
 import random
 import shutil
@@ -24,15 +27,28 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from pairs import Figure, has_programs, leave_out, options, report, seconds, sized
+from pairs import (
+    Figure,
+    add_executable_option,
+    collect,
+    has_programs,
+    leave_out,
+    options,
+    positive,
+    report,
+    seconds,
+    sized,
+    span,
+)
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 
+from copy_jobs import POOL_CASES, run_pool_cases
 from many_files import FILES_PER_FOLDER, figure
 from mount_node import MountNode
 from mounted import Cost, Mounted, median
 from seaweed import Seaweed, seaweed_server
-from spawned_node import SOURCE
+from spawned_node import SOURCE, end_all
 
 MIB, PAGE_BYTES = 1 << 20, 4096
 OURS, RCLONE, SEAWEED = "ours", "rclone", "SeaweedFS"
@@ -64,7 +80,7 @@ class Bench:
         with ExitStack() as stack:
             found = {OURS: stack.enter_context(self.node.mount())}
             if with_rclone and self.has_rclone:
-                program = [self.arguments.rclone_from] if self.arguments.rclone_from else SOURCE
+                program = [self.arguments.rclone_from] if self.arguments.rclone_from else self.node.program
                 found[RCLONE] = stack.enter_context(self.node.mount(program, RCLONE_SETTING))
                 assert "rclone" in found[RCLONE].file_system_type(), "the mount has not fallen back to rclone"
             if self.seaweed:
@@ -95,10 +111,6 @@ class Bench:
             ratio, detail = statistics.median(ratios), f"{side}: {details[side]}; {span(ratios)}"
             figures.append(figure(f"{what}: CPU ÷ {side}", ratio, "×", bar if side == RCLONE else None, detail))
         return figures
-
-
-def span(ratios: Sequence[float]) -> str:
-    return f"ratios {min(ratios):.2f} to {max(ratios):.2f}"
 
 
 def write_random(path: Path, size_mib: int) -> None:
@@ -278,24 +290,37 @@ CASES = {
 }
 
 
-def positive(text: str, kind: Callable[[str], float] = int) -> float:
-    if not 0 < (number := kind(text)) < math.inf:
-        raise argparse.ArgumentTypeError(f"{text} is not a positive number")
-    return number
-
-
 def parse_arguments() -> argparse.Namespace:
     parser = options(__doc__)
-    parser.add_argument("--cases", nargs="+", choices=CASES, default=list(CASES), help="run only these")
+    add_executable_option(parser, SOURCE)
+    cases = [*CASES, *POOL_CASES]
+    parser.add_argument("--cases", nargs="+", choices=cases, default=cases, help="run only these")
     parser.add_argument("--factor", type=partial(positive, kind=float), default=1.0, help="multiply all sizes by this")
     parser.add_argument("--rounds", type=positive, default=sized(3, 1), help="take the median of so many")
     parser.add_argument("--files", type=positive, help="list so many files for the memory, whatever the factor")
     parser.add_argument(
         "--distinct-leaves", type=positive, default=64, help="build the edited file from so many different MiB"
     )
-    parser.add_argument("--without", nargs="+", choices=("rclone", "seaweedfs"), default=(), help="leave these out")
+    parser.add_argument(
+        "--without", nargs="+", choices=("rclone", "seaweedfs", "moosefs"), default=(), help="leave these out"
+    )
     parser.add_argument("--rclone-from", metavar="PROGRAM", help="take the rclone mount from this other ralnode")
     return parser.parse_args()
+
+
+def run_single_node_cases(cases: Sequence[str], folder: Path, arguments: argparse.Namespace) -> Iterator[Figure]:
+    has_rclone = "rclone" not in arguments.without and has_programs("rclone")
+    wants_seaweed = "seaweedfs" not in arguments.without and set(cases) != {"memory"}
+    weed = shutil.which("weed") if wants_seaweed else None
+    if wants_seaweed and weed is None:
+        leave_out("the comparison with SeaweedFS, which is not installed; `sh packaging/bench mount` fetches it")
+    with ExitStack() as stack:
+        seaweed = stack.enter_context(seaweed_server(weed, folder / "weed")) if weed else None
+        node = MountNode(folder / "node", arguments.program)
+        stack.callback(end_all, [node])
+        bench = Bench(folder, node.start(), seaweed, has_rclone, arguments)
+        for case in cases:
+            yield from CASES[case](bench)
 
 
 def main() -> int:
@@ -304,22 +329,14 @@ def main() -> int:
     if not (shutil.which("fusermount3") and os.access("/dev/fuse", os.W_OK)):
         leave_out("all figures of the mount, which needs fuse3 and /dev/fuse")
         return report([])
-    has_rclone = "rclone" not in arguments.without and has_programs("rclone")
-    wants_seaweed = "seaweedfs" not in arguments.without and set(arguments.cases) != {"memory"}
-    weed = shutil.which("weed") if wants_seaweed else None
-    if wants_seaweed and weed is None:
-        leave_out("the comparison with SeaweedFS, which is not installed; `sh packaging/bench mount` fetches it")
     figures: list[Figure] = []
-    with tempfile.TemporaryDirectory(prefix="mount-") as name, ExitStack() as stack:
+    with tempfile.TemporaryDirectory(prefix="mount-") as name:
         folder = Path(name).resolve()
-        seaweed = stack.enter_context(seaweed_server(weed, folder / "weed")) if weed else None
-        node = MountNode(folder / "node")
-        stack.callback(node.kill)
-        bench = Bench(folder, node.start(), seaweed, has_rclone, arguments)
-        for case, run in CASES.items():
-            if case in arguments.cases:
-                print(f"{time.strftime('%X')} {case} …", file=sys.stderr)
-                figures += run(bench)
+        if cases := [case for case in CASES if case in arguments.cases]:
+            figures += collect(run_single_node_cases(cases, folder, arguments))
+        if cases := [case for case in POOL_CASES if case in arguments.cases]:
+            sizes, with_moosefs = (arguments.factor, arguments.rounds), "moosefs" not in arguments.without
+            figures += collect(run_pool_cases(cases, arguments.program, folder, *sizes, with_moosefs=with_moosefs))
     return report(figures)
 
 

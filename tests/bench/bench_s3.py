@@ -3,6 +3,8 @@
 All content is new. It is written through the first node and, once the servers are at rest, read for the first time through
 the second. Garage answers a write after both copies, as we do in a `sync` folder. CPU is that of all three servers, until they
 are at rest again. Without Garage there are rates and no ratios.
+
+The nodes run from the executable, as they do for users. `sh packaging/bench` builds it first; without one, this checkout runs.
 """
 
 from __future__ import annotations
@@ -21,7 +23,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from pairs import Figure, leave_out, options, report, sized
+from pairs import Figure, add_executable_option, collect, leave_out, options, positive, report, sized
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 
@@ -29,10 +31,13 @@ import private_network
 from garage import garage_cluster
 from interop_gateways import GatewayPool
 from interop_tools import TOOLS, run
+from measured import node_pid
 from s3_load import Endpoint, Taken
+from spawned_node import FROZEN, SOURCE
 from waits import wait_for
 
 KIB, MIB = 1 << 10, 1 << 20
+BUILT = Path(__file__).absolute().parents[2] / "dist/ralnode-dir/ralnode"
 NODE_COUNT = 3
 ROUNDS = 5
 REST_SECONDS = 0.2
@@ -54,8 +59,8 @@ class Load(NamedTuple):
 
 
 LOADS = (
-    Load(4 * KIB, 1, 300, 150, 1.2, 1, 1),
-    Load(4 * KIB, 16, 960, 480, 4, 1, 3),
+    Load(4 * KIB, 1, 300, 150, 1.3, 0.9, 1),
+    Load(4 * KIB, 16, 960, 480, 4, 0.75, 3),
     Load(3 * MIB, 4, 16, 16, 1.8, 1.5, 1),
     Load(64 * MIB, 1, 1, 1, 1.7, 2.5, None),
 )
@@ -108,7 +113,7 @@ def our_servers(pool: GatewayPool) -> Servers:
     endpoints = [Endpoint(int(url.rpartition(":")[2]), "all", pool.secret) for url in pool.urls]
     endpoints[0].put([("plain", b""), ("synced", b"")], 1)
     pool.set_sync("synced")
-    return Servers(endpoints, [node.process.pid for node in pool.nodes], has_copies)
+    return Servers(endpoints, [node_pid(node.socket) for node in pool.nodes], has_copies)
 
 
 def figure(what: str, ours: Sequence[Cost], theirs: Sequence[Cost], bar: float | None) -> Figure:
@@ -125,7 +130,6 @@ def figure(what: str, ours: Sequence[Cost], theirs: Sequence[Cost], bar: float |
 
 
 def compare(ours: Servers, theirs: Servers | None, load: Load, rounds: int) -> list[Figure]:
-    print(f"{time.strftime('%X')} {load} …", file=sys.stderr)
     plain, synced, other = [], [], []
     for _ in range(rounds):
         plain.append(ours.write_and_read("plain", load, load.count))
@@ -152,7 +156,11 @@ def memory_mib(pid: int, kind: str) -> float:
 
 
 def main() -> int:
-    options(__doc__).parse_args()
+    parser = options(__doc__)
+    add_executable_option(parser, FROZEN or ((str(BUILT),) if BUILT.exists() else SOURCE))
+    parser.add_argument("--rounds", type=positive, default=sized(ROUNDS, 1), help="take the median of so many")
+    arguments = parser.parse_args()
+    print(f"measuring {' '.join(arguments.program)}", file=sys.stderr)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # or the servers would stay
     program = shutil.which("garage", path=f"{TOOLS / 'bin'}:{os.environ['PATH']}")
     if private_network.is_permitted():
@@ -162,15 +170,13 @@ def main() -> int:
     if program is None:
         leave_out("the comparison with Garage, which needs root; `sh packaging/bench s3` fetches it")
     with tempfile.TemporaryDirectory(prefix="s3-") as name, ExitStack() as stack:
-        ours, theirs = (
-            our_servers(stack.enter_context(GatewayPool(Path(name) / "ours", NODE_COUNT, 4_000_000_000))),
-            None,
-        )
+        pool = GatewayPool(Path(name) / "ours", NODE_COUNT, 4_000_000_000, program=arguments.program)
+        ours, theirs = our_servers(stack.enter_context(pool)), None
         if program is not None:
             theirs = Servers(*stack.enter_context(garage_cluster(Path(program), Path(name), NODE_COUNT, "plain")))
         idle = [memory_mib(pid, "VmRSS") for pid in ours.pids]
-        loads, rounds = sized((LOADS, ROUNDS), (SMALL_LOADS, 1))
-        figures = [each for load in loads for each in compare(ours, theirs, load, rounds)]
+        loads = sized(LOADS, SMALL_LOADS)
+        figures = collect(each for load in loads for each in compare(ours, theirs, load, arguments.rounds))
         peak = max(memory_mib(pid, "VmHWM") - before for pid, before in zip(ours.pids, idle, strict=True))
     figures.append(Figure("a node's memory above idle, at peak", peak, "MiB", 90, at_least=False))
     return report(figures)

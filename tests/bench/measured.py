@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import re
+import socket
+import struct
 import subprocess
 import sys
 import time
@@ -25,6 +27,16 @@ POLL_SECONDS = sized(1.0, 0.1)
 def cpu_seconds(pid: int) -> float:
     """Return the user and system time of all threads of a process since its start."""
     return time.clock_gettime(~pid << 3 | 2)  # the number that clock_getcpuclockid(3) gives on Linux
+
+
+def node_pid(control_socket: Path) -> int:
+    """Return the process that runs a node. With the one-file executable, it is a child of the one that was started."""
+    credentials = struct.Struct("iII")
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.connect(str(control_socket))
+        return int(
+            credentials.unpack(connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, credentials.size))[0]
+        )
 
 
 @dataclass(frozen=True)

@@ -17,6 +17,7 @@ from itertools import groupby
 from pathlib import Path
 
 from many_files import FILES_PER_FOLDER, NODE_CONFIG
+from measured import node_pid
 from mounted import Mounted, mounted
 from pairs import sized
 from spawned_node import SOURCE, Ports, SpawnedNode
@@ -42,8 +43,8 @@ _WEBDAV = 'gateway = ["webdav"]\n[gateway.webdav]\nport = {port}\ntls_port = 0'
 class MountNode(SpawnedNode):
     """A pool of one machine. It has WebDAV, which the rclone mount needs."""
 
-    def __init__(self, home: Path) -> None:
-        super().__init__(SOURCE, home, "run")
+    def __init__(self, home: Path, program: Sequence[str] = SOURCE) -> None:
+        super().__init__(program, home, "run")
         capacity_bytes = sized(40 << 30, 500 << 20)
         config = NODE_CONFIG.format(
             home=home, ports=Ports(), code=new_join_code(), setting="", capacity_bytes=capacity_bytes
@@ -51,12 +52,12 @@ class MountNode(SpawnedNode):
         self.configure(config.replace("gateway = []", _WEBDAV.format(port=free_port())))
 
     def mount(
-        self, program: Sequence[str] = SOURCE, variables: Mapping[str, str] | None = None
+        self, program: Sequence[str] = (), variables: Mapping[str, str] | None = None
     ) -> AbstractContextManager[Mounted]:
-        """Mount with an empty cache."""
+        """Mount with an empty cache, by default with the node's own program."""
         path = Path(tempfile.mkdtemp(dir=self.folder)) / "mnt"
         variables = {"RALNODE_SOCKET": str(self.socket), **(variables or {})}
-        return mounted([*program, "mount", str(path)], path, self.process.pid, variables)
+        return mounted([*(program or self.program), "mount", str(path)], path, node_pid(self.socket), variables)
 
     def do(self, *arguments: str | Path) -> None:
         subprocess.run(**self.invocation(*arguments), stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, check=True)

@@ -11,12 +11,14 @@ from __future__ import annotations
 
 import argparse
 import json
+import math
 import shutil
 import statistics
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import asdict, dataclass, replace
+from pathlib import Path
 from typing import TypeVar
 
 T = TypeVar("T")
@@ -53,6 +55,24 @@ def options(description: str | None) -> argparse.ArgumentParser:
     return parser
 
 
+def positive(text: str, kind: Callable[[str], float] = int) -> float:
+    if not 0 < (number := kind(text)) < math.inf:
+        raise argparse.ArgumentTypeError(f"{text} is not a positive number")
+    return number
+
+
+def add_executable_option(parser: argparse.ArgumentParser, default: Sequence[str]) -> None:
+    """Add `--executable`. The parsed arguments then have the command that runs ralnode as `program`."""
+
+    def find(name: str) -> tuple[str]:
+        if (path := shutil.which(name)) is None:
+            raise argparse.ArgumentTypeError(f"{name} is not an executable file")
+        return (str(Path(path).absolute()),)
+
+    explanation = f"measure this ralnode (default: {' '.join(default)})"
+    parser.add_argument("--executable", dest="program", type=find, default=default, metavar="FILE", help=explanation)
+
+
 def leave_out(reason: str) -> None:
     """Name what cannot be measured here."""
     print(f"left out: {reason}", file=sys.stderr)
@@ -70,6 +90,10 @@ def seconds(action: Callable[[], object]) -> float:
     before = time.perf_counter()
     action()
     return time.perf_counter() - before
+
+
+def span(ratios: Sequence[float]) -> str:
+    return f"ratios {min(ratios):.2f} to {max(ratios):.2f}"
 
 
 def speed_ratio(
@@ -95,6 +119,16 @@ def speed_ratio(
     return Figure(
         what, statistics.median(ratios), "×", bar, at_least=True, detail="; ".join(filter(None, (shown, detail)))
     )
+
+
+def collect(figures: Iterable[Figure]) -> list[Figure]:
+    """Show each figure on standard error as it comes, so that a long run is of use before its end."""
+    collected = []
+    for figure in figures:
+        line = f"{time.strftime('%X')} {figure.what}: {figure.value:.2f} {figure.unit}".rstrip()
+        print(f"{line} ({figure.detail})" if figure.detail else line, file=sys.stderr)
+        collected.append(figure)
+    return collected
 
 
 def report(figures: Sequence[Figure], argv: Sequence[str] | None = None) -> int:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import secrets
 import socket
+from collections.abc import Sequence
 from pathlib import Path
 from types import TracebackType
 from typing import Any
@@ -44,12 +45,18 @@ class GatewayPool:
     """A context manager. `urls` are those of S3, `tls_urls` with the certificate, if there is one."""
 
     def __init__(
-        self, folder: Path, count: int, capacity_bytes: int, certificate: tuple[Path, Path] | None = None
+        self,
+        folder: Path,
+        count: int,
+        capacity_bytes: int,
+        certificate: tuple[Path, Path] | None = None,
+        *,
+        program: Sequence[str] = SOURCE,
     ) -> None:
         self.urls = [f"http://127.0.0.1:{free_port()}" for _ in range(count)]
         self.tls_urls = [f"https://127.0.0.1:{free_port()}" for _ in range(count)]
         self.webdav_urls = [f"http://127.0.0.1:{free_port()}" for _ in range(count)]
-        self.nodes = [SpawnedNode(SOURCE, folder / f"n{at}", "run") for at in range(count)]
+        self.nodes = [SpawnedNode(program, folder / f"n{at}", "run") for at in range(count)]
         self._capacity_bytes = capacity_bytes
         self.secret = ""
         """Of the key `all`."""

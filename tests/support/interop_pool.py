@@ -134,9 +134,16 @@ class SingleNode:
     """A node with a gateway, alone or with `friend`; it may be stopped and started again on the same data."""
 
     def __init__(
-        self, folder: Path, capacity_bytes: int = 500_000_000, friend: SingleNode | None = None, pins_from: int = 0
+        self,
+        folder: Path,
+        capacity_bytes: int = 500_000_000,
+        friend: SingleNode | None = None,
+        pins_from: int = 0,
+        *,
+        program: Sequence[str] = SOURCE,
     ) -> None:
         """`pins_from`: the node is a pinning service, too, for a Kubo whose gateway has this port."""
+        self.program = program
         self._folder = folder
         self._capacity_bytes = capacity_bytes
         self._friend = friend
@@ -159,7 +166,7 @@ class SingleNode:
     def start(self) -> None:
         ports, port = Ports(), free_port()
         self.gateway = f"http://127.0.0.1:{port}"
-        node = SpawnedNode(SOURCE, self._folder / secrets.token_hex(4), "run")
+        node = SpawnedNode(self.program, self._folder / secrets.token_hex(4), "run")
         self._node, self._transport_port = node, ports.transport
         peers = f'"127.0.0.1:{self._friend._transport_port}"' if self._friend else ""
         self._swarm_port = free_port()
@@ -194,7 +201,7 @@ class SingleNode:
 
     def run(self, *arguments: str | Path, code: int = 0) -> str:
         """A command of ours at this node, that ends with this code."""
-        return str(run([*SOURCE, "--socket", self.socket, *arguments], code=code).stdout.decode())
+        return str(run([*self.program, "--socket", self.socket, *arguments], code=code).stdout.decode())
 
     def status(self) -> Any:
         assert self._node is not None
