@@ -6,7 +6,8 @@
 | `MINUTES` | for how long rounds are played. One round is always played to its end | 3, and 30 in the release check |
 | `RELEASE` | `6f10d071` runs every node and mount from release 0.3.0 | this checkout |
 
-`pytest -s` shows the tally.
+With `RALNODE_FROZEN=dist/ralnode-dir/ralnode`, the nodes, the mounts and the units of SMB are the executable.
+`packaging/check` sets that for CI and for the release check. `pytest -s` shows the tally.
 """
 
 import os

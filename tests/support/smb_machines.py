@@ -15,6 +15,7 @@ from pathlib import Path
 from socket import create_connection
 
 from smb_hosts import SMBD
+from spawned_node import SOURCE
 from waits import LIMIT_SECONDS, free_port, wait_for
 
 HELPER, POOL_MOUNT = "ralnode-smb-root-helper.service", "ralnode-smb-pool-users.service"
@@ -44,10 +45,11 @@ map to guest = bad user
 class SmbMachine:
     """The machine, as a context manager. `socket` is its node's control socket, and `more` ends its smb.conf.
 
-    smbd listens on `port`, and smbclient finds its local files in `folder`.
+    smbd listens on `port`, and smbclient finds its local files in `folder`. `program` is the machine's ralnode.
     """
 
-    def __init__(self, socket, more=""):
+    def __init__(self, socket, more="", program=SOURCE):
+        self._program = program
         self.socket, self.port, self._more = socket, free_port(), more
 
     def __enter__(self):
@@ -97,7 +99,7 @@ class SmbMachine:
         return done.stdout
 
     def ralnode(self, *arguments, check=True):
-        return self.run(sys.executable, "-m", "ralnode", *arguments, check=check)
+        return self.run(*self._program, *arguments, check=check)
 
     def add_account(self, name, password):
         """Add a Unix account with a Samba password, for `ralnode smb add`."""

@@ -234,7 +234,7 @@ class Household(Trial):
         for mount in self._mounts:
             self._resources.watch(f"the mount on {mount.node.name}", mount.start().process)
         if not self.attic.is_old:
-            self.smb = SmbMachine(self.attic.socket).__enter__()
+            self.smb = SmbMachine(self.attic.socket, program=self.attic.program).__enter__()
             self.smb.ralnode("smb", "enable")
         self.members = members.move_in(self, self._mounts)
         if not self.attic.is_old:
