@@ -43,6 +43,13 @@ with contextlib.suppress(OSError):
 os.pwrite(file, b"x", 4097)
 os.fsync(file)
 """
+SYNC_TWICE = """
+import os
+file = os.open(os.environ["CHAOS_FOLDER"] + "/file", os.O_RDWR)
+for page in (0, 1):
+    os.pwrite(file, b"n", page * 4096)
+    os.fsync(file)
+"""
 USE_NETWORK = """
 import asyncio, socket, sys, uvloop
 async def send(port):
@@ -127,6 +134,19 @@ def test_a_failed_fsync_loses_its_pages_although_the_next_one_succeeds(shim, run
     assert (tmp_path / "file").read_bytes()[::4096] == b"nnon"
     assert writeback.drop_cache(Path(f"{tmp_path}.journal").read_bytes(), tmp_path) == ["file"]
     assert (tmp_path / "file").read_bytes()[::4096] == b"ono\0"
+
+
+def test_a_power_cut_loses_the_pages_whose_fsync_is_still_held(shim, run, tmp_path):
+    (tmp_path / "file").write_bytes(b"o" * 2 * 4096)
+    shim.record(writes=True)
+    with ThreadPoolExecutor() as threads, shim.holding_syncs("file"):
+        threads.submit(run, SYNC_TWICE)
+        shim.pass_syncs(wait_for(lambda: shim.waiting_sync_count))
+        wait_for(lambda: shim.waiting_sync_count)
+        journal = Path(f"{tmp_path}.journal").read_bytes()
+    assert writeback.drop_cache(journal, tmp_path) == []
+    assert writeback.drop_cache(journal, tmp_path, is_power_cut=True) == ["file"]
+    assert (tmp_path / "file").read_bytes()[::4096] == b"no"
 
 
 def test_blocked_ports_get_nothing(shim, run):

@@ -142,9 +142,11 @@ class Machine(SpawnedNode):
 class Pool:
     """Machines on loopback, as a context manager that leaves no process and no file."""
 
+    machine_class = Machine
+
     def __enter__(self):
         self._temporary = tempfile.TemporaryDirectory(prefix="ral-", dir="/tmp")  # short, for unix sockets
-        self._code = JoinCode(os.urandom(32)).encode()
+        self.code = JoinCode(os.urandom(32)).encode()
         self.members, self._all = [], []
         return self
 
@@ -155,7 +157,7 @@ class Pool:
 
     def machine(self, name, *, gateway="", joins=True):
         first = self.members[0] if joins and self.members else None
-        made = Machine(Path(self._temporary.name) / name, self._code if joins else "", first, gateway)
+        made = self.machine_class(Path(self._temporary.name) / name, self.code if joins else "", first, gateway)
         self._all.append(made)
         self.members += [made] if joins else []
         return made

@@ -14,6 +14,7 @@ _CID = re.compile(b"\x01[\x55\x70]\x12\x20")
 _CID_BYTES = 36
 _RAW = 0x55
 _FILES = "SELECT parent, shown, root FROM rows WHERE shown IS NOT NULL AND kind = 1"
+_FACTS = "SELECT parent, shown, facts FROM rows WHERE shown IS NOT NULL"
 _COPIES = "SELECT key, file, offset, length FROM blocks WHERE until <= 0 AND file >= 0"
 _VERSIONS = (
     "SELECT w.writer, r.number, r.parent || '/' || r.name, r.born, r.ended, r.until FROM rows r "
@@ -47,6 +48,14 @@ class DataFolder:
     def versions(self):
         """Return the path, birth, end and `until` of each version that has content, by its writer and number."""
         return {row[:2]: row[2:] for row in self._query("names.db", _VERSIONS)}
+
+    def version_vector(self):
+        """Return the number of the last change that the table has from each writer."""
+        return dict(self._query("names.db", "SELECT writer, seen FROM writers WHERE seen > 0"))
+
+    def facts(self):
+        """Return the encoded attributes of each file and folder that the table of names shows, by path."""
+        return {f"{parent}/{name}".lstrip("/"): facts for parent, name, facts in self._query("names.db", _FACTS)}
 
     def sizes(self):
         """Return the path, root and size of every row, also in the trash. A row that was erased has no root."""

@@ -31,7 +31,8 @@ enum { PORTS_MAX = 16, NAME_BYTES = 96 };
 static struct control {
     int64_t ahead_seconds, disk, ports[PORTS_MAX]; /* the first 0 ends the ports */
     int64_t error, scope, countdown, is_traced, is_journaled; /* see shim_disk.c */
-    char call[NAME_BYTES], file[NAME_BYTES];
+    int64_t holds_syncs, held_count, passed_count;
+    char call[NAME_BYTES], file[NAME_BYTES], held_prefix[NAME_BYTES];
 } no_faults;
 static volatile struct control *control = &no_faults;
 static const char *folder;

@@ -3,6 +3,7 @@
 import ctypes
 import mmap
 import subprocess
+from contextlib import contextmanager
 from enum import IntEnum
 from pathlib import Path
 
@@ -34,7 +35,8 @@ class _Control(ctypes.Structure):
         ("disk", ctypes.c_int64),
         ("ports", ctypes.c_int64 * _PORTS_MAX),
         *((name, ctypes.c_int64) for name in ("error", "scope", "countdown", "is_traced", "is_journaled")),
-        *((name, ctypes.c_char * _NAME_BYTES) for name in ("call", "file")),
+        *((name, ctypes.c_int64) for name in ("holds_syncs", "held_count", "passed_count")),
+        *((name, ctypes.c_char * _NAME_BYTES) for name in ("call", "file", "held_prefix")),
     )
 
 
@@ -84,6 +86,25 @@ class Shim:
     @property
     def is_faulty(self):
         return bool(self._control.disk or self._control.error)
+
+    @contextmanager
+    def holding_syncs(self, prefix=""):
+        """Make each fsync of the files whose names begin with `prefix` wait for `pass_syncs`, or for the context's end."""
+        control = self._control
+        control.held_prefix, control.passed_count = prefix.encode(), control.held_count
+        control.holds_syncs = True
+        try:
+            yield
+        finally:
+            control.holds_syncs = False
+
+    @property
+    def waiting_sync_count(self):
+        return self._control.held_count - self._control.passed_count
+
+    def pass_syncs(self, count):
+        """Let the fsyncs go on that have waited longest."""
+        self._control.passed_count += count
 
     def record(self, *, calls=False, writes=False):
         """Choose what is appended to the files CHAOS_TRACE and CHAOS_JOURNAL."""

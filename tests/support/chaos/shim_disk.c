@@ -4,7 +4,10 @@
  * `countdown` calls named `call` have been made on `file`, and then lasts as `scope` says.
  *
  * CHAOS_TRACE gets a line for each call. CHAOS_JOURNAL gets the writes and syncs, from which writeback.py works out what
- * a failed fsync has lost. With a journal no sync reaches the real disk, which saves time.
+ * a failed fsync or a power cut has lost. With a journal no sync reaches the real disk, which saves time.
+ *
+ * While `holds_syncs` is set, each sync of a file whose name begins with `held_prefix` takes the next number from
+ * `held_count`, and waits until `passed_count` has reached that number.
  */
 
 enum { SOUND, WRITES_FAIL, ALL_FAILS, READ_ONLY, FULL };
@@ -15,7 +18,7 @@ enum { WRITTEN, SYNCED, SYNC_FAILED, TRUNCATED }; /* the records of the journal 
 enum { PAGE_BYTES = 4096 };
 
 static int is_active(void) {
-    return folder && (control->disk || control->error || control->is_traced || control->is_journaled);
+    return folder && (control->disk || control->error || control->is_traced || control->is_journaled || control->holds_syncs);
 }
 
 static int is_watched(const char *path) {
@@ -126,7 +129,18 @@ static int write_fails(int fd, off_t offset, size_t size) {
     return 0;
 }
 
+static void wait_while_held(int fd) {
+    char path[PATH_MAX], name[NAME_BYTES];
+    const char *prefix = (const char *)control->held_prefix;
+    if (!control->holds_syncs || !is_watched_fd(fd, path)) return;
+    name_file(path, name);
+    if (strncmp(name, prefix, strlen(prefix))) return;
+    int64_t number = __atomic_add_fetch(&control->held_count, 1, __ATOMIC_SEQ_CST);
+    while (control->holds_syncs && control->passed_count < number) usleep(5000);
+}
+
 static int sync_with(int (*real)(int), int fd) {
+    wait_while_held(fd);
     if (fd_fails("sync", fd, ALTERS | SYNCS)) {
         int error = errno;
         note(SYNC_FAILED, fd, 0, 0);

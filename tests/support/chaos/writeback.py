@@ -1,8 +1,11 @@
-"""Works out what a failed fsync has lost, as on Linux, from the journal that shim_disk.c writes.
+"""Works out what a failed fsync or a power cut has lost, as on Linux, from the journal that shim_disk.c writes.
 
 Linux marks the pages clean although it could not write them. They can still be read from the page cache, also by a new
 process, and the next fsync succeeds. Only when the cache is dropped do the old bytes come back. A page that is written
 to again is saved as a whole. A failed fsync of a folder loses nothing in this model.
+
+A power cut also loses every page that was written since its file's last fsync. The names and sizes of files outlast it
+in this model; power_cut.py has a real file system for those.
 """
 
 import struct
@@ -13,10 +16,10 @@ _HEAD = struct.Struct("5q")
 _PAGE_BYTES = 4096
 
 
-def lost_pages(journal):
+def lost_pages(journal, *, is_power_cut=False):
     """Return what the disk holds in place of each page that exists only in the cache, by inode and offset."""
     dirty, lost, at = defaultdict(dict), defaultdict(dict), 0
-    while at < len(journal):
+    while at + _HEAD.size <= len(journal):
         kind, inode, offset, size, old_size = _HEAD.unpack_from(journal, at)
         old, at = journal[at + _HEAD.size : at + _HEAD.size + old_size], at + _HEAD.size + old_size
         if kind == _WRITTEN:
@@ -31,18 +34,26 @@ def lost_pages(journal):
             lost[inode] |= dirty.pop(inode, {})
         else:
             dirty.pop(inode, None)
+    if is_power_cut:
+        for inode, pages in dirty.items():
+            lost[inode] |= pages
     return {inode: pages for inode, pages in lost.items() if pages}
 
 
-def drop_cache(journal, folder):
+def drop_cache(journal, folder, *, is_power_cut=False):
     """Make the files in a folder what they are after a reboot. Return the names of those that have changed."""
-    lost, changed = lost_pages(journal), []
+    lost, changed = lost_pages(journal, is_power_cut=is_power_cut), []
     for file in sorted(folder.rglob("*")) if lost else ():
-        found = file.stat()
-        if found.st_ino in lost:
+        if file.is_file() and (pages := lost.get(file.stat().st_ino)):
             changed.append(str(file.relative_to(folder)))
-            with file.open("r+b") as opened:
-                for page, data in lost[found.st_ino].items():
-                    opened.seek(page)
-                    opened.write(data.ljust(_PAGE_BYTES, b"\0")[: max(0, found.st_size - page)])
+            revert(file, pages)
     return changed
+
+
+def revert(file, pages):
+    """Write a file's part of `lost_pages` into that file, or into a copy of it."""
+    size_bytes = file.stat().st_size
+    with file.open("r+b") as opened:
+        for page, data in pages.items():
+            opened.seek(page)
+            opened.write(data.ljust(_PAGE_BYTES, b"\0")[: max(0, size_bytes - page)])
