@@ -8,7 +8,7 @@ KEYRING=/usr/share/keyrings/debian-archive-keyring.gpg
 # The runtime root has only the libraries that debian/control depends on, which exposes any that was not bundled.
 RUNTIME_PACKAGES='libc6 libexpat1 libgcc-s1 libstdc++6 zlib1g'
 BUILD_PACKAGES="$RUNTIME_PACKAGES base-files bash binutils coreutils dash dpkg libc-bin libpython3.11 python3 python3-distutils"
-ROOT_DAYS_MAX=7 # The executable takes Python and OpenSSL from the root, and must get their security updates.
+ROOT_DAYS_MAX=7 # An executable may take Python and OpenSSL from the root, and must get their security updates.
 roots=$tools/arm64
 
 cannot_emulate() { echo "cannot build for arm64 here: $1. An arm64 machine builds without emulation." >&2; exit 77; }
@@ -20,10 +20,23 @@ prepare_arm64() {
     install_packages debian-archive-keyring
     [ -e $KEYRING ] || cannot_emulate "it needs the package debian-archive-keyring"
     mkdir -p build/arm64
-    native_python=$(python_of $SUITE_PYTHON) || cannot_emulate "it needs Python $SUITE_PYTHON with pip"
+    select_arm64_python
     (flock 9; prepare_roots) 9>"$roots.lock"
+    "$native_python" -m compileall -q -x 'sitecustomize|site-packages' "$arm64_library"
     ln -sfn "$roots/runtime" build/arm64/runtime-root
     prepare_arm64_environment
+}
+
+select_arm64_python() { # sets $arm64_python, its $python_version and $arm64_library, and a $native_python of that version
+    if wants_pinned_python && [ -e build/python/.made-from ] && install_pinned_python aarch64 build/arm64/python; then
+        native_python=build/python/bin/python arm64_python=$(pwd -P)/build/arm64/python/bin/python
+        python_version=$($native_python -c 'import sysconfig; print(sysconfig.get_python_version())')
+        arm64_library=build/arm64/python/lib/python$python_version
+    else
+        echo "the executable for arm64 gets Debian's Python $SUITE_PYTHON instead of the pinned one" >&2
+        native_python=$(python_of $SUITE_PYTHON) || cannot_emulate "it needs Python $SUITE_PYTHON with pip"
+        arm64_python=python3 python_version=$SUITE_PYTHON arm64_library=$roots/build/usr/lib/python$SUITE_PYTHON
+    fi
 }
 
 in_build_root() { # [NAME=VALUE...] COMMAND...
@@ -47,7 +60,6 @@ EOF
         tar -x -C "$roots/apt" --strip-components=3 ./usr/bin/qemu-aarch64-static
     unpack_root "$roots/runtime" "$RUNTIME_PACKAGES"
     unpack_root "$roots/build" "$BUILD_PACKAGES"
-    "$native_python" -m compileall -q -x sitecustomize -s "$roots/build" -p / "$roots/build/usr/lib/python$SUITE_PYTHON"
     in_build_root /sbin/ldconfig
     rm -r "$roots/apt"
     printf %s "$wanted" >"$roots/.made-from"
@@ -76,11 +88,11 @@ unpack_root() { # FOLDER "PACKAGE...": no maintainer script runs, but dpkg-query
 }
 
 prepare_arm64_environment() {
-    wanted=$(cat pyproject.toml "$LOCK" | cksum)
+    wanted="$(cat pyproject.toml "$LOCK" | cksum) $arm64_python $python_version"
     [ "$(cat .venv-arm64/.made-from 2>/dev/null)" != "$wanted" ] || return 0
     echo "setting up .venv-arm64 (once) ..."
-    in_build_root python3 -m venv --clear --without-pip .venv-arm64
-    libraries=.venv-arm64/lib/python$SUITE_PYTHON/site-packages
+    in_build_root "$arm64_python" -m venv --clear --without-pip .venv-arm64
+    libraries=.venv-arm64/lib/python$python_version/site-packages
     # pip evaluates environment markers for the Python that runs it, so use the same version as in the build root.
     # shellcheck disable=SC2046 # one option for each glibc up to 2.35, the oldest that we support
     install_locked 'base build' .venv-build/bin/python -m pip --python "$native_python" install \

@@ -40,5 +40,8 @@ elif __name__ == "__main__":
     from ralnode.cli.system import use_host_certificates
 
     use_host_certificates(os.environ)
+    # Plugins of earlier releases rely on fork, the default until Python 3.13. After `set_start_method` here, they could
+    # no longer choose another method.
+    multiprocessing.context._default_context._default_context = multiprocessing.get_context("fork")
     multiprocessing.freeze_support()
     entry()

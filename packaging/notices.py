@@ -1,7 +1,7 @@
 """Makes the licence notices of an executable from the files that PyInstaller puts into it.
 
-Each file is traced to a Python package, a Debian package or Python itself. A file without a known origin or licence is
-marked with `UNREVIEWED`. The build then warns, and packaging/release refuses the executable.
+Each file is traced to a Python package, Python itself, or a package of Debian or conda-forge. A file without a known origin
+or licence is marked with `UNREVIEWED`. The build then warns, and packaging/release refuses the executable.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ LIBRARIES_BY_LICENCE = {
     "IJG AND BSD-3-Clause": "libjpeg",
     "LGPL-2.1-or-later, source at https://gcc.gnu.org": "libquadmath",
     "libtiff": "libtiff",
-    "MIT": "libffi liblcms2 libncursesw libpanelw libtinfo libXau libxcb",
+    "MIT": "libexpat libffi liblcms2 libncursesw libpanelw libtinfo libtinfow libXau libxcb",
     "PSF-2.0": "libpython3",
     "Zlib": "libz",
 }
@@ -46,6 +46,9 @@ PACKAGE_LICENCES = {
     "pyinstaller-hooks-contrib": "Apache-2.0 for the run-time hooks",
 }
 """These packages are under the GPL, but the parts that go into an executable may be distributed under any terms."""
+
+SQLITE_BLESSING = "blessing"
+"""The SPDX name of SQLite's dedication to the public domain. It asks for no notice, and conda-forge ships no text."""
 
 
 @dataclass
@@ -61,7 +64,8 @@ class Component:
 
     def summary(self) -> str:
         libraries = sorted({file.name for file in self.files if SHARED_LIBRARY.fullmatch(file.name)})
-        lines = [f"{self.title}: {self.licence if self.texts else UNREVIEWED}"]
+        is_documented = self.texts or self.licence == SQLITE_BLESSING
+        lines = [f"{self.title}: {self.licence if is_documented else UNREVIEWED}"]
         return "\n".join(lines + [f"    {name}: {library_licence(name)}" for name in libraries])
 
     def section(self) -> str:
@@ -87,7 +91,11 @@ def package_licence(package: metadata.Distribution, texts: list[Path]) -> str:
     declared = fields.get("License-Expression") or ", ".join(classifiers) or fields.get("License")
     text = declared or (texts[0].read_text("utf-8", "replace") if texts else UNREVIEWED)
     licence = text.strip().partition("\n")[0]
-    return PACKAGE_LICENCES.get(package.name) or (f"{licence} ({UNREVIEWED})" if GPL.search(licence) else licence)
+    return PACKAGE_LICENCES.get(package.name) or marked_if_gpl(licence)
+
+
+def marked_if_gpl(licence: str) -> str:
+    return f"{licence} ({UNREVIEWED})" if GPL.search(licence) else licence
 
 
 def declared_parts(files: Iterable[Path]) -> Iterator[str]:
@@ -150,10 +158,25 @@ def python_itself(files: set[Path]) -> Iterator[Component]:
     yield Component(title, "PSF-2.0", "https://www.python.org/downloads/source/", texts, bundled)
 
 
+def conda_packages(files: set[Path]) -> Iterator[Component]:
+    """Yield the packages of the conda environment that Python comes from."""
+    prefix = Path(sys.base_prefix)
+    for record in sorted(prefix.glob("conda-meta/*.json")):
+        package = json.loads(record.read_bytes())
+        if bundled := sorted(files & {prefix / name for name in package["files"]}):
+            name, version = package["name"], package["version"]
+            folder = prefix / "licences" / record.stem  # python.sh copies the texts of the pinned Python here
+            if not folder.is_dir() and (cached := package.get("extracted_package_dir")):
+                folder = Path(cached, "info/licenses")
+            texts = sorted(file for file in folder.rglob("*") if file.is_file())
+            source = f"the recipe in the conda package {name}={version}={package['build']}"
+            yield Component(f"{name} {version}", marked_if_gpl(package["license"]), source, texts, bundled)
+
+
 def notices(files: Iterable[Path]) -> str:
     """Return a list of the components that these files belong to, followed by their licence texts."""
     remaining, components = set(files), []
-    for find in (python_packages, debian_packages, python_itself):
+    for find in (python_packages, debian_packages, python_itself, conda_packages):
         components += find(remaining)
         remaining -= {file for each in components for file in each.files}
     summary = [each.summary() for each in components] + [f"{file.name}: {UNREVIEWED}" for file in sorted(remaining)]

@@ -3,10 +3,58 @@
 # Usage: . packaging/python.sh; prepare_environment DIR EXTRAS [PIP_OPTION...]
 LOCK=packaging/requirements.lock
 
+pinned_packages() { # PROCESSOR: prints micromamba's arguments for the Python that goes into an executable
+    # SQLite is pinned to a build without ICU, which would make the executable a third larger.
+    case $1 in
+    x86_64) echo '--platform linux-64 python=3.14.8=hcd007b5_102_cp314 libsqlite=3.54.1=h0737f62_100' ;;
+    aarch64) echo '--platform linux-aarch64 python=3.14.4=hfd9ac0a_100_cp314 libsqlite=3.52.0=h022381a_0' ;;
+    *) echo "no Python is pinned for $1" >&2; return 1 ;;
+    esac
+}
+PINNED_DAYS_MAX=7 # OpenSSL and the other libraries are not pinned, so that the executable gets their security updates.
+
+from_conda_forge() { # FOLDER ARGUMENT...: makes that environment anew, one at a time because all share a package cache
+    micromamba=$(command -v micromamba) || { echo "micromamba is not installed" >&2; return 1; }
+    rm -rf "$1" && flock "$micromamba" "$micromamba" create --quiet --yes --override-channels -c conda-forge -p "$@"
+}
+
+install_pinned_python() ( # PROCESSOR FOLDER: the folder is relative to the checkout
+    packages=$(pinned_packages "$1") || exit
+    prefix=$(pwd -P)/$2
+    wanted="$packages $prefix" # An environment does not work in another place.
+    found=$(find "$prefix/.made-from" -mtime -$PINNED_DAYS_MAX -exec cat {} + 2>/dev/null) || found=''
+    [ "$found" != "$wanted" ] || exit 0
+    echo "installing the pinned Python from conda-forge into $2 ..."
+    # shellcheck disable=SC2086 # several arguments
+    from_conda_forge "$prefix" --no-pyc --log-level error $packages || exit
+    # notices.py needs the licence texts. The package cache may be emptied, and an emulated build cannot see it.
+    mkdir "$prefix/licences" || exit
+    sed -n 's/^ *"extracted_package_dir": "\(.*\)",$/\1/p' "$prefix"/conda-meta/*.json | while read -r cached; do
+        [ ! -d "$cached/info/licenses" ] || cp -R "$cached/info/licenses" "$prefix/licences/${cached##*/}" || exit
+    done || exit
+    printf %s "$wanted" >"$prefix/.made-from"
+)
+
+wants_pinned_python() { [ -z "${PYTHON:-}" ] && command -v micromamba >/dev/null; }
+
+prepare_build_environment() ( # makes .venv-build with $PYTHON, or else the pinned Python, or else this machine's
+    if [ -n "${PYTHON:-}" ]; then
+        is_usable_python "$PYTHON" || { echo "PYTHON=$PYTHON is not Python 3.11 or newer with venv and pip" >&2; exit 69; }
+    elif wants_pinned_python; then
+        if install_pinned_python "$(uname -m)" build/python; then
+            PYTHON=$(pwd -P)/build/python/bin/python
+        else
+            echo "warning: the pinned Python could not be installed, so this machine's Python is used" >&2
+        fi
+    fi
+    prepare_environment .venv-build '[build]'
+)
+
+is_usable_python() { "$1" -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))' >/dev/null 2>&1; }
+
 find_python() {
     for candidate in ${PYTHON:-} python3 python3.13 python3.12 python3.11 python3.14; do
-        if command -v "$candidate" >/dev/null 2>&1 &&
-            "$candidate" -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))' >/dev/null 2>&1; then
+        if is_usable_python "$candidate"; then
             command -v "$candidate"
             return 0
         fi
@@ -44,6 +92,8 @@ prepare_environment() { # DIR EXTRAS [PIP_OPTION...]
     fi
     stamp="$environment/.made-from"
     wanted="$(cat pyproject.toml $LOCK | cksum) $extras $("$python" --version 2>&1)"
+    # Two builds of one version make different executables.
+    [ "$environment" != .venv-build ] || wanted="$wanted $("$python" -c 'import sys; print(sys.version, sys.base_prefix)')"
     if [ ! -x "$environment/bin/python" ] || [ "$(cat "$stamp" 2>/dev/null)" != "$wanted" ]; then
         echo "setting up $environment (once) ..."
         # What an earlier pyproject.toml wanted must not leak into an executable: that environment is rebuilt.

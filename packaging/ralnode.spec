@@ -12,6 +12,8 @@ sys.path.insert(0, SPECPATH)
 from glibc_floor import checked_floor  # noqa: E402
 from notices import notices  # noqa: E402
 from page_size import check_alignment  # noqa: E402
+from retired_modules import RETIRED_MODULES, RETIRED_PATH  # noqa: E402
+from relocation import relocated  # noqa: E402
 
 WANT, WORK = sys.argv[1], Path(ROOT, sys.argv[2])
 
@@ -68,7 +70,7 @@ NEVER = {
     "msilib", "winreg", "winsound", "msvcrt", "nt", "_winapi", "__main__",
 }  # fmt: skip
 standard = [name for name in sorted(sys.stdlib_module_names - NEVER - set(EXCLUDED)) if not name.startswith("_")]
-hidden += standard
+hidden += [*standard, *RETIRED_MODULES]
 hidden += [name for name in submodules(standard, "ignore") if ".test" not in name and not name.endswith(".__main__")]
 
 # rich can colour 500 languages; 1.5 MB. Those that a configuration, a plugin or a traceback is written in stay.
@@ -76,7 +78,7 @@ LANGUAGES = {"_mapping", "configs", "data", "python", "shell", "special"}
 
 analysis = Analysis(
     [os.path.join(SPECPATH, "entry.py")],
-    pathex=[ROOT, os.path.join(ROOT, "plugins")],
+    pathex=[ROOT, os.path.join(ROOT, "plugins"), *RETIRED_PATH],
     datas=datas,
     hiddenimports=hidden,
     excludes=EXCLUDED,
@@ -105,9 +107,14 @@ analysis.datas = [
     for entry in analysis.datas
     if not (".dist-info/" in entry[0] and entry[0].endswith(UNWANTED))
 ]
+# conda-forge's Python brings libraries of its own, and needs them even where a wheel has led PyInstaller to the host's.
+PREFIX = Path(sys.base_prefix)
+OWN_LIBRARIES = {file.name: str(file) for file in PREFIX.glob("lib/lib*.so*")} if (PREFIX / "conda-meta").is_dir() else {}
 # These come from the host: every distribution has them, and Debian 12's own need glibc 2.36.
-FROM_HOST = ("libstdc++.so.6", "libgcc_s.so.1", "libexpat.so.1")
-analysis.binaries = [entry for entry in analysis.binaries if entry[0] not in FROM_HOST]
+FROM_HOST = {"libstdc++.so.6", "libgcc_s.so.1"} | ({"libexpat.so.1"} - OWN_LIBRARIES.keys())
+analysis.binaries = [
+    (name, OWN_LIBRARIES.get(name, path), kind) for name, path, kind in analysis.binaries if name not in FROM_HOST
+]
 # PyInstaller bundles a library whose name it sees in a call of ctypes. The HEIC decoder must get the host's security updates.
 assert not [name for name, _path, _kind in analysis.binaries if "libheif" in name or "libde265" in name]
 # strip halves the size of the rest, but breaks the libraries that wheels bundle ("load command address/offset not page-aligned"):
@@ -124,7 +131,7 @@ with open(oldest, "w", encoding="ascii") as paper:
 analysis.datas.append(("share/glibc", oldest, "DATA"))
 
 # The licence notices cover every file that is not ours. A namespace package has no file, and a link's path is relative.
-OURS = (*(os.path.join(ROOT, folder, "") for folder in ("ralnode", "plugins", "packaging")), f"{WORK}/")
+OURS = (*(os.path.join(ROOT, folder, "") for folder in ("ralnode", "plugins", "packaging")), SHARE, workpath, oldest)
 bundled = [
     Path(path)
     for name, path, _kind in [*analysis.scripts, *analysis.pure, *analysis.binaries, *analysis.datas]
@@ -132,6 +139,10 @@ bundled = [
 ]
 (WORK / "NOTICES.txt").write_text(notices(bundled), encoding="utf-8")
 analysis.datas.append(("share/NOTICES.txt", str(WORK / "NOTICES.txt"), "DATA"))
+
+# This follows the notices, which trace each file by its original path.
+analysis.binaries = relocated(analysis.binaries, PREFIX, WORK / "relocated")
+analysis.pure = relocated(analysis.pure, PREFIX, WORK / "relocated")
 
 archive = PYZ(analysis.pure)
 HOW = {"name": "ralnode", "strip": True, "upx": False}  # upx would break under MemoryDenyWriteExecute=

@@ -86,7 +86,7 @@ from_debian() { # PACKAGE...
 }
 
 conda_environment() { # NAME PACKAGE
-    rm -rf "$tools/conda/$1" && micromamba create --quiet --yes --override-channels -c conda-forge -p "$tools/conda/$1" "$2"
+    from_conda_forge "$tools/conda/$1" "$2"
 }
 
 from_conda() { # PROGRAM PACKAGE

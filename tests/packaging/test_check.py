@@ -34,7 +34,7 @@ def check(tmp_path):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(STAND_IN)
         (tmp_path / name).chmod(0o755)
-    (tmp_path / "packaging/python.sh").write_text("prepare_environment() { :; }")
+    (tmp_path / "packaging/python.sh").write_text("prepare_environment() { :; }; prepare_build_environment() { :; }")
     (tmp_path / "packaging/tools.sh").write_text(TOOLS)
     shutil.copy(ROOT / "packaging/check", tmp_path / "packaging")
 

@@ -52,3 +52,26 @@ def test_the_gpl_an_unknown_library_and_a_missing_text_are_marked(install, capsy
 
 def test_a_file_of_no_package_is_marked(install, tmp_path):
     assert f"stray.py: {UNREVIEWED}" in notices([tmp_path / "stray.py"])
+
+
+@pytest.mark.parametrize(
+    ("licence", "texts", "is_reviewed"),
+    [
+        ("Zlib", "licences/libzlib-1", True),
+        ("Zlib", "cache/info/licenses", True),
+        ("Zlib", "elsewhere", False),
+        ("GPL-3.0-only", "licences/libzlib-1", False),
+    ],
+)
+def test_a_conda_package_needs_a_text_and_a_permitted_licence(
+    install, tmp_path, monkeypatch, licence, texts, is_reviewed
+):
+    package = {"name": "libzlib", "version": "1", "build": "0", "license": licence, "files": ["lib/libz.so.1"]}
+    package["extracted_package_dir"] = str(tmp_path / "cache")
+    for name, content in (("conda-meta/libzlib-1.json", json.dumps(package)), (f"{texts}/LICENSE", "Its terms.")):
+        (tmp_path / name).parent.mkdir(parents=True)
+        (tmp_path / name).write_text(content)
+    monkeypatch.setattr("sys.base_prefix", str(tmp_path))
+    text = notices([tmp_path / "lib/libz.so.1"])
+    assert (UNREVIEWED not in text) == is_reviewed
+    assert ("Its terms." in text) == (texts != "elsewhere")

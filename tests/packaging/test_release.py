@@ -11,7 +11,11 @@ STAND_INS = {
     "LICENSE": "",
     "bin/dpkg": "echo amd64",
     "packaging/CHANGELOG.md": "",
-    "packaging/python.sh": "prepare_environment() { :; }",
+    "packaging/python.sh": """
+        wants_pinned_python() { [ "$FAULT" != micromamba ]; }
+        install_pinned_python() { [ "$FAULT" != "$2" ]; }
+        prepare_build_environment() { :; }
+    """,
     "packaging/tools.sh": "has() { :; }; install_packages() { :; }",
     ".venv-build/bin/python": '[ "$FAULT" != wheel ] && touch build/release/ralnode-9.whl',
     "packaging/build": """
@@ -27,14 +31,14 @@ STAND_INS = {
 }
 
 
-def release(folder, fault=""):
+def release(folder, fault="", python=""):
     for name, text in STAND_INS.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(f"#!/bin/sh\n{text}\n")
         (folder / name).chmod(0o755)
     for name in ("release", "target.sh"):
         shutil.copy(ROOT / "packaging" / name, folder / "packaging")
-    environment = {"PATH": f"{folder}/bin:/usr/bin:/bin", "FAULT": fault}
+    environment = {"PATH": f"{folder}/bin:/usr/bin:/bin", "FAULT": fault, "PYTHON": python}
     return subprocess.run(["sh", folder / "packaging/release"], env=environment, check=False).returncode
 
 
@@ -55,6 +59,14 @@ def test_a_failed_step_leaves_no_release_not_even_the_previous_one(tmp_path, fau
     (tmp_path / "dist/release").mkdir(parents=True)
     assert release(tmp_path, fault) != 0
     assert not (tmp_path / "dist/release").exists()
+
+
+@pytest.mark.parametrize("fault", ["micromamba", "build/python", "build/arm64/python"])
+def test_a_release_needs_the_pinned_python_unless_another_is_named(tmp_path, fault, capfd):
+    assert release(tmp_path, fault) == 69
+    assert "a release needs micromamba" in capfd.readouterr().err
+    assert not (tmp_path / "dist/release").exists()
+    assert release(tmp_path, fault, python="python3.11") == 0
 
 
 @pytest.mark.parametrize(
