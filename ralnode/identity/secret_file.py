@@ -4,14 +4,18 @@ identity.py stores the node key and the cluster's secret through it.
 
 from __future__ import annotations
 
+import ctypes
 import os
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Final
 
 from ralnode.api.errors import ConfigError, LocalError
 from ralnode.api.files import atomic_write, read_private
+
+_MFD_CLOEXEC: Final = 1
 
 
 def read_secret(path: Path, size_bytes: int) -> bytes | None:
@@ -45,8 +49,10 @@ def readable_path(data: bytes, directory: Path) -> Iterator[str]:
     """Yield a temporary path from which `data` can be read, for libraries that accept only paths. It leads to anonymous
     memory where the system has that, so that the bytes never reach a disk, and otherwise to a file with mode 0600.
     """
-    if hasattr(os, "memfd_create") and Path("/proc/self/fd").is_dir():
-        with os.fdopen(os.memfd_create("ralnode"), "wb", buffering=0) as memory:
+    # The executable's Python lacks `os.memfd_create`, and a node must also start on a full disk.
+    create = getattr(ctypes.CDLL(None), "memfd_create", None)
+    if create and Path("/proc/self/fd").is_dir() and (descriptor := create(b"ralnode", _MFD_CLOEXEC)) >= 0:
+        with os.fdopen(descriptor, "wb", buffering=0) as memory:
             memory.write(data)
             yield f"/proc/self/fd/{memory.fileno()}"
     else:

@@ -195,11 +195,20 @@ def test_the_private_key_never_lies_in_a_file_while_tls_is_set_up(tmp_path: Path
     assert set(tmp_path.iterdir()) == {tmp_path / KEY_FILE, tmp_path / YIELDING_FILE}
 
 
+def test_the_key_needs_no_disk_in_a_python_without_memfd_create(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delattr(os, "memfd_create", raising=False)  # as in the executable
+    with secret_file.readable_path(b"secret", tmp_path) as path:
+        assert Path(path).read_bytes() == b"secret"
+        assert not list(tmp_path.iterdir())
+
+
 @pytest.mark.parametrize("folder", [".", "not made yet"])
 def test_without_anonymous_memory_the_key_lies_in_a_private_file_for_an_instant(
     folder: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.delattr(os, "memfd_create", raising=False)  # conda-forge's Python has none
+    monkeypatch.setattr("ctypes.CDLL", lambda _name: object())
     with secret_file.readable_path(b"secret", tmp_path / folder) as path:
         assert Path(path).read_bytes() == b"secret"
         assert stat.S_IMODE(Path(path).stat().st_mode) == 0o600

@@ -35,7 +35,7 @@ ATTEMPTS = {
     "stat": "os.stat('file')",
     "socket": "socket.socket(socket.AF_UNIX)",
     "kill": "os.kill(bystander, signal.SIGTERM)",
-    "pidfd": "os.pidfd_open(bystander)",
+    "pidfd": "checked(libc.syscall(434, bystander, 0))",  # conda-forge's Python lacks os.pidfd_open
     "ptrace": "checked(libc.ptrace(0x4206, bystander, 0, 0))",  # PTRACE_SEIZE
     "prlimit": "resource.prlimit(bystander, resource.RLIMIT_CORE, (0, 0))",
     "fork": "os.fork() or os._exit(0)",
