@@ -1,9 +1,9 @@
 """`NamespaceStore` runs the transactions on one node's copy of the namespace: local writes, merges of deltas, and
 expiry.
 
-Each change is one SQLite transaction, is durable on return, and yields a `NamesChanged` event that tells the engine
-which contents it affected. The store is synchronous and is used by one thread at a time. A node wraps it in
-service/database.py; the simulator calls it directly.
+Each change is one SQLite transaction, and yields a `NamesChanged` event that tells the engine which contents it
+affected. It is durable on return, unless it runs within `defer`. The store is synchronous and is used by one thread at
+a time. A node wraps it in service/database.py; the simulator calls it directly.
 """
 
 from __future__ import annotations
@@ -17,13 +17,14 @@ from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
-from ralnode.api import Entry, NodeId, PeerError, Root, Source, limits
-from ralnode.api.database import database_error
+from ralnode.api import Entry, LocalError, NodeId, PeerError, Root, Source, limits
+from ralnode.api.database import database_error, remedy_for
 from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
 from ralnode.engine.cluster.trusted_time import Gap
 from ralnode.engine.events import ContentsChanged, NamesChanged
 from ralnode.namespace.integrity import loss_wait, repair_state
 from ralnode.namespace.integrity.checksums import DamagedError, digest_of
+from ralnode.namespace.integrity.durability import WalFlusher
 from ralnode.namespace.integrity.high_water_mark import HighWaterMarkFile
 from ralnode.namespace.integrity.verification import damage_in
 from ralnode.namespace.model import content_refs
@@ -73,6 +74,8 @@ class NamespaceStore:
         """The size of `names.db` at the last commit."""
         self.is_full = False
         """Whether the table had reached `NAME_ROWS_MAX` at the last commit."""
+        self.vector_before_deferring: dict[Writer, int] = {}
+        """While `has_unflushed`, the version vector that a power cut would leave."""
         self.machine = machine
         self.node = me
         self._high_water_file: HighWaterMarkFile | None = None
@@ -83,6 +86,7 @@ class NamespaceStore:
 
     def _begin(self, table: Table, token: bytes, lost_ms: int) -> None:
         self.table = table
+        self._flusher = WalFlusher(table.db, table.folder / f"{FILE}-wal")
         self._contents = content_refs.ContentRefs(table)
         self.txn = ReadTransaction(self.table)
         self._conflict_copies: dict[int, set[str]] = {}
@@ -126,6 +130,39 @@ class NamespaceStore:
 
     def close(self) -> None:
         self.table.close()
+
+    # --- deferred commits -------------------------------------------------------------------------------------------
+
+    @property
+    def has_unflushed(self) -> bool:
+        """Tell whether a power cut could still undo a commit. service/flush_gate.py says what must wait meanwhile."""
+        return self._flusher.has_unflushed
+
+    def defer(self, change: Callable[[], T]) -> T:
+        """Run a change without waiting for the disk. `flush` or any later ordinary transaction makes it durable."""
+        if self.table.is_wal_long():  # only an ordinary commit can shorten it
+            return change()
+        if not self.has_unflushed:
+            self.vector_before_deferring = self.table.version_vector()
+        with self._flusher.deferring():
+            return change()
+
+    def flush(self) -> None:
+        """Make all commits durable. Raises LocalError; the commits then stay visible, and a later call may succeed."""
+        if not self.has_unflushed:
+            return
+        try:
+            self._flusher.flush()
+        except sqlite3.Error as error:
+            raise LocalError(
+                f"the latest changes of names are not on the disk yet: {error}. {remedy_for(error)}"
+            ) from error
+        self._note_flushed()
+
+    def _note_flushed(self) -> None:
+        if self._high_water_file is not None:
+            self._high_water_file.write(self.table)
+        self.table.trim_wal()
 
     # --- changes ----------------------------------------------------------------------------------------------------
 
@@ -237,8 +274,8 @@ class NamespaceStore:
         return self._changed(ChangeSummary())
 
     def compact(self) -> None:
-        """Shrink the file if enough of it is unused. Raises sqlite3.Error."""
-        if self.table.is_checked:
+        """Shrink the file if enough of it is unused, and no commit waits for its flush. Raises sqlite3.Error."""
+        if self.table.is_checked and not self.has_unflushed:
             self._compactor.run(self.table)
             self.size_bytes = self.table.size_bytes()
 
@@ -307,10 +344,12 @@ class NamespaceStore:
         return self.table.version_vector()
 
     def version_vector_for_request(self) -> dict[Writer, int]:
-        """Return the version vector to send to a peer. While the table has gaps it is empty, which requests all of the
-        peer's rows.
+        """Return the version vector to send to a peer, which covers only flushed commits. While the table has gaps it is
+        empty, which requests all of the peer's rows.
         """
-        return {} if repair_state.has_gaps(self.table) else self.table.version_vector()
+        if repair_state.has_gaps(self.table):
+            return {}
+        return self.vector_before_deferring if self.has_unflushed else self.table.version_vector()
 
     def agrees_with(self, data: bytes | DeltaSpool) -> bool | None:
         """Tell whether the sender of an already merged delta has the same rows. Return None if one side has seen more
@@ -401,6 +440,10 @@ class NamespaceStore:
         gone = tuple(sorted(roots - {source.root for source in found}))
         return ContentsChanged(tuple(found), gone, frozenset(gone if are_erased else ()))
 
+    def describe_erasure(self, roots: Set[Root]) -> NamesChanged:
+        """Return an event in which these contents are erased, except those that a row has again."""
+        return self._names_changed((), self.describe_contents(roots), roots)
+
     def _changed(self, touched: ChangeSummary) -> NamesChanged:
         if self.inline_contents_max is not None and len(touched.roots) > self.inline_contents_max:
             changed = self._names_changed(touched.entries)
@@ -484,11 +527,11 @@ class NamespaceStore:
         """Run the body as one atomic transaction. Raises LocalError if the disk fails."""
         db, numbers = self.table.db, (self._writer, self._number_at_start, self._sent_number)
         try:
-            db.execute("BEGIN IMMEDIATE")
+            self._flusher.begin()
             yield
             is_full = has_more_rows_than(self.table, limits.NAME_ROWS_MAX - 1)
             size_bytes = self.table.size_bytes()
-            db.execute("COMMIT")
+            self._flusher.commit()
         except BaseException as error:
             if db.in_transaction:
                 db.execute("ROLLBACK")
@@ -500,9 +543,8 @@ class NamespaceStore:
                 raise damage_in(error) or database_error("the table of names cannot be written", error) from error
             raise
         self.is_full, self.size_bytes = is_full, size_bytes
-        if self._high_water_file is not None:
-            self._high_water_file.write(self.table)
-        self.table.trim_wal()
+        if not self.has_unflushed:
+            self._note_flushed()
 
     def _renumber_if_rolled_back(self, vector: Mapping[Writer, int]) -> None:
         """Switch to a new writer if a peer has seen numbers of the current one that this node never sent.

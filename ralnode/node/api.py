@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from dataclasses import replace
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Final
@@ -339,6 +339,9 @@ class Peers:
             if not self._node.is_open:
                 raise UnavailableError("this node is still starting; try again in a moment")
             return await self._node.namespace_sync.answer(peer, body)
+        if have.is_request(body) and self._node.is_open and self._node.namespace_db.gate.has_deferred:
+            with suppress(ValueError):  # the engine refuses a malformed request
+                await self._node.namespace_db.gate.flush_to_reach(have.decode_request(body).version_vector or {})
         answered = await self._node.exchanges.answer(peer, seen_at, body)
         return self._node.folders.extend_have_response(body, answered) if have.is_request(body) else answered
 

@@ -92,6 +92,7 @@ class PushShell:
         self.loop, self.guard, engine = VirtualLoop(node.world.clock), GcGuard(), node.engine
         self.usage, self.is_damaged, self.is_silent = node.disk.usage, asyncio.Event(), False
         self.handlers: dict[int, Callable] = {}
+        self.gate = SimpleNamespace(after_flush=lambda callback: callback())  # a simulated table defers no commit
         node.fetches = GuardedFetches(node, self.guard)
         discard = Committer(self, self.guard, self, engine, None).discard
         self.leases = Leases(self, self.guard, engine, node.send_event, discard)
@@ -179,7 +180,7 @@ class PushShell:
     async def small_deltas(self, vectors: Sequence[Mapping[bytes, int]]) -> list[bytes | None]:
         return list(map(self.node.names.names.small_delta, vectors))
 
-    async def merge(self, delta: bytes, vector: Mapping[bytes, int]) -> None:
+    async def merge(self, delta: bytes, vector: Mapping[bytes, int], *, may_defer: bool) -> None:
         await self._wait_for_disk()
         names = self.node.names
         names._changed(names.names.merge(delta, self.node.now.unix_ms, vector), by_user=False)

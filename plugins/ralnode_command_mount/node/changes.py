@@ -12,7 +12,7 @@ import stat
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from ralnode.dag.build import make_leaf
 from ralnode.dag.profile import V1_2025
@@ -29,11 +29,18 @@ from ralnode_command_mount.messages import XATTR_BYTES_MAX, Attributes, Written
 from ralnode_command_mount.node.attributes import entry_of_row, other_facts
 from ralnode_command_mount.node.history import History, is_from_draft, is_transient, keep_briefly, next_mark
 
+_STREAM_PREFIX: Final = "user.DosStream."
+"""The start of the extended attributes in which Samba keeps a file's named streams. To their writer they are content."""
+
 
 class Changes:
     """The changes of one mount that store no content."""
 
     def __init__(self, node: NodeAccess, history: History) -> None:
+        self.defers_attributes = False
+        """Whether changes of attributes may be answered before they are on the disk. That needs a mount which reports
+        every `fsync`, as a mount of 0.3.0 does not.
+        """
         self._node = node
         self._history = history
         self._namespace = node.namespace
@@ -80,7 +87,8 @@ class Changes:
                 self._history.note_written(batch, path, found.row, request.transient)
             return written_at(batch, path)
 
-        return _answer(await self._namespace.change(work))
+        may_defer = self.defers_attributes and _streams_of(attributes) == _streams_of(request.before)
+        return _answer(await self._namespace.change(work, may_defer=may_defer))
 
     async def touch_folder(self, request: messages.TouchFolder) -> None:
         def work(batch: WriteBatch) -> None:
@@ -90,7 +98,7 @@ class Changes:
                 with batch.without_name_charge():
                     _put_attributes(batch, request.path, found.row, attributes)
 
-        await self._namespace.change(work)
+        await self._namespace.change(work, may_defer=self.defers_attributes)
 
     async def remove(self, request: messages.Remove) -> None:
         path = request.path
@@ -177,6 +185,11 @@ def _put_attributes(
         if is_only_touched:  # a snapshot of its time then takes the permissions from the next row
             keep_briefly(batch, row)
     return True
+
+
+def _streams_of(attributes: Attributes | None) -> dict[str, str]:
+    xattrs = attributes.xattrs if attributes is not None else {}
+    return {name: value for name, value in xattrs.items() if name.startswith(_STREAM_PREFIX)}
 
 
 def _type_refusal(batch: WriteBatch, existing: DirEntry, *, is_folder: bool) -> OSError | None:

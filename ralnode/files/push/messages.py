@@ -65,6 +65,8 @@ class NamesRequest(NamedTuple):
     version_vector: Mapping[bytes, int] = {}
     """The receiver's version vector, for which the delta was made."""
     delta: bytes = b""
+    may_defer: bool = False
+    """Whether the receiver may answer before the rows are on its disk. Release 0.3.0 neither sends nor reads this."""
 
 
 def in_calls(blocks: Sequence[Block]) -> Iterator[Sequence[Block]]:
@@ -139,15 +141,18 @@ def decode_check_answer(body: bytes, key_count: int) -> States:
 
 
 def encode_names(request: NamesRequest) -> bytes:
-    return _joined([request.lease, request.feature_count, pack_vector(request.version_vector)], request.delta)
+    head = [request.lease, request.feature_count, pack_vector(request.version_vector), request.may_defer]
+    return _joined(head, request.delta)
 
 
 def decode_names(body: bytes) -> NamesRequest:
     """Decode a request. Its delta is validated when it is merged."""
     with _well_formed():
-        (lease, feature_count, vector), start = _split(body, 3)
+        (lease, feature_count, vector, *later), start = _split(body, 3, 4)
         lease = fields.binary(lease, "the lease", LEASE_BYTES)
-        return NamesRequest(lease, fields.integer(feature_count, "the features"), unpack_vector(vector), body[start:])
+        feature_count = fields.integer(feature_count, "the features")
+        may_defer = bool(later) and later[0] is True
+        return NamesRequest(lease, feature_count, unpack_vector(vector), body[start:], may_defer)
 
 
 def encode_names_answer(*, had_lease: bool) -> bytes:

@@ -1,7 +1,7 @@
 """`PushReceiver` answers the calls of a peer's `Push` and `Preloader`.
 
-It verifies every block, and answers only once the blocks or rows are durable. It refuses whatever it cannot take at
-once, since replication will bring it later.
+It verifies every block, and answers only once the blocks are durable. Rows are durable too, unless the writer allows a
+deferred commit. It refuses whatever it cannot take at once, since replication will bring it later.
 """
 
 from __future__ import annotations
@@ -52,6 +52,7 @@ class PushReceiver:
         self._running: set[asyncio.Task[bytes]] = set()
         self._held_bytes = 0
         self._is_closed = False
+        self.namespace_db.gate.is_listed = self.engine.is_listed
 
     def register(self, calls: PeerCalls) -> None:
         calls.handlers[Method.PRELOAD_BLOCKS] = partial(self._start, self._preload)
@@ -160,8 +161,11 @@ class PushReceiver:
             self._check_names()
             if request.feature_count != len(self.engine.active_features):
                 raise PeerError("the two nodes do not use the same features of the pool yet")
-            await self.namespace_db.merge(request.delta, request.version_vector)
-        return messages.encode_names_answer(had_lease=self.leases.end((peer, request.lease)))
+            await self.namespace_db.merge(request.delta, request.version_vector, may_defer=request.may_defer)
+        lease_id = (peer, request.lease)
+        if had_lease := lease_id in self.leases:  # only the lease keeps the blocks until the engine has the rows
+            self.namespace_db.gate.after_flush(partial(self.leases.end, lease_id))
+        return messages.encode_names_answer(had_lease=had_lease)
 
     def _check_names(self) -> None:
         """Refuse a push while this node's own table is incomplete. Only a pull of all rows can mend that."""

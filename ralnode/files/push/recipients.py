@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Final
 
@@ -36,6 +36,8 @@ _CHECKED_BYTES_PER_SECOND_MIN: Final = 4 * MIB
 """The slowest expected rate at which a peer reads blocks of 1 MiB for a check."""
 _FIRST_CALL_BYTES_MAX: Final = 64 * KIB
 """The most that is sent to a peer whose bandwidth limit is not known yet."""
+_MERGED_SECONDS: Final = 1.0
+"""The time for which a peer's merge is remembered. After that the peer has flushed the rows, and reports them itself."""
 
 
 class Recipients:
@@ -50,6 +52,8 @@ class Recipients:
         self._sending_bytes = Counter[NodeId]()
         self._pacers: dict[NodeId, Pacer | None] = {}
         """The bandwidth limit of each peer that has answered, or None if it has no limit."""
+        self._merged: dict[NodeId, tuple[Mapping[bytes, int], float]] = {}
+        """The version vector up to which each peer has last merged a push, and the monotonic time of its answer."""
         self.call_seconds = _CALL_SECONDS
         self.counts = Counter[Method]()
         """The calls that peers have answered, by method."""
@@ -108,9 +112,18 @@ class Recipients:
             states = np.concatenate([states, messages.decode_check_answer(answer, len(rest))])
         return states
 
-    async def send_names(self, node: NodeId, request: NamesRequest) -> bool:
-        """Have a peer merge a delta and end a lease. Return whether the lease had lasted."""
-        return messages.decode_names_answer(await self._call(node, Method.MERGE_NAMES, messages.encode_names(request)))
+    async def send_names(self, node: NodeId, request: NamesRequest, reached: Mapping[bytes, int]) -> bool:
+        """Have a peer merge a delta, which takes it to the version vector `reached`, and end a lease. Return whether the
+        lease had lasted.
+        """
+        answer = await self._call(node, Method.MERGE_NAMES, messages.encode_names(request))
+        self._merged[node] = reached, time.monotonic()
+        return messages.decode_names_answer(answer)
+
+    def just_merged(self, node: NodeId) -> Mapping[bytes, int]:
+        """Return the version vector that a peer has reached through a recent push, or an empty one."""
+        vector, merged_at = self._merged.get(node, ({}, 0.0))
+        return vector if time.monotonic() < merged_at + _MERGED_SECONDS else {}
 
     def end_lease(self, node: NodeId, lease: bytes) -> None:
         """End a lease without waiting for the answer. If the call is lost, the lease expires."""
@@ -147,7 +160,9 @@ class Recipients:
             return
         if (error := answer.exception()) is None:
             self.counts[method] += 1
-        elif isinstance(error, TimeoutError):
+            return
+        self._merged.pop(node, None)
+        if isinstance(error, TimeoutError):
             self.spare(node, SILENT_SPARED_SECONDS)
         elif method is not Method.MERGE_NAMES:  # names are refused for a moment whenever a feature is activated
             self.spare(node, REFUSED_SPARED_SECONDS)

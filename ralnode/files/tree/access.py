@@ -53,6 +53,8 @@ class NamespaceAccess:
         self.db = namespace_db
         self._engine = engine
         self._pusher = pusher
+        self._deferred_count = self._pushed_count = 0
+        """The number of deferred changes so far, and how many of them a push has covered."""
         self.check_clock = check_clock
         self.read = namespace_db.read
         self.reader = Reader(finder, engine, namespace_db, now)
@@ -79,9 +81,12 @@ class NamespaceAccess:
 
     # --- changes ----------------------------------------------------------------------------------------------------
 
-    async def change(self, work: Callable[[WriteBatch], T]) -> T:
-        """Run `work` in a transaction that writes no blocks, and return its result or raise its error."""
-        return await self._apply(self.db.change, work)
+    async def change(self, work: Callable[[WriteBatch], T], *, may_defer: bool = False) -> T:
+        """Run `work` in a transaction that writes no blocks, and return its result or raise its error.
+
+        With `may_defer`, a change outside `sync` waits neither for the disk nor for a second machine; `flush` does.
+        """
+        return await self._apply(partial(self.db.change, may_defer=may_defer), work, may_defer=may_defer)
 
     async def remove(self, work: Callable[[WriteBatch], T]) -> T:
         """Run `work` like `change`, for a removal that must succeed even on a full disk. `work` may run more
@@ -93,19 +98,32 @@ class NamespaceAccess:
         self,
         commit: Callable[[Callable[[WriteBatch], tuple[T, str | None]]], Awaitable[tuple[T, str | None]]],
         work: Callable[[WriteBatch], T],
+        *,
+        may_defer: bool = False,
     ) -> T:
         self.check_clock()
         result, path = await commit(lambda batch: (work(batch), synced_path(batch)))
         if path is not None:
             await self.wait_for_peers(path)
+        elif may_defer:
+            self._deferred_count += 1
         else:
             await self._pusher.push_names_to_second_machine()
         return result
+
+    async def flush(self) -> None:
+        """Make all deferred changes as safe as ordinary ones. Raise LocalError if the disk fails."""
+        count = self._deferred_count
+        await self.db.gate.flush()
+        if count > self._pushed_count:
+            await self._pusher.push_names_to_second_machine()
+            self._pushed_count = max(self._pushed_count, count)
 
     async def wait_for_peers(self, path: str) -> None:
         """Wait until every reachable machine knows all changes so far. On a timeout, raise an UnavailableError that
         names `path`.
         """
+        await self.db.gate.flush()
         if not await self._pusher.push_names_to_all():
             await wait_until_known(path, partial(self.copies.have_all_merged, dict(self._engine.version_vector())))
 

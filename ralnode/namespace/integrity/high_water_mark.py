@@ -1,7 +1,7 @@
 """Records the version vector and row digest of the last commit in `names.witness`, a small file beside `names.db`.
 
 `NamespaceStore` compares the two at start to notice a database that was replaced by an older copy, and salvage.py uses
-the digest to tell whether it found all rows. The file is overwritten after each commit and never synced. A power cut
+the digest to tell whether it found all rows. The file is overwritten after each flush and never synced. A power cut
 can therefore leave it behind the database, but never ahead.
 """
 

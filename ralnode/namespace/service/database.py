@@ -3,7 +3,7 @@ goes through it.
 
 It runs the synchronous `NamespaceStore` in a writer thread, and commits concurrent writes together. Queries, outgoing
 deltas and integrity checks each have their own thread and connection. The engine receives every change through the
-`ChangeFeed`, in commit order.
+`FlushGate` and the `ChangeFeed`, in commit order, and only once it is durable.
 """
 
 from __future__ import annotations
@@ -41,6 +41,8 @@ from ralnode.namespace.model.table import FILE, Table
 from ralnode.namespace.model.trash_expiry import ExpiryTask
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.change_feed import ChangeFeed
+from ralnode.namespace.service.flush_gate import FlushGate
+from ralnode.namespace.service.watchers import Watchers
 from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.sync.delta_spool import DeltaSpool
 from ralnode.namespace.write.batch import WriteBatch
@@ -60,6 +62,7 @@ class _Work(NamedTuple):
     run: Callable[[WriteBatch], Any]
     blocks: Sequence[Listed]
     done: asyncio.Future[Any]
+    may_defer: bool
 
 
 class NamespaceDb:
@@ -77,6 +80,7 @@ class NamespaceDb:
     ) -> None:
         self.change_count = 0
         """A counter that grows whenever the table may have changed, before the change's caller is answered."""
+        self.watchers = Watchers(names)
         self.is_damaged = asyncio.Event()
         """Set from the first sign of damage until `repair` succeeds. No deltas are sent meanwhile."""
         self.is_checked = asyncio.Event()
@@ -98,13 +102,14 @@ class NamespaceDb:
         self._is_readable.set()
         self._ballast = Ballast(folder)
         self._clock = clock
-        self._feed = ChangeFeed(names, lambda work: self._run_in(self._writer, work), emit, self.is_damaged.set)
+        self._feed = ChangeFeed(names, self._in_writer, emit, self.is_damaged.set)
         self._writer = Workers("names")
         self._reader = Workers(_READER)
         self._delta_sender = Workers("names told")
         self._checker = Workers("names check")
         self._shielded_tasks: set[asyncio.Task[Any]] = set()
         self._lock = asyncio.Lock()
+        self.gate = FlushGate(names, self._feed, self._lock, self._in_writer, self._shielded)
         self._waiting: list[_Work] = []
         self._has_waiting = asyncio.Event()
         self._is_closed = False
@@ -142,6 +147,10 @@ class NamespaceDb:
         for spool in list(self._spools):
             spool.close()
         async with self._lock:
+            self.gate.close()
+            if self.store.has_unflushed:
+                with suppress(RalnodeError):  # SQLite tries once more when it closes the file
+                    await self._in_writer(self.store.flush)
             self._is_closed = True
             for thread in (self._writer, self._reader, self._delta_sender, self._checker):
                 thread.stop()
@@ -163,23 +172,26 @@ class NamespaceDb:
         try:
             async with self._lock:
                 write = partial(self.store.write, [work.run for work in works], self._clock().unix_ms)
-                results, changed = await self._run_change(write)
+                results, changed = await self._run_change(write, may_defer=all(work.may_defer for work in works))
                 good = [work for work, result in zip(works, results, strict=True) if not isinstance(result, Exception)]
-                await self._feed.emit(replace(changed, blocks=tuple(listed for work in good for listed in work.blocks)))
+                blocks = tuple(listed for work in good for listed in work.blocks)
+                await self.gate.pass_on(replace(changed, blocks=blocks))
         except RalnodeError as error:
             results = [error for _ in works]
         resolve_all([work.done for work in works], results)
 
-    async def change(self, work: Callable[[WriteBatch], T], blocks: Sequence[Listed] = ()) -> T:
+    async def change(
+        self, work: Callable[[WriteBatch], T], blocks: Sequence[Listed] = (), *, may_defer: bool = False
+    ) -> T:
         """Run `work` as one change, and return its result once the change is durable and the engine has it.
 
         `blocks` lists the blocks of the contents that the change adds. If `work` raises, nothing is changed. Raises
-        LocalError if the disk fails.
+        LocalError if the disk fails. With `may_defer`, return as soon as queries see the change; see flush_gate.py.
         """
         if self._monitor.is_stalled:
             raise LocalError("the table of names cannot be written: its disk does not answer. Nothing was changed")
         done: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
-        self._waiting.append(_Work(work, blocks, done))
+        self._waiting.append(_Work(work, blocks, done, may_defer))
         self._has_waiting.set()
         with _translated_errors():
             return cast("T", await done)
@@ -188,11 +200,14 @@ class NamespaceDb:
         """Make a change that removes files, also on a full disk. `work` may run more than once."""
         return await self._ballast.retry_when_full(partial(self.change, work))
 
-    async def merge(self, data: bytes | DeltaSpool, request_vector: Mapping[bytes, int] | None = None) -> NamesChanged:
+    async def merge(
+        self, data: bytes | DeltaSpool, request_vector: Mapping[bytes, int] | None = None, *, may_defer: bool = False
+    ) -> NamesChanged:
         """Merge a peer's delta, also on a full disk; see `NamespaceStore.merge`. If it raises PeerError, nothing is
-        changed.
+        changed. Without `may_defer`, all rows are durable on return, even if the delta has brought none.
         """
-        merge = partial(self._change_and_emit, partial(self.store.merge, data, self._clock().unix_ms, request_vector))
+        work = partial(self.store.merge, data, self._clock().unix_ms, request_vector)
+        merge = partial(self._run_and_emit, partial(self._run_change, work, may_defer=may_defer))
         # The delta may be a removal that frees this disk. Other deltas must not use up all the reserve files.
         return await self._ballast.retry_when_full(merge, kept_count=len(BALLAST_FILES) // 2)
 
@@ -202,8 +217,11 @@ class NamespaceDb:
         """
         position: Position | None = START
         while position is not None:
-            async with self._lock:
-                position = await self._feed.emit_next_contents(position)
+            try:
+                async with self.gate.only_flushed(), self._lock:
+                    position = await self._feed.emit_next_contents(position)
+            except LocalError:  # the flush has failed, which the status shows
+                await asyncio.sleep(_REPAIR_POLL_SECONDS)
         while True:
             async with self._lock:
                 if not self._feed.has_failed:
@@ -215,8 +233,8 @@ class NamespaceDb:
             require_readable(self._folder / FILE, self._descriptor)
             rewrite_header(self.store.table.db)
 
-        async with self._lock:
-            await self._run_in(self._writer, work)
+        async with self.gate.only_flushed(), self._lock:
+            await self._in_writer(work)
 
     async def between_changes(self, work: Callable[[], None]) -> None:
         """Call `work` at a moment when the engine has received no change only in part."""
@@ -233,7 +251,7 @@ class NamespaceDb:
         async def run() -> None:
             async with self._lock:
                 if not self.is_damaged.is_set():
-                    await self._run_in(self._writer, self.store.compact)
+                    await self._in_writer(self.store.compact)
 
         await self._shielded(run())
 
@@ -305,7 +323,7 @@ class NamespaceDb:
             try:
                 for thread in (self._reader, self._delta_sender, self._checker):
                     await self._run_in(thread, lambda: None, needs_table=False)  # wait for the thread's current work
-                found = await self._run_in(self._writer, reopen, needs_table=False)
+                found = await self.watchers.announcing(partial(self._run_in, self._writer, needs_table=False), reopen)
             finally:
                 self.change_count += 1
                 self._is_readable.set()
@@ -322,7 +340,8 @@ class NamespaceDb:
             entries = {name: entry for name, entry in entries.items() if entry != known.entries.get(name)}
             return replace(found, entries=entries, keys=found.keys or {}, users=found.users or {})
 
-        await self._run_and_emit(run)
+        async with self.gate.only_flushed():
+            await self._run_and_emit(run)
 
     async def _change_and_emit(self, work: Callable[[], NamesChanged]) -> NamesChanged:
         return await self._run_and_emit(partial(self._run_change, work))
@@ -333,7 +352,7 @@ class NamespaceDb:
         async def run() -> NamesChanged:
             async with self._lock:
                 changed = await work()
-                await self._feed.emit(changed)
+                await self.gate.pass_on(changed)
                 return replace(changed, streamed=(), streamed_erased=())
 
         return await self._shielded(run())
@@ -374,10 +393,11 @@ class NamespaceDb:
                 if self.is_damaged.is_set():
                     raise PeerError("its list of files is damaged, and is being repaired")
                 if changed := await self._run_change(partial(self.store.check_peer_vector, vector)):
-                    await self._feed.emit(changed)
+                    await self.gate.pass_on(changed)
 
-        await self._shielded(compare())
-        await self._run_read(self._delta_sender, lambda: self.store.write_delta(vector, self._delta_table, write))
+        async with self.gate.only_flushed():
+            await self._shielded(compare())
+            await self._run_read(self._delta_sender, lambda: self.store.write_delta(vector, self._delta_table, write))
 
     async def small_deltas(self, vectors: Sequence[Mapping[bytes, int]]) -> list[bytes | None]:
         """Return `NamespaceStore.small_delta` for each version vector. Raises PeerError while the table is being checked
@@ -391,22 +411,22 @@ class NamespaceDb:
                 made.append(made[first] if first < at else self.store.small_delta(vector))
             return made
 
-        async with self._lock:
+        async with self.gate.only_flushed(), self._lock:
             if self.is_damaged.is_set():
                 raise PeerError("its list of files is damaged, and is being repaired")
-            return await self._run_in(self._writer, work)
+            return await self._in_writer(work)
 
     async def agrees_with(self, data: bytes | DeltaSpool) -> bool | None:
         """Tell whether the sender of a merged delta has the same rows. Return None if one side has seen more
         changes.
         """
         async with self._lock:
-            return await self._run_in(self._writer, partial(self.store.agrees_with, data))
+            return await self._in_writer(partial(self.store.agrees_with, data))
 
     async def version_vector(self) -> Mapping[bytes, int]:
         """Return the version vector to send in a request for a delta. It is empty while the table has gaps."""
         async with self._lock:
-            return await self._run_in(self._writer, self.store.version_vector_for_request)
+            return await self._in_writer(self.store.version_vector_for_request)
 
     async def read(self, query: Callable[[ReadTransaction], T]) -> T:
         """Run a query in the reader thread. It does not wait for changes in progress, and sees every change that has
@@ -431,9 +451,14 @@ class NamespaceDb:
             await self._is_readable.wait()
         return await self._run_in(thread, work)
 
-    async def _run_change(self, work: Callable[[], T]) -> T:
+    async def _in_writer(self, work: Callable[[], T]) -> T:
+        return await self._run_in(self._writer, work)
+
+    async def _run_change(self, work: Callable[[], T], *, may_defer: bool = False) -> T:
+        if may_defer and self._monitor.failure is None and self.gate.try_deferring():
+            work = partial(self.store.defer, work)
         try:
-            return await self._run_in(self._writer, work)
+            return await self.watchers.announcing(self._in_writer, work)
         finally:
             self.change_count += 1
 
