@@ -34,6 +34,7 @@ from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.add_rules import AddTarget
 from ralnode_command_mount import messages
 from ralnode_command_mount.messages import FILE_BYTES_MAX, LEAF_BYTES, Written
+from ralnode_command_mount.node.borrowing import BorrowedLeaves
 from ralnode_command_mount.node.history import History
 from ralnode_command_mount.node.leaves import LostContentError, assemble, find_holes
 from ralnode_command_mount.node.renames import RenameFollower
@@ -54,6 +55,7 @@ class _Draft:
     reservation_key: str = field(default_factory=secrets.token_hex)
     uses: Counter[bytes] = field(default_factory=Counter)
     """The number of places in the file at which each staged block stands, by key."""
+    borrowed: BorrowedLeaves = field(default_factory=BorrowedLeaves)
     error: Exception | None = None
     """The error of a failed request, for as long as other requests of the draft wait behind it."""
     request_count: int = 0
@@ -149,6 +151,12 @@ class Drafts:
             await transaction.put(blocks)
             await transaction.flush()
         return [block.key.hex() for block in blocks]
+
+    async def borrow(self, request: messages.Borrow) -> list[tuple[str, int]]:
+        draft = self._draft(request.draft)
+        async with self._using(draft):
+            transaction = draft.transaction or await self._transaction_at(draft, request.path)
+            return await draft.borrowed.borrow(self._node, transaction, request)
 
     async def _free_superseded(self, draft: _Draft, transaction: WriteTransaction, keys: Sequence[bytes]) -> None:
         draft.uses.subtract(keys)
@@ -315,7 +323,7 @@ class Drafts:
         if not self._is_reserving:
             with suppress(QuotaError):  # this waits for holds that fill the quota; the commit makes the exact check
                 await self._writes.admission.check_quotas(transaction.destination, assembly.new_bytes)
-        transaction.inherit(cids.short_keys(assembly.inherited))
+        transaction.inherit(cids.short_keys([*assembly.inherited, *draft.borrowed.on_peers(self._node)]))
         change = partial(version.write, "", assembly, content)
         written = await transaction.commit([(built.cid, dag)], [(request.path, content)], change)
         await self._discard_unused(draft, [*(leaf.cid for leaf in assembly.leaves), *(block.key for block in interior)])
