@@ -64,10 +64,11 @@ def test_the_benchmark_runs_and_prints_figures(script, tmp_path):
 def test_every_other_file_serves_a_benchmark():
     imported = set(re.findall(r"^(?:from|import) (\w+)", "".join(map(Path.read_text, BENCHMARKS)), re.MULTILINE))
     others = {path.stem: path for path in HERE.rglob("*.py") if path not in BENCHMARKS and path != Path(__file__)}
-    for name in imported & others.keys():
-        imported |= set(re.findall(r"^from (\w+) import", others[name].read_text(), re.MULTILINE))
+    while reached := imported & others.keys():
+        for name in reached:
+            imported |= set(re.findall(r"^from (\w+) import", others.pop(name).read_text(), re.MULTILINE))
     assert BENCHMARKS
-    assert others.keys() - imported == {"all"}, "a benchmark must be called bench_NAME.py, or nothing runs it"
+    assert others.keys() == {"all"}, "a benchmark must be called bench_NAME.py, or nothing runs it"
 
 
 @pytest.mark.parametrize(
