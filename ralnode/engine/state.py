@@ -17,6 +17,7 @@ from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.blockmap.content_set import ContentSet
 from ralnode.engine.blockmap.dag_indexer import DagIndexer
 from ralnode.engine.blockmap.interior_nodes import InteriorScheduler
+from ralnode.engine.burst import BurstDetector
 from ralnode.engine.cluster.anti_entropy import AntiEntropy
 from ralnode.engine.cluster.clock_guard import ClockGuard
 from ralnode.engine.cluster.exchange_failures import FailureStreaks
@@ -124,8 +125,12 @@ class EngineState:
         self.failed_delta_pulls = FailureStreaks()
         self.sync_scheduler = SyncScheduler(me.id, self.membership, options.rounds, rng)
         self.anti_entropy = AntiEntropy(gossip, self.node_records, self.content_set, self.sync_scheduler)
+        self.burst = BurstDetector()
         self.record_schedule = RecordSchedule(
-            options.record_interval_seconds, options.announce_interval_seconds, lambda: len(self.membership.live())
+            options.record_interval_seconds,
+            options.announce_interval_seconds,
+            lambda: len(self.membership.live()),
+            self.burst,
         )
         self.clocks = ClockGuard(self.me, self.membership, self.node_records, self.content_set, self.name)
 

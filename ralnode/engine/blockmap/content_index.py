@@ -16,12 +16,13 @@ from ralnode.engine import events as ev
 from ralnode.engine.blockmap.block_table import UNUSED_KEYS_MAX
 from ralnode.engine.blockmap.dag_indexer import ASKED_FILES_MAX
 from ralnode.engine.blockmap.key_sets import distinct
-from ralnode.engine.burst import BURST_GAP_SECONDS, BurstDetector
 from ralnode.engine.events import Effect
 from ralnode.engine.state import Change, EngineState
 
 _LOGGED_NAMES_MAX: Final = 5
 """Names that one change writes into the event log."""
+_GATHER_SECONDS: Final = 0.1
+"""The contents of a burst that arrive within this time are listed together."""
 _SWEEP_SECONDS: Final = 0.001
 _TIDY_SECONDS: Final = 2.0
 """The block table is tidied when it has not changed for this long."""
@@ -53,7 +54,6 @@ class ContentIndex:
         self._unchanged_since = (0, 0.0)
         """A version of the block table, and the time at which it was first seen."""
         self.sweep_at = float("inf")
-        self._burst = BurstDetector()
         self._list_at: float | None = None
         """During a burst, listing is delayed until this time, so that one request covers many contents."""
 
@@ -119,14 +119,24 @@ class ContentIndex:
         state = self._state
         number, entries = state.content_set.number_of(state.me.id), state.content_set.entries
         before = {name: entries[name] for name in event.entries if name in entries}
+        total_count = sum(state.content_set.version_vector.values())
         self.contents_changed(event, now)
-        if self._burst.note_change(now.seconds) and self._list_at is None and state.indexer.waiting:
-            self._list_at = now.seconds + BURST_GAP_SECONDS
+        own_count = state.content_set.number_of(state.me.id) - number
+        self._follow_burst(1 if own_count else sum(state.content_set.version_vector.values()) - total_count, now)
         state.log.add_name_changes(before, event, now)
         for note in event.notes[:_LOGGED_NAMES_MAX]:
             state.log.add(now, "warning", note)
-        if state.content_set.number_of(state.me.id) != number:
+        if own_count:
             state.changes |= Change.OWN_VERSION
+
+    def _follow_burst(self, change_count: int, now: Instant) -> None:
+        """Count changes towards a burst, and delay the listing of their contents if more are about to come."""
+        burst = self._state.burst
+        is_rapid = now.seconds < burst.changed_at + _GATHER_SECONDS
+        if change_count > 0:
+            burst.note_changes(change_count, now.seconds)
+        if is_rapid and burst.is_active(now.seconds) and self._list_at is None and self._state.indexer.waiting:
+            self._list_at = now.seconds + _GATHER_SECONDS
 
     def contents_changed(self, event: ev.NamesChanged | ev.ContentsChanged, now: Instant) -> None:
         state = self._state
@@ -141,6 +151,7 @@ class ContentIndex:
         if len(taken.new) and (isinstance(event, ev.NamesChanged) or not state.content_set.is_loading):
             state.recent_authors.update(dict.fromkeys(state.content_set.authors_at(taken.new), now.unix_ms))
         if any(map(len, taken)) or event.blocks or was_partial:
+            state.burst.note_contents_changed(now.seconds)
             state.wake_releaser(now)
             state.changes |= Change.CONTENTS
         elif state.planning.needs_files:

@@ -34,6 +34,7 @@ from ralnode.engine.cluster.features import LAPTOPS, TURNED_AWAY
 from ralnode.engine.cluster.local_record import LOOKING_FOR_PEERS, LocalRecord
 from ralnode.engine.cluster.membership import LIVE
 from ralnode.engine.cluster.node_records import TOO_FAR_AHEAD, MergeResult
+from ralnode.engine.cluster.pull_schedule import PullSchedule
 from ralnode.engine.cluster.reachability import cut_off_nodes
 from ralnode.engine.cluster.sync_messages import SyncBody, decode_sync
 from ralnode.engine.events import Effect
@@ -57,6 +58,7 @@ class Cluster:
         self._replicator = replicator
         self._record = record
         self.clones = CloneDetector()
+        self.pulls = PullSchedule(state.burst)
         self.turned_away: dict[NodeId, Member] = {}
         """The outdated nodes that count as dead, with their real state according to gossip."""
         self._pulling: dict[NodeId, bytes] = {}
@@ -256,6 +258,7 @@ class Cluster:
         seen = request.version_vector or {}
         is_behind = any(number > state.content_set.version_vector.get(writer, 0) for writer, number in seen.items())
         if is_behind:
+            self.pulls.admit_next(event.peer)
             state.anti_entropy.has_more(event.peer, now)
         answer = state.releaser.answer(request, event.peer, is_behind=is_behind)
         if has_failed(state.usage) or state.me.laptop:
@@ -327,7 +330,7 @@ class Cluster:
         effects += (
             []
             if self._awaits_first_record(peer, result.body) or self._is_activating_laptops(peer, result.body)
-            else self._pull(peer)
+            else self._pull(peer, now)
         )
         return effects + self._clock_compared(peer, result.body, now)
 
@@ -354,14 +357,18 @@ class Cluster:
             return False
         return not records.version(peer) or not self._record.members_without_feature(LAPTOPS)
 
-    def _pull(self, peer: NodeId) -> list[Effect]:
+    def _pull(self, peer: NodeId, now: Instant) -> list[Effect]:
         """Pull from a peer whose vector digest differs. The digest does not show which side is behind, so both sides
-        pull.
+        pull, unless `PullSchedule` puts that off.
         """
         state = self._state
         digest = state.peer_digests.get(peer, b"")
         is_different = digest not in (b"", state.content_set.vector_digest)
         if not is_different or peer in self._pulling or state.node_records.is_outdated(peer):
+            return []
+        if state.anti_entropy.has_updates(peer):
+            self.pulls.admit_next(peer)
+        if not self.pulls.admit(peer, now.seconds):
             return []
         self._pulling[peer] = digest
         return [ev.PullNames(state.membership.peer(peer))]
@@ -371,15 +378,17 @@ class Cluster:
         state = self._state
         digest, was_hurried = self._pulling.pop(event.peer, b""), event.peer in self._hurried
         self._hurried.discard(event.peer)
+        if event.reason:
+            self.pulls.admit_next(event.peer)
         if event.reason and was_hurried:  # it may have overtaken a record; an ordinary pull reports what lasts
-            return self._pull(event.peer) if state.peer_digests.get(event.peer, b"") != digest else []
+            return self._pull(event.peer, now) if state.peer_digests.get(event.peer, b"") != digest else []
         if event.reason:
             state.log.warn_about_peer(now, f"{state.name(event.peer)}: {event.reason}")
             if state.membership.is_live(event.peer):
                 state.failed_delta_pulls.failed(event.peer, event.reason, now.seconds)
             return []
         self._note_merged(event.peer, digest)
-        return self._pull(event.peer) if state.peer_digests.get(event.peer) != digest else []
+        return self._pull(event.peer, now) if state.peer_digests.get(event.peer) != digest else []
 
     def _note_merged(self, peer: NodeId, digest: bytes) -> None:
         """Record that this node has every change that a peer had when it sent this digest."""

@@ -51,13 +51,24 @@ class LocalRecord:
         """Update this node's record. If it has changed, save it and schedule an announcement."""
         state = self._state
         state.me = replace(self._describe(), laptop=self.laptop.update(now))
-        state.record_schedule.record_done()
+        records, planner_report = state.node_records, state.changeover.report
+        published = (records.node_info(state.me.id), records.planner_report_of(state.me.id))
+        if has_changed := published != (state.me, planner_report):
+            state.documents.update(records.put_node(state.me, now, planner_report))
+        state.record_schedule.record_done(now, has_changed=has_changed)
         if state.me.laptop and self.laptop.is_starting(now):
             state.record_schedule.record_soon(now, 1.0)
-        records, planner_report = state.node_records, state.changeover.report
-        if (records.node_info(state.me.id), records.planner_report_of(state.me.id)) != (state.me, planner_report):
-            state.documents.update(records.put_node(state.me, now, planner_report))
-            state.record_schedule.announce_soon(now)
+
+    def report_progress(self, now: Instant, delay_seconds: float) -> None:
+        """Request a record with new figures, which a burst may delay.
+
+        A record that shows no replicas is never kept longer. Peers take such a node for stalled, or it is a laptop,
+        whose record tells them which files only it has.
+        """
+        if self._state.me.copy_bytes:
+            self._state.record_schedule.record_progress(now, delay_seconds)
+        else:
+            self._state.record_schedule.record_soon(now, delay_seconds)
 
     def _describe(self) -> NodeInfo:
         """Return this node's record as it should read now."""

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Final
 
 from ralnode.api import Instant, NodeInfo, Usage, limits
-from ralnode.engine.burst import BURST_GAP_SECONDS, BurstDetector
+from ralnode.engine.burst import BurstDetector
 
 _NEVER: Final = float("inf")
 _USED_HYSTERESIS_BYTES: Final = 64 * limits.MIB
@@ -23,6 +23,8 @@ the time.
 """
 _FREE_STEPS: Final = 8
 """The divisor of the free bytes that gives the step on a fuller disk. The step is at least `_USED_HYSTERESIS_BYTES`."""
+_QUIET_SECONDS: Final = 0.25
+"""During a burst, this node announces its changes early if it has made no further change for this long."""
 _STRETCH_FROM_NODES: Final = 50
 """The size of cluster above which the intervals grow, since every node fetches every announced change."""
 
@@ -33,20 +35,28 @@ class RecordSchedule:
     """
 
     def __init__(
-        self, record_interval_seconds: float, announce_interval_seconds: float, count_nodes: Callable[[], int]
+        self,
+        record_interval_seconds: float,
+        announce_interval_seconds: float,
+        count_nodes: Callable[[], int],
+        burst: BurstDetector,
     ) -> None:
-        self.record_at = _NEVER
+        self._record_at = self._progress_at = _NEVER
         self._announce_at = _NEVER
         self._record_interval_seconds = record_interval_seconds
         self._announce_interval_seconds = announce_interval_seconds
         self._announced = 0
-        self._burst = BurstDetector()
-        self._burst_ends_at = _NEVER
+        self._burst = burst
+        self._quiet_at = _NEVER
         self._count_nodes = count_nodes
 
     @property
+    def record_at(self) -> float:
+        return min(self._record_at, max(self._progress_at, self._burst.outdates_plans_until))
+
+    @property
     def wake_at(self) -> float:
-        return min(self.record_at, self._announce_at, self._burst_ends_at)
+        return min(self.record_at, self._announce_at, self._quiet_at)
 
     @property
     def _stretch_factor(self) -> float:
@@ -54,10 +64,22 @@ class RecordSchedule:
 
     def record_soon(self, now: Instant, delay_seconds: float | None = None) -> None:
         delay = self._record_interval_seconds * self._stretch_factor if delay_seconds is None else delay_seconds
-        self.record_at = min(self.record_at, now.seconds + delay)
+        self._record_at = min(self._record_at, now.seconds + delay)
 
-    def record_done(self) -> None:
-        self.record_at = _NEVER
+    def record_progress(self, now: Instant, delay_seconds: float) -> None:
+        """Request a record that only reports progress. While a burst outdates every plan, the record waits for the end
+        of the burst or for the usual interval, because every node fetches and saves each record.
+        """
+        self._progress_at = min(self._progress_at, now.seconds + delay_seconds)
+        self.record_soon(now)
+
+    def record_done(self, now: Instant, *, has_changed: bool) -> None:
+        """End all requests for a record, and schedule the announcement of a changed record. The time that the record
+        has waited for a burst counts towards the delay of its announcement.
+        """
+        if has_changed:
+            self.announce_soon(now._replace(seconds=min(now.seconds, self._progress_at)))
+        self._record_at = self._progress_at = _NEVER
 
     def announce_soon(self, now: Instant, delay_seconds: float | None = None) -> None:
         delay = self._announce_interval_seconds * self._stretch_factor if delay_seconds is None else delay_seconds
@@ -65,19 +87,19 @@ class RecordSchedule:
 
     def announce_change(self, now: Instant) -> None:
         """Announce this node's change of the namespace at once. During a burst, announce only at the usual interval and
-        at the end, because every announcement makes all peers pull.
+        after a pause, because every announcement makes all peers pull.
         """
-        if self._burst.note_change(now.seconds):
-            self._burst_ends_at = now.seconds + BURST_GAP_SECONDS
+        if self._burst.is_active(now.seconds):
+            self._quiet_at = now.seconds + _QUIET_SECONDS
             self.announce_soon(now)
         else:
             self.announce_soon(now, 0.0)
 
     def is_due(self, version: int, now: Instant) -> bool:
         """Tell whether to announce this version now. A true answer counts as the announcement."""
-        if now.seconds < min(self._announce_at, self._burst_ends_at):
+        if now.seconds < min(self._announce_at, self._quiet_at):
             return False
-        self._announce_at = self._burst_ends_at = _NEVER
+        self._announce_at = self._quiet_at = _NEVER
         is_new = version != self._announced
         self._announced = version
         return is_new

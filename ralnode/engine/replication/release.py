@@ -36,6 +36,10 @@ _GOLDEN_TURN: Final = 0.618
 no others.
 """
 _ANSWER_SECONDS: Final = 5.0
+_REPEAT_SECONDS: Final = 0.3
+"""The time that a peer gets to catch up before it is asked again."""
+_REPEAT_WITHIN_SECONDS: Final = 1.5
+"""The age of a batch from which no peer is asked again. The changes of a burst reach every healthy peer sooner."""
 _PAUSE_SECONDS: Final = (2.0, 5.0, 15.0, 30.0, 60.0)
 """The growing pauses after batches that released nothing. The planned holders are probably still fetching."""
 
@@ -54,6 +58,9 @@ class _Batch:
     asked_at: float
     confirmations: dict[NodeId, Flags] = field(default_factory=dict)
     waiting: set[NodeId] = field(default_factory=set)
+    lagging: list[Peer] = field(default_factory=list)
+    """The waiting peers that are to be asked again at `repeat_at`."""
+    repeat_at: float = float("inf")
     is_committing: bool = False
 
     @property
@@ -99,6 +106,20 @@ class ReplicaReleaser:
     def unanswered(self, peer: NodeId, request: HaveRequest) -> None:
         if self._batch is not None and request is self._batch.request:
             self._batch.waiting.discard(peer)
+
+    def ask_again(self, peer: Peer, request: HaveRequest, now_seconds: float) -> None:
+        """Plan to repeat a request that a peer has answered while it was behind.
+
+        During a burst some peer is always behind the current version vector, so a new batch would fail too. To the
+        protocol, the repetition is the same request after a delay.
+        """
+        batch = self._batch
+        if batch is None or request is not batch.request or batch.is_committing or peer.id is None:
+            return
+        if now_seconds < batch.asked_at + _REPEAT_WITHIN_SECONDS:
+            batch.waiting.add(peer.id)
+            batch.lagging.append(peer)
+            batch.repeat_at = min(batch.repeat_at, now_seconds + _REPEAT_SECONDS)
 
     def keeps(self, keys: Keys) -> None:
         """Take these blocks out of the batch, because a local add relies on them. `keys` must be ascending."""
@@ -157,10 +178,12 @@ class ReplicaReleaser:
         return withdrawn
 
     def wake_at(self, now_seconds: float) -> float:
-        """Return the time at which to call `commit` and `begin` again even if no event arrives."""
+        """Return the time at which to call `commit`, `repeat` and `begin` again even if no event arrives."""
         if self._batch is None:
             return self._at if self._at > now_seconds else float("inf")
-        return float("inf") if self._batch.is_committing else self._batch.asked_at + _ANSWER_SECONDS
+        if self._batch.is_committing:
+            return float("inf")
+        return min(self._batch.repeat_at, self._batch.asked_at + _ANSWER_SECONDS)
 
     # --- decisions --------------------------------------------------------------------------------------------------
 
@@ -198,6 +221,14 @@ class ReplicaReleaser:
         self._batch = _Batch(number, request, copies, needed, np.ones(len(rows), bool), machines, now_seconds)
         self._batch.waiting = {peer.id for peer in peers if peer.id is not None}
         return [(peer, request) for peer in peers]
+
+    def repeat(self, now_seconds: float) -> list[tuple[Peer, HaveRequest]]:
+        """Return the requests of `ask_again` that are due."""
+        batch = self._batch
+        if batch is None or batch.is_committing or now_seconds < batch.repeat_at:
+            return []
+        peers, batch.lagging, batch.repeat_at = batch.lagging, [], float("inf")
+        return [(peer, batch.request) for peer in peers]
 
     def commit(self, now_seconds: float, *, is_certain: bool = True) -> list[ReleaseBlocks]:
         """Release the confirmed blocks once all peers have answered or timed out, and remove the other marks. Release

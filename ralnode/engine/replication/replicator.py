@@ -62,6 +62,7 @@ class Replicator:
             self._log_unavailable_blocks(now)
             is_certain = not state.indexer.is_busy and state.interiors.count <= len(state.interiors.nowhere())
             effects += state.releaser.commit(now.seconds, is_certain=is_certain)
+            effects += self._send_have_requests(state.releaser.repeat(now.seconds))
             effects += self._begin_release(live, now)
             effects += self._send_have_requests(state.losses.schedule(now))
         self.retry_at = min(
@@ -128,10 +129,13 @@ class Replicator:
                 answer = have.decode_response(event.body, len(request.keys))
         except (PeerError, ValueError) as error:
             self._state.log.warn_about_peer(now, f"{event.seen_at}: {error}")
-        else:
-            self._sender_of(request).answered(peer.id, request, answer)
-            self._state.losses.census.answered(request, answer, now.seconds)
+            self.have_ended(event.have_request, now)
+            return
+        self._sender_of(request).answered(peer.id, request, answer)
+        self._state.losses.census.answered(request, answer, now.seconds)
         self.have_ended(event.have_request, now)
+        if answer.is_behind and self._state.burst.is_active(now.seconds):
+            self._state.releaser.ask_again(peer, request, now.seconds)
 
     def have_ended(self, number: int, now: Instant) -> None:
         peer, request = self._have_requests.pop(number, (None, None))

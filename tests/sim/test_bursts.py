@@ -1,0 +1,115 @@
+"""A burst of small changes causes few pulls and records, and holds nothing back for long."""
+
+from collections import Counter
+from itertools import count
+
+import pytest
+
+from ralnode.api import Health, Held
+from ralnode.engine import events as ev
+from ralnode.testing.simulation import NodeSpec, cluster
+
+
+class Burst:
+    """A settled pool in which n0 makes five changes a second, as on a hard disk."""
+
+    def __init__(self, parts, node_count=3, seed=0):
+        self.c = cluster(seed, [NodeSpec()] * node_count, parts)
+        self.c.run(10)
+        self.c.add_source("n0", 12, name="name 0")
+        self.c.run(30)
+        self.is_running = False
+        self._numbers = count()
+
+    def add(self, number):
+        assert self.c.add_source("n0", 1, name=f"burst/{number}", block_bytes=4096)
+
+    def rename(self, number):
+        assert self.c["n0"].move(f"name {number}", f"name {number + 1}")
+
+    def start(self, change):
+        def step():
+            if self.is_running:
+                change(next(self._numbers))
+                self.c.clock.call_later(0.2, step)
+
+        self.is_running = True
+        step()
+        self.c.run(3)
+
+    def within(self, seconds, condition):
+        return self.c.clock.run_until_true(condition, seconds, look_every_seconds=0.1)
+
+    def green_nodes(self):
+        return [node for node in self.c.up() if node.engine.status(node.now).health is Health.HEALTHY]
+
+    def copy_counts(self, root):
+        leaves = self.c.world.contents.of(root).leaves
+        return {sum(node.disk.held(key) is Held.COPY for node in self.c.up()) for key in leaves}
+
+
+def test_a_burst_causes_few_pulls_and_saves(light_parts, monkeypatch):
+    burst, counts = Burst(light_parts), Counter()
+    burst.start(burst.add)
+    for node in burst.c.up():
+
+        def carry(effects, original=node._carry):
+            counts.update(map(type, effects))
+            original(effects)
+
+        monkeypatch.setattr(node, "_carry", carry)
+    burst.c.run(15)
+    assert counts[ev.PullNames] <= 75, "at most one pull for each file"
+    assert counts[ev.SaveState] <= 36, "three nodes save each other's records every five seconds"
+
+
+def test_the_status_is_true_during_a_burst_and_green_soon_after_it(light_parts):
+    burst = Burst(light_parts)
+    burst.start(burst.add)
+
+    def is_all_green():
+        green = burst.green_nodes()
+        assert all(min(burst.copy_counts(root)) >= 2 for node in green for root in node.tree().values())
+        return len(green) == 3
+
+    assert not burst.within(3, is_all_green)
+    burst.is_running = False
+    assert burst.within(3.5, is_all_green)
+
+
+@pytest.mark.parametrize("change", ["add", "rename"])
+def test_an_endless_burst_does_not_hold_back_the_rows_of_a_writer_that_went_offline(light_parts, change):
+    burst = Burst(light_parts, node_count=4)
+    burst.start(getattr(burst, change))
+    c, holder = burst.c, burst.c["n1"].names
+    c.partition(["n3"])
+    c.add_source("n3", 1, name="last words", first_content=0)
+    pushed = c["n3"].serve_names(holder.names.version_vector())
+    c.crash("n3")
+    holder._changed(holder.names.merge(pushed, c["n1"].now.unix_ms), by_user=False)
+    assert burst.within(8, lambda: all("last words" in node.tree() for node in c.up()))
+
+
+def test_a_write_on_another_machine_is_seen_during_a_burst(light_parts):
+    burst = Burst(light_parts)
+    burst.start(burst.rename)
+    for name in "abc":
+        burst.c.add_source("n1", 1, name=name)
+        assert burst.within(1.5, lambda name=name: all(name in node.tree() for node in burst.c.up()))
+
+
+@pytest.mark.parametrize("change", ["add", "rename"])
+def test_surplus_replicas_make_room_during_a_burst(light_parts, change):
+    burst = Burst(light_parts)
+    burst.start(getattr(burst, change))
+    for _ in range(3):
+        root = burst.c.add_source("n0", 20).root
+        assert burst.within(5, lambda root=root: burst.copy_counts(root) == {2})
+
+
+def test_a_burst_of_renames_does_not_delay_the_report_on_a_new_file(light_parts):
+    burst = Burst(light_parts)
+    burst.start(burst.rename)
+    burst.c.add_source("n0", 6)
+    burst.c.run(1.5)
+    assert burst.within(2.5, lambda: len(burst.green_nodes()) == 3)
