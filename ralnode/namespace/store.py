@@ -34,7 +34,7 @@ from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.quota import NamespaceQuota, has_more_rows_than, too_many_rows
 from ralnode.namespace.model.retention import QuotaExcessError
 from ralnode.namespace.model.rows import AHEAD_MS_MAX, DAY_MS, NEVER, Kind, Writer, node_of
-from ralnode.namespace.model.table import FILE, Table
+from ralnode.namespace.model.table import FILE, WAL_BYTES_KEPT, Table
 from ralnode.namespace.model.users import users_in
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.sync.bounded_delta import bounded_delta
@@ -129,6 +129,7 @@ class NamespaceStore:
         high_water_file.write(self.table)
 
     def close(self) -> None:
+        self._flusher.close()
         self.table.close()
 
     # --- deferred commits -------------------------------------------------------------------------------------------
@@ -140,7 +141,7 @@ class NamespaceStore:
 
     def defer(self, change: Callable[[], T]) -> T:
         """Run a change without waiting for the disk. `flush` or any later ordinary transaction makes it durable."""
-        if self.table.is_wal_long():  # only an ordinary commit can shorten it
+        if not self._flusher.can_defer(WAL_BYTES_KEPT):
             return change()
         if not self.has_unflushed:
             self.vector_before_deferring = self.table.version_vector()
@@ -527,11 +528,10 @@ class NamespaceStore:
         """Run the body as one atomic transaction. Raises LocalError if the disk fails."""
         db, numbers = self.table.db, (self._writer, self._number_at_start, self._sent_number)
         try:
-            self._flusher.begin()
-            yield
-            is_full = has_more_rows_than(self.table, limits.NAME_ROWS_MAX - 1)
-            size_bytes = self.table.size_bytes()
-            self._flusher.commit()
+            with self._flusher.transaction():
+                yield
+                is_full = has_more_rows_than(self.table, limits.NAME_ROWS_MAX - 1)
+                size_bytes = self.table.size_bytes()
         except BaseException as error:
             if db.in_transaction:
                 db.execute("ROLLBACK")

@@ -10,11 +10,13 @@ from __future__ import annotations
 
 import os
 import sqlite3
+import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import Final
 
+from ralnode.api.database import is_safe_to_map
 from ralnode.api.disk_errors import describe, is_full
 from ralnode.api.limits import MIB
 from ralnode.api.migrations import read_user_version
@@ -26,6 +28,10 @@ _CHECKPOINT_PAGES: Final = 900
 """The length of the WAL at which a commit starts a checkpoint. It is a little below SQLite's default, so that a few
 deferred commits do not push the WAL beyond the size at which it is truncated.
 """
+_LONG_SECONDS: Final = 0.1
+"""The time after which a running transaction syncs the deferred commits before it, so that they need not wait for it."""
+_INSTRUCTIONS: Final = 50_000
+"""The SQLite instructions between two looks at that time."""
 
 
 def rewrite_header(connection: sqlite3.Connection) -> None:
@@ -38,10 +44,26 @@ def _touch_header(connection: sqlite3.Connection) -> None:
     connection.execute(f"PRAGMA user_version = {read_user_version(connection):d}")
 
 
+def rewrite_leftover_wal(connection: sqlite3.Connection, path: Path) -> None:
+    """Write and sync a WAL that a full disk has kept from its checkpoint at the start, since an earlier process may have
+    ended after a failed fsync. Leave it where overwriting needs room. Raises sqlite3.Error.
+    """
+    try:
+        with _as_sqlite_error():
+            if path.exists() and path.stat().st_size and is_safe_to_map(path):
+                with connection, path.open("r+b") as wal:
+                    connection.execute("BEGIN IMMEDIATE")  # keeps other writers out
+                    _rewrite(wal.fileno(), _copy(wal.fileno()))
+                    os.fdatasync(wal)
+    except sqlite3.Error as error:
+        if not is_full(error):
+            raise
+
+
 class WalFlusher:
     """Begins and commits the transactions of one connection. The methods raise sqlite3.Error.
 
-    While `has_unflushed`, nothing else may write through the connection or start a checkpoint, since the failure of
+    While `has_unflushed`, nothing else may write to the database or start a checkpoint, since the failure of
     that fsync would go unnoticed here.
     """
 
@@ -49,14 +71,32 @@ class WalFlusher:
         self.has_unflushed = False
         """Whether some commit would survive the end of this process, but not yet a power cut."""
         self._db = connection
-        self._wal = wal
+        self._path = wal
+        self._descriptor: int | None = None
         self._is_deferring = False
         self._unwritten: bytes | None = None
         """After a failed fsync, the WAL as it was before. The kernel may drop its own copy at any time."""
 
+    def close(self) -> None:
+        if self._descriptor is not None:
+            os.close(self._descriptor)
+            self._descriptor = None
+
+    def _wal(self) -> int:
+        """Return a descriptor of the WAL. It stays open, so that a flush needs neither the path nor a free descriptor."""
+        if self._descriptor is None:
+            self._descriptor = os.open(self._path, os.O_RDWR)
+        return self._descriptor
+
+    def can_defer(self, wal_bytes_max: int) -> bool:
+        """Tell whether the WAL can be flushed later, and is not so long that it needs a checkpoint."""
+        with suppress(OSError):
+            return os.fstat(self._wal()).st_size <= wal_bytes_max
+        return False
+
     @contextmanager
     def deferring(self) -> Iterator[None]:
-        """Let the enclosed commits return without an fsync."""
+        """Let the enclosed commits return without an fsync. Ask `can_defer` first."""
         try:
             self._db.execute("PRAGMA wal_autocheckpoint = 0")  # SQLite ignores the errors of such a checkpoint
             self._db.execute("PRAGMA synchronous = NORMAL")
@@ -67,61 +107,94 @@ class WalFlusher:
             self._db.execute("PRAGMA synchronous = FULL")
             self._db.execute(f"PRAGMA wal_autocheckpoint = {_CHECKPOINT_PAGES}")
 
-    def begin(self) -> None:
-        """Begin a transaction. After a failed fsync, that succeeds only once the WAL is whole again."""
+    @contextmanager
+    def transaction(self) -> Iterator[None]:
+        """Begin a transaction, and commit it at the exit. After an error, the caller must roll back.
+
+        Outside `deferring`, the commit's one fsync makes all earlier commits durable too. After a failed fsync, no
+        transaction begins until the WAL is whole again.
+        """
         if self._unwritten is not None:
             self.flush()
         self._db.execute("BEGIN IMMEDIATE")
-
-    def commit(self) -> None:
-        """Commit. Outside `deferring`, the commit's one fsync makes all earlier commits durable too."""
-        if self._is_deferring or not self.has_unflushed:
-            self._db.execute("COMMIT")
+        if self.has_unflushed:
+            with self._syncing_if_long():
+                yield
         else:
-            _touch_header(self._db)  # SQLite syncs only if the transaction has written a page
-            with self._open_wal() as wal:
-                before = _copy(wal)
-            try:
-                self._db.execute("COMMIT")
-            except sqlite3.Error as error:
-                if error.sqlite_errorcode == sqlite3.SQLITE_IOERR_FSYNC:
-                    self._unwritten = before
-                raise
+            yield
+        if self.has_unflushed and not self._is_deferring:
+            self._commit_after_deferred()
+        else:
+            self._db.execute("COMMIT")
         self.has_unflushed = self._is_deferring
+
+    @contextmanager
+    def _syncing_if_long(self) -> Iterator[None]:
+        """Sync the WAL once if the enclosed statements take long. If that fails, raise its error at the exit."""
+        due_at, errors = time.monotonic() + _LONG_SECONDS, list[sqlite3.Error]()
+
+        def sync_if_due() -> None:
+            nonlocal due_at
+            if time.monotonic() >= due_at:
+                due_at = float("inf")
+                try:
+                    self._sync()
+                except sqlite3.Error as error:
+                    errors.append(error)
+
+        self._db.set_progress_handler(sync_if_due, _INSTRUCTIONS)
+        try:
+            yield
+        finally:
+            self._db.set_progress_handler(None, 0)
+        if errors:
+            raise errors[0]
+
+    def _commit_after_deferred(self) -> None:
+        _touch_header(self._db)  # SQLite syncs only if the transaction has written a page
+        with _as_sqlite_error():
+            before = _copy(self._wal())
+        try:
+            self._db.execute("COMMIT")
+        except sqlite3.Error as error:
+            if error.sqlite_errorcode == sqlite3.SQLITE_IOERR_FSYNC:
+                self._unwritten = before
+            raise
 
     def flush(self) -> None:
         """Make all commits durable. Unlike a commit, this does not lengthen the WAL, so it works on a full disk."""
-        with self._open_wal() as wal:
+        self._sync()
+        self.has_unflushed = False
+
+    def _sync(self) -> None:
+        with _as_sqlite_error():
             if self._unwritten is None:
-                self._unwritten = _copy(wal)
+                self._unwritten = _copy(self._wal())
             else:
-                _rewrite(wal, self._unwritten)
-            os.fdatasync(wal)
-        self.has_unflushed, self._unwritten = False, None
-
-    @contextmanager
-    def _open_wal(self) -> Iterator[BinaryIO]:
-        """Open the WAL, and report errors as SQLite would. SQLite has no lock on this file that closing would end."""
-        try:
-            with self._wal.open("r+b") as wal:
-                yield wal
-        except OSError as error:
-            translated = sqlite3.OperationalError(describe(error))
-            translated.sqlite_errorcode = sqlite3.SQLITE_FULL if is_full(error) else sqlite3.SQLITE_IOERR
-            raise translated from error
+                _rewrite(self._wal(), self._unwritten)
+            os.fdatasync(self._wal())
+        self._unwritten = None
 
 
-def _copy(wal: BinaryIO) -> bytes:
-    return wal.read(min(os.fstat(wal.fileno()).st_size, _COPY_BYTES_MAX))
+@contextmanager
+def _as_sqlite_error() -> Iterator[None]:
+    """Report an error of the WAL as SQLite would, so that callers treat both alike."""
+    try:
+        yield
+    except OSError as error:
+        translated = sqlite3.OperationalError(describe(error))
+        translated.sqlite_errorcode = sqlite3.SQLITE_FULL if is_full(error) else sqlite3.SQLITE_IOERR
+        raise translated from error
 
 
-def _rewrite(wal: BinaryIO, copy: bytes) -> None:
+def _copy(wal: int) -> bytes:
+    return os.pread(wal, min(os.fstat(wal).st_size, _COPY_BYTES_MAX), 0)
+
+
+def _rewrite(wal: int, copy: bytes) -> None:
     """Write the whole WAL again: its start from the copy, and any remainder from the page cache."""
-    if wal.read(_WAL_HEADER_BYTES) != copy[:_WAL_HEADER_BYTES]:
+    if os.pread(wal, _WAL_HEADER_BYTES, 0) != copy[:_WAL_HEADER_BYTES]:
         return  # SQLite has begun a new WAL, which it does only when the database has all earlier commits
-    wal.seek(0)
-    wal.write(copy)
-    while len(copy) == _COPY_BYTES_MAX and (part := wal.read(MIB)):
-        wal.seek(-len(part), os.SEEK_CUR)
-        wal.write(part)
-    wal.flush()
+    offset, end = 0, os.fstat(wal).st_size if len(copy) == _COPY_BYTES_MAX else len(copy)
+    while offset < end and (part := copy[offset : offset + MIB] or os.pread(wal, MIB, offset)):
+        offset += os.pwrite(wal, part, offset)

@@ -18,6 +18,7 @@ from ralnode.api.migrations import migrate
 from ralnode.engine.cluster.trusted_time import Ages
 from ralnode.namespace.integrity import checksums
 from ralnode.namespace.integrity.checksums import STORED, DamagedError, row_checksum
+from ralnode.namespace.integrity.durability import rewrite_leftover_wal
 from ralnode.namespace.integrity.verification import (
     check_all,
     check_side_tables,
@@ -161,6 +162,8 @@ class Table:
         else:
             check_all(self.db)
         checkpoint_old_wal(self.db)
+        if self._wal is not None:
+            rewrite_leftover_wal(self.db, self._wal)
         checksums.install_triggers(self.db)
         for each in _SCRATCH:
             self.db.execute(f"CREATE TEMP TABLE {each}")
@@ -174,14 +177,10 @@ class Table:
         """Return the size of the file, as it will be once this transaction has left the WAL."""
         return self.number("PRAGMA page_count") * self._page_bytes
 
-    def is_wal_long(self) -> bool:
-        """Tell whether the WAL has outgrown `WAL_BYTES_KEPT`. Raises OSError."""
-        return self._wal is not None and self._wal.stat().st_size > WAL_BYTES_KEPT
-
     def trim_wal(self) -> None:
         """Truncate the WAL after a large commit. If a reader prevents that, a later call does it."""
         with suppress(OSError, sqlite3.Error):  # the commit stands, and the next one reports a failing disk
-            if self.is_wal_long():
+            if self._wal is not None and self._wal.stat().st_size > WAL_BYTES_KEPT:
                 (waiting_ms,) = self.db.execute("PRAGMA busy_timeout").fetchone()
                 self.db.execute("PRAGMA busy_timeout = 0")
                 try:

@@ -20,8 +20,12 @@ from ralnode.blocks.peer_calls import Method
 from ralnode.dag import cid as cids
 from ralnode.engine.cluster import features
 from ralnode.engine.health.replica_reports import has_disk_problem
-from ralnode.files.push import leases, preloader, pusher, recipients
+from ralnode.files.push import leases, messages, preloader, pusher, recipients
 from ralnode.files.write.sync import SyncCommitter
+from ralnode.files.write.trash import Trash
+from ralnode.namespace.model.encodings import KEYS
+from ralnode.namespace.model.rows import Content, Kind
+from ralnode.namespace.service import flush_gate
 from ralnode.namespace.service.peer_sync import NamespaceSync
 
 PATIENT = {"node.second_copy_wait_seconds": "30"}
@@ -347,3 +351,79 @@ async def test_a_long_write_is_sent_ahead_and_its_blocks_become_replicas_without
 
 async def all_copies(node, writer, path):
     return set(await node.storage.held(await leaves_of(writer, path))) == {Held.COPY}
+
+
+@asynccontextmanager
+async def pair_without_flushes(tmp_path, monkeypatch):
+    """Yield two nodes on which neither a timer nor a pull flushes the pushed names."""
+    async with pool(tmp_path, {}, {}) as nodes:
+        await make_folder(nodes[0], "safe", {"sync": True})
+        monkeypatch.setattr(flush_gate, "FLUSH_SECONDS", NEVER_SECONDS)
+        monkeypatch.setattr(NamespaceSync, "pull", lambda *_: asyncio.sleep(NEVER_SECONDS))
+        monkeypatch.setattr(Trash, "expire", lambda *_: asyncio.sleep(0))
+        await until(lambda: not any(node.namespace_sync.is_busy for node in nodes))
+        for node in nodes:
+            await node.namespace_db.change(lambda _batch: None)
+        yield nodes
+
+
+async def test_a_peer_serves_an_unflushed_file_and_flushes_before_it_confirms_the_copy(tmp_path, monkeypatch):
+    async with pair_without_flushes(tmp_path, monkeypatch) as (writer, peer):
+        vector, item = peer.engine.version_vector(), await put(writer, "letter", b"dear")
+        assert await whole(peer, "letter") == b"dear"
+        assert (peer.engine.version_vector(), len(peer.leases)) == (vector, 1)
+        assert await writer.namespace.copies.have_all_merged(writer.engine.version_vector())
+        assert (peer.namespace_db.store.has_unflushed, len(peer.leases)) == (False, 0)
+        assert await has_copy(peer, item.cid)
+
+        await put(writer, "second", b"sir")
+        await peer.tree.move("second", "safe/second")
+        assert await whole(writer, "safe/second") == b"sir"
+
+
+async def test_sync_and_keys_wait_for_both_disks_and_fsync_sends_what_was_deferred(tmp_path, monkeypatch):
+    async with pair_without_flushes(tmp_path, monkeypatch) as (writer, peer):
+
+        def unflushed():
+            return [node for node in (writer, peer) if node.namespace_db.store.has_unflushed]
+
+        await writer.namespace.change(lambda batch: batch.put("a", Content(Kind.FOLDER)), may_defer=True)
+        assert (unflushed(), await knows(peer, "a")) == ([writer], False)
+        await writer.namespace.flush()
+        assert (unflushed(), await knows(peer, "a")) == ([peer], True)
+        await writer.namespace.wait_for_peers("safe")  # the earlier push has brought all rows
+        assert not unflushed()
+        await writer.namespace.change(lambda batch: batch.put("safe/a", Content(Kind.FOLDER)), may_defer=True)
+        assert (unflushed(), await knows(peer, "safe/a")) == ([], True)
+        await writer.namespace.change(lambda batch: batch.put(KEYS, Content(Kind.FOLDER)))
+        assert not unflushed()
+
+
+async def test_a_burst_sends_each_row_once_and_a_peer_that_has_lost_rows_refuses_the_rest(tmp_path, monkeypatch):
+    monkeypatch.setattr(recipients, "_MERGED_SECONDS", NEVER_SECONDS)
+    async with pair_without_flushes(tmp_path, monkeypatch) as (writer, peer):
+        await put(writer, "first", b"1")
+        deltas = []
+        with monkeypatch.context() as patch:
+            patch.setattr(peer.namespace_db, "merge", lambda delta, *_, **__: asyncio.sleep(0, deltas.append(delta)))
+            await put(writer, "second", b"2")
+        assert [(b"first" in each, b"second" in each) for each in deltas] == [(False, True)]
+        await put(writer, "third", b"3")
+        assert not await knows(peer, "third")
+        await put(writer, "fourth", b"4")
+        assert all([await knows(peer, path) for path in ("second", "third", "fourth")])
+
+
+async def test_a_file_that_is_erased_before_its_name_is_flushed_leaves_no_block_on_the_peer(tmp_path, monkeypatch):
+    monkeypatch.setattr(leases, "SWEEP_SECONDS", NEVER_SECONDS)
+    monkeypatch.setattr(flush_gate, "_LISTING_SECONDS_MAX", NEVER_SECONDS)
+    async with pair_without_flushes(tmp_path, monkeypatch) as (writer, peer):
+        item = await put(writer, "secret", b"1234")
+        await writer.namespace.remove(lambda batch: batch.erase("secret"))
+        assert await has_copy(peer, item.cid)
+        await peer.namespace_db.gate.flush()
+        await until(lambda: not peer.storage.usage().block_count)
+
+
+def test_a_push_of_release_0_3_0_is_not_deferred():
+    assert not messages.decode_names(messages._joined([b"", 0, b""], b"delta")).may_defer
