@@ -31,12 +31,16 @@ LARGE_XATTRS: Final = "large xattrs"
 """With this feature, the mount may send `XattrRoom`."""
 RENAMES: Final = "renames"
 """With this feature, the node honours `Hello.follows_renames`."""
-FEATURES: Final[tuple[str, ...]] = (RESERVATIONS, HOLES, SPELLINGS, LARGE_XATTRS, RENAMES)
+NOTICES: Final = "notices"
+"""With this feature, the mount may open a second connection with `Watch`."""
+FEATURES: Final[tuple[str, ...]] = (RESERVATIONS, HOLES, SPELLINGS, LARGE_XATTRS, RENAMES, NOTICES)
 """The names of the additions to version 1 that this release understands."""
 SOCKET_ROUTE: Final = "/v1/mount"
 """The route of the control socket that makes the node listen for mounts. It answers with `VERSION`."""
 SOCKET_SUFFIX: Final = ".fs"
 """The ending that turns the path of the control socket into the path of the socket for mounts."""
+CHANGING: Final = "changing"
+"""The notice that a change begins; see `Watch`."""
 LEAF_BYTES: Final = 1 << 20
 """The size of the leaves into which the pool cuts a file."""
 STAGED_LEAVES_MAX: Final = 8
@@ -108,6 +112,18 @@ class Welcome(NamedTuple):
     def from_wire(cls, value: str | list[Any]) -> Welcome:
         """Undo `to_wire`."""
         return cls(value) if isinstance(value, str) else cls(value[0], tuple(value[1]))
+
+
+@dataclass(frozen=True, slots=True)
+class Watch:
+    """Takes the place of `Hello`, and turns its connection into a stream of notices. `folder` comes from a `Welcome`.
+
+    Each frame from the node is then a notice. `CHANGING` precedes each change of the pool. The list of the changed paths
+    follows before the change is answered, or null if any path may have changed. The stream begins with null. The node
+    ends it if too many notices are unread.
+    """
+
+    folder: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -392,5 +408,18 @@ def feature_of(request: object) -> str | None:
     return HOLES if isinstance(request, FindHoles) or (isinstance(request, Commit) and request.holes) else None
 
 
-QUERIES: Final = (Hello, Stat, FindSpellings, List, Read, FindHoles, Space, XattrRoom, SnapshotTimes, Pin, Report)
+QUERIES: Final = (
+    Hello,
+    Watch,
+    Stat,
+    FindSpellings,
+    List,
+    Read,
+    FindHoles,
+    Space,
+    XattrRoom,
+    SnapshotTimes,
+    Pin,
+    Report,
+)
 CHANGES: Final = (Make, SetAttributes, TouchFolder, Remove, Rename, Reserve, Reclaim, Stage, Commit, Abort)

@@ -26,6 +26,7 @@ ADDITIONS = {
     "spellings": {"FindSpellings"},
     "large xattrs": {"XattrRoom"},
     "renames": {"Hello.follows_renames"},
+    "notices": {"Watch"},
 }
 """The requests and fields that each name in `messages.FEATURES` stands for, as a set of `Request` or `Request.field`."""
 

@@ -94,6 +94,8 @@ class NodeConnection:
         """The mounted folder. Once connected, it has the spelling that the pool stores."""
         self.features: tuple[str, ...] = ()
         """The features that the latest connection has agreed on. They may change whenever the node restarts."""
+        self.socket_path: Path | None = None
+        """The socket of the latest connection."""
         self.connection_count = 0
         """The number of connections that were made so far."""
         self.list_drafts: Callable[[], tuple[messages.OpenDraft, ...]] = tuple
@@ -126,7 +128,7 @@ class NodeConnection:
                     except BaseException:
                         link.transport.abort()
                         raise
-                self._link = link
+                self._link, self.socket_path = link, path
                 self.connection_count += 1
             return self._link
 

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from ralnode_command_mount.client.content import EditedContent
 
 CACHE_SECONDS: Final = 1
-"""The time for which the kernel and the mount trust a name and its attributes. Opening a file always asks the node."""
+"""The time for which the kernel and the mount trust a name and its attributes. Opening a file always checks its name."""
 SNAPSHOT_LIST: Final = -1
 """The `time_ms` of the folder `.snapshots`."""
 _INODES_MAX: Final = 100_000

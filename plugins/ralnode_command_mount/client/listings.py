@@ -15,6 +15,7 @@ from ralnode_command_mount import messages
 from ralnode_command_mount.client import snapshots
 from ralnode_command_mount.client.connection import NodeConnection
 from ralnode_command_mount.client.inodes import CACHE_SECONDS, SNAPSHOT_LIST, Inode, Inodes, refusal
+from ralnode_command_mount.client.lookups import Lookups
 from ralnode_command_mount.client.presentation import Presentation
 from ralnode_command_mount.fuse import abi
 from ralnode_command_mount.fuse.abi import Request
@@ -40,8 +41,9 @@ class _Listing:
 class ListingHandlers:
     """The handlers for open folders. The kernel orders the requests of one handle."""
 
-    def __init__(self, node: NodeConnection, inodes: Inodes, presentation: Presentation) -> None:
+    def __init__(self, node: NodeConnection, lookups: Lookups, inodes: Inodes, presentation: Presentation) -> None:
         self._node = node
+        self._lookups = lookups
         self._inodes = inodes
         self._presentation = presentation
         self._listings: dict[int, _Listing] = {}
@@ -97,8 +99,8 @@ class ListingHandlers:
             if folder.time_ms == SNAPSHOT_LIST:
                 entries, next_start = await snapshots.list_entries(self._node), None
             else:
-                page, next_start = (await self._node.ask(messages.List(folder.path(), start, folder.time_ms))).value
-                entries = [Entry.from_wire(each) for each in page if each[0] not in listing.uncommitted]
+                page, next_start = await self._lookups.list_page(folder.path(), start, folder.time_ms)
+                entries = [each for each in page if each.name not in listing.uncommitted]
                 entries = [each for each in entries if self._presentation.shows(each.attributes)]
         listing.page_offset += len(listing.page)
         listing.page, listing.next_start = [*first, *entries], next_start

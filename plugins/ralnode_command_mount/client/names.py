@@ -19,6 +19,7 @@ from ralnode_command_mount.client.connection import NodeConnection
 from ralnode_command_mount.client.editor import BRIEF_SECONDS, Editor
 from ralnode_command_mount.client.folder_times import FolderTimes
 from ralnode_command_mount.client.inodes import SNAPSHOT_LIST, Inode, Inodes, refusal
+from ralnode_command_mount.client.lookups import Lookups
 from ralnode_command_mount.client.presentation import Presentation
 from ralnode_command_mount.fuse import abi
 from ralnode_command_mount.fuse.abi import Request
@@ -30,6 +31,7 @@ class NameHandlers:
     """The handlers for names. The kernel has checked permissions, and locks the folders that a change concerns."""
 
     node: NodeConnection
+    lookups: Lookups
     inodes: Inodes
     editor: Editor
     folder_times: FolderTimes
@@ -41,7 +43,7 @@ class NameHandlers:
         return self.presentation.entry_out(inode)
 
     async def find(self, parent: Inode, name: str) -> Inode | None:
-        """Return the current inode for a name, or None. This asks the node, unless the inode has local changes."""
+        """Return the current inode for a name, or None. It has the node's version, unless it has local changes."""
         children = parent.children
         if children is None:
             raise refusal(errno.ENOTDIR)
@@ -55,11 +57,11 @@ class NameHandlers:
                 return before
             async with self.inodes.paths:
                 asked_at = time.monotonic()
-                found = (await self.node.ask(messages.Stat(parent.path(name), parent.time_ms))).value
+                entry = await self.lookups.stat(parent.path(name), parent.time_ms)
             known = children.get(name)
             if before is not None and known is not before and before.changed_at > asked_at:
                 continue  # it was removed or renamed here meanwhile
-            if found is not None and self.presentation.shows((entry := Entry.from_wire(found)).attributes):
+            if entry is not None and self.presentation.shows(entry.attributes):
                 return self.inodes.adopt(parent, entry, asked_at)
             if known is not None and (
                 known.has_local_changes or known.changed_at > asked_at or known.time_ms != parent.time_ms

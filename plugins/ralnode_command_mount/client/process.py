@@ -27,6 +27,7 @@ from ralnode_command_mount.client.files import FileHandlers
 from ralnode_command_mount.client.folder_times import QUIET_SECONDS, FolderTimes
 from ralnode_command_mount.client.inodes import Inodes
 from ralnode_command_mount.client.listings import ListingHandlers
+from ralnode_command_mount.client.lookups import Lookups
 from ralnode_command_mount.client.metadata import MetadataHandlers
 from ralnode_command_mount.client.names import NameHandlers
 from ralnode_command_mount.client.presentation import Presentation
@@ -107,10 +108,12 @@ class FileSystem:
             FolderTimes(node, inodes),
         )
         node.list_drafts = self._editor.open_drafts
-        names = NameHandlers(node, inodes, self._editor, self._folder_times, presentation)
+        self._lookups = Lookups(node)
+        self._lookups.watch()
+        names = NameHandlers(node, self._lookups, inodes, self._editor, self._folder_times, presentation)
         self._files = FileHandlers(inodes, self._editor, reader, names, presentation, reports, session)
         metadata = MetadataHandlers(node, inodes, self._editor, names, self._files, presentation)
-        parts = [names, self._files, metadata, ListingHandlers(node, inodes, presentation)]
+        parts = [names, self._files, metadata, ListingHandlers(node, self._lookups, inodes, presentation)]
         if presentation.is_for_smb:
             parts.append(SambaHandlers(metadata))  # the last handler of a request counts
         self.handlers: dict[str, Handler] = {
@@ -154,6 +157,7 @@ class FileSystem:
         writable = [inode for inode in self._files.open_inodes if inode.editable().writer_count]
         await asyncio.gather(*(self._session.drop_pages(inode.id) for inode in writable))
         await self._session.stop()
+        self._lookups.close()
         await self._editor.commit_all()
         for path, reason in self._editor.waiting(overdue_seconds=0):
             self._reports.note_loss(path, f"the mount was stopped first ({reason})")

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import os
+import socket
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
@@ -30,6 +31,7 @@ from ralnode_command_mount.frames import Frame, FrameProtocol
 from ralnode_command_mount.node.changes import Changes
 from ralnode_command_mount.node.drafts import Drafts
 from ralnode_command_mount.node.history import History
+from ralnode_command_mount.node.notices import NoticeStream
 from ralnode_command_mount.node.pins import Pins
 from ralnode_command_mount.node.queries import Queries
 from ralnode_command_mount.node.renames import RenameFollower
@@ -57,6 +59,7 @@ class MountServer:
         self.node = node
         self.unstored = unstored or UnstoredFiles(node)
         self.connections: set[MountConnection] = set()
+        self._streams: list[NoticeStream] = []
         self._path = path
         self._listener: asyncio.Server | None = None
 
@@ -65,6 +68,17 @@ class MountServer:
         loop = asyncio.get_running_loop()
         self._listener = await loop.create_unix_server(lambda: MountConnection(self), sock=bind(self._path))
 
+    def send_notices(self, connection: socket.socket, folder: str) -> None:
+        """Take a connection over for the notices about a folder."""
+        if len(self._streams) >= _CONNECTIONS_MAX:  # the end of a mount shows only when its next notice fails
+            self._streams[0].close()
+        self._streams.append(stream := NoticeStream(connection, folder, self._forget_stream))
+        self.node.namespace_db.watchers.add(stream)
+
+    def _forget_stream(self, stream: NoticeStream) -> None:
+        self._streams.remove(stream)
+        self.node.namespace_db.watchers.discard(stream)
+
     async def close(self) -> None:
         """Remove the socket and end all connections. Their staged leaves stay, for a commit after the node's restart."""
         if self._listener is not None:
@@ -72,6 +86,8 @@ class MountServer:
         with suppress(OSError):
             self._path.unlink()
         await asyncio.gather(*(each.close() for each in list(self.connections)))
+        while self._streams:
+            self._streams[0].close()
 
 
 class MountConnection(FrameProtocol):
@@ -162,6 +178,10 @@ class MountConnection(FrameProtocol):
             self.recycle(frame)  # the handlers copy what they keep
 
     async def _greet(self, request: Any) -> Any:
+        if isinstance(request, messages.Watch) and not self.transport.is_closing():
+            descriptor = os.dup(self.transport.get_extra_info("socket").fileno())
+            self.transport.abort()
+            return self._server.send_notices(socket.socket(fileno=descriptor), request.folder)
         if not isinstance(request, messages.Hello):
             raise OSError(errno.EPROTO, "a connection must begin with Hello")
         folder = await self._queries.mounted_folder(request.folder, is_read_only=request.is_read_only)
@@ -188,7 +208,7 @@ class MountConnection(FrameProtocol):
         if isinstance(request, messages.Make | messages.SetAttributes | messages.Rename):
             request = await self._drafts.followed(request)
         match request:
-            case messages.Hello():
+            case messages.Hello() | messages.Watch():
                 raise OSError(errno.EPROTO, "a connection cannot change its folder")
             case messages.Read():
                 return await (self._drafts.read(request) if request.draft else self._queries.read(request))
@@ -204,7 +224,19 @@ class MountConnection(FrameProtocol):
                 return await self._take_report(request, folder)
             case messages.Stage() | messages.Commit():
                 return await self._store(request, data)
+            case messages.Make() | messages.SetAttributes() | messages.Remove() | messages.Rename():
+                return await self._change(request, [getattr(request, name) for name in paths])
         return await self._handlers[type(request)](request)
+
+    async def _change(self, request: Any, paths: list[str]) -> Any:
+        """Make a change of rows. If a folder that was added by its CID is in the way, expand it and try again."""
+        handle, expand_above = self._handlers[type(request)], self._server.node.namespace.expander.expand_above
+        try:
+            return await handle(request)
+        except (OccupiedError, FileNotFoundError):
+            if not any([await expand_above(path) for path in paths]):
+                raise
+        return await handle(request)
 
     async def _store(self, request: messages.Stage | messages.Commit, data: memoryview) -> Any:
         """Answer a request with content. A mount of 0.3.0 drops the file's changes if that fails, and reports nothing."""

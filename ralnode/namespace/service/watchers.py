@@ -40,14 +40,18 @@ class Watchers:
     def __init__(self, store: NamespaceStore) -> None:
         self._store = store
         self._watchers: set[Watcher] = set()
+        self._newcomers: set[Watcher] = set()
+        """The watchers that were added during the change in progress."""
         self._is_changing = False
         self._watched_table: Table | None = None
         """The connection that has the triggers. A repair replaces the store's connection."""
 
     def add(self, watcher: Watcher) -> None:
-        """Add a watcher. Its first `note_changed` comes as soon as the table is at rest."""
+        """Add a watcher. Its first `note_changed` names any path, and comes as soon as the table is at rest."""
         self._watchers.add(watcher)
-        if not self._is_changing:
+        if self._is_changing:
+            self._newcomers.add(watcher)
+        else:
             watcher.note_changed(None)
 
     def discard(self, watcher: Watcher) -> None:
@@ -80,7 +84,8 @@ class Watchers:
     def _announce_end(self, paths: Set[str] | None) -> None:
         self._is_changing = False
         for watcher in list(self._watchers):
-            watcher.note_changed(paths)
+            watcher.note_changed(None if watcher in self._newcomers else paths)
+        self._newcomers.clear()
 
     def _install_triggers(self) -> None:
         table = self._store.table

@@ -1,0 +1,115 @@
+"""`Lookups` asks the node for entries and listings, and answers from memory where the node would say the same.
+
+The node writes a notice before each change can be seen, and another before it is answered; see `messages.Watch`. All
+waiting notices are read at the start of each lookup, so no lookup can overtake one. The mount's own changes are noticed
+like any other.
+"""
+
+from __future__ import annotations
+
+import socket
+from contextlib import suppress
+
+from ralnode.api import PeerError
+from ralnode.api.limits import RESERVED_PREFIX
+from ralnode.api.paths import check_path
+from ralnode.control.protocol.jsonable import to_jsonable
+from ralnode_command_mount import messages
+from ralnode_command_mount.client.connection import NodeConnection
+from ralnode_command_mount.client.known_paths import KnownPaths
+from ralnode_command_mount.frames import FrameParser, encode_frame
+from ralnode_command_mount.messages import Entry
+
+
+class Lookups:
+    """The lookups of one mount. A `time_ms` other than 0 selects an earlier state, which is never remembered."""
+
+    def __init__(self, node: NodeConnection) -> None:
+        self._node = node
+        self._known = KnownPaths()
+        self._notices: socket.socket | None = None
+        self._parser = FrameParser()
+        self._watched_folder = ""
+        self._is_current = False
+        """Whether notices arrive and no change is in progress, so that `_known` may be used."""
+        self._change_count = 0
+        """The number of notices that have named a change. An answer that such a notice has overtaken may be outdated."""
+
+    async def stat(self, path: str, time_ms: int = 0) -> Entry | None:
+        """Return the entry at a path, or None. Raise OSError."""
+        self._read_notices()
+        if self._is_current and not time_ms and self._is_possible(path):
+            with suppress(KeyError):
+                return self._known[path]
+        change_count = self._change_count
+        found = (await self._node.ask(messages.Stat(path, time_ms))).value
+        entry = None if found is None else Entry.from_wire(found)
+        if self._may_remember(change_count, time_ms):
+            self._known.note_entry(path, entry)
+        return entry
+
+    async def list_page(self, folder: str, start: str = "", time_ms: int = 0) -> tuple[list[Entry], str | None]:
+        """Ask for a page of a folder, and return it with the start of the next page, if there is one. Raise OSError."""
+        self._read_notices()
+        change_count = self._change_count
+        page, next_start = (await self._node.ask(messages.List(folder, start, time_ms))).value
+        entries = [Entry.from_wire(each) for each in page]
+        if self._may_remember(change_count, time_ms):
+            self._known.note_page(folder, entries, is_whole=not start and next_start is None)
+        return entries, next_start
+
+    def _may_remember(self, change_count: int, time_ms: int) -> bool:
+        return self._notices is not None and change_count == self._change_count and not time_ms
+
+    def _is_possible(self, path: str) -> bool:
+        """Tell whether the pool could have a path. The node answers any other with an error."""
+        try:
+            return not check_path(f"{self._node.folder}/{path}".removeprefix("/")).startswith(RESERVED_PREFIX)
+        except ValueError:
+            return False
+
+    def _read_notices(self) -> None:
+        """Apply all notices that have been sent. If their stream has ended, ask for a new one."""
+        try:
+            while self._notices is not None and self._watched_folder == self._node.folder:
+                if not (size_bytes := self._notices.recv_into(self._parser.buffer)):
+                    break
+                if (frame := self._parser.advance(size_bytes)) is not None:
+                    self._apply(frame.value)
+        except BlockingIOError:
+            return
+        except (OSError, PeerError):
+            pass
+        self.watch()
+
+    def _apply(self, notice: object) -> None:
+        if notice is None:
+            self._known.clear()
+            self._change_count += 1
+        elif isinstance(notice, list) and all(isinstance(path, str) for path in notice):
+            for path in notice:
+                self._known.note_changed(path)
+            self._change_count += bool(notice)
+        elif notice != messages.CHANGING:
+            raise PeerError("the node has sent a malformed notice")
+        self._is_current = notice != messages.CHANGING
+
+    def watch(self) -> None:
+        """Ask for a new stream of notices, without waiting. Until it begins, every lookup goes to the node."""
+        self.close()
+        if not self._node.is_connected or messages.NOTICES not in self._node.features:
+            return
+        self._parser, self._watched_folder = FrameParser(), self._node.folder
+        (request,) = encode_frame(0, [messages.Watch.__name__, to_jsonable(messages.Watch(self._watched_folder))])
+        try:
+            self._notices = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+            self._notices.connect(str(self._node.socket_path))
+            self._notices.sendall(request)
+        except OSError:  # the next lookup tries again
+            self.close()
+
+    def close(self) -> None:
+        """End the stream of notices."""
+        if self._notices is not None:
+            self._notices.close()
+        self._notices, self._is_current = None, False
