@@ -33,7 +33,9 @@ RENAMES: Final = "renames"
 """With this feature, the node honours `Hello.follows_renames`."""
 NOTICES: Final = "notices"
 """With this feature, the mount may open a second connection with `Watch`."""
-FEATURES: Final[tuple[str, ...]] = (RESERVATIONS, HOLES, SPELLINGS, LARGE_XATTRS, RENAMES, NOTICES)
+BORROWING: Final = "borrowing"
+"""With this feature, the mount may send `Borrow`."""
+FEATURES: Final[tuple[str, ...]] = (RESERVATIONS, HOLES, SPELLINGS, LARGE_XATTRS, RENAMES, NOTICES, BORROWING)
 """The names of the additions to version 1 that this release understands."""
 SOCKET_ROUTE: Final = "/v1/mount"
 """The route of the control socket that makes the node listen for mounts. It answers with `VERSION`."""
@@ -45,6 +47,8 @@ LEAF_BYTES: Final = 1 << 20
 """The size of the leaves into which the pool cuts a file."""
 STAGED_LEAVES_MAX: Final = 8
 """The most leaves in one `Stage` request."""
+BORROWED_LEAVES_MAX: Final = 1024
+"""The most leaves in one `Borrow` request. The kernel takes the size of a copy as a number of 32 bits."""
 FILE_BYTES_MAX: Final = 2 << 40
 """The largest file that a mount writes. Every commit lists all leaves of its file, holes included."""
 UNSTORED_MAX: Final = 200
@@ -342,6 +346,20 @@ class Stage:
 
 
 @dataclass(frozen=True, slots=True)
+class Borrow:
+    """Adds consecutive leaves of the stored content `root` to a draft, as if they had been staged.
+
+    The answer lists the CID and the size of each. It is empty if the mount must read and write the bytes instead.
+    """
+
+    draft: int
+    path: str
+    root: bytes
+    first_index: int
+    leaf_count: int
+
+
+@dataclass(frozen=True, slots=True)
 class StagedLeaf:
     """A staged leaf and its position in its file. If it is shorter than that position needs, zeros follow."""
 
@@ -403,6 +421,8 @@ def feature_of(request: object) -> str | None:
         return RESERVATIONS
     if isinstance(request, FindSpellings):
         return SPELLINGS
+    if isinstance(request, Borrow):
+        return BORROWING
     if isinstance(request, XattrRoom):
         return LARGE_XATTRS
     return HOLES if isinstance(request, FindHoles) or (isinstance(request, Commit) and request.holes) else None
@@ -422,4 +442,4 @@ QUERIES: Final = (
     Pin,
     Report,
 )
-CHANGES: Final = (Make, SetAttributes, TouchFolder, Remove, Rename, Reserve, Reclaim, Stage, Commit, Abort)
+CHANGES: Final = (Make, SetAttributes, TouchFolder, Remove, Rename, Reserve, Reclaim, Stage, Borrow, Commit, Abort)

@@ -27,6 +27,7 @@ ADDITIONS = {
     "large xattrs": {"XattrRoom"},
     "renames": {"Hello.follows_renames"},
     "notices": {"Watch"},
+    "borrowing": {"Borrow"},
 }
 """The requests and fields that each name in `messages.FEATURES` stands for, as a set of `Request` or `Request.field`."""
 

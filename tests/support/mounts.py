@@ -5,6 +5,7 @@ import os
 import shutil
 import stat
 import subprocess
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -58,6 +59,14 @@ class Mount:
         if self.process is not None:
             self.process.kill()
             self.process.wait()
+
+    @contextmanager
+    def receiving_less_than(self, size_bytes):
+        """Assert that the mount's process reads less than this during the body, from the kernel and the node together."""
+        counters = Path(f"/proc/{self.process.pid}/io")
+        before = int(counters.read_text().split()[1])
+        yield
+        assert int(counters.read_text().split()[1]) - before < size_bytes
 
     def read_log(self):
         return self.log.read_text(errors="replace") if self.log.exists() else ""

@@ -28,7 +28,8 @@ def use_every_request(folder):
     os.setxattr(folder / "file", "user.colour", b"red")
     (folder / "file").chmod(0o640)
     (folder / "link").symlink_to("file")
-    (folder / "gone").write_bytes(b"gone")
+    subprocess.run(["cp", folder / "file", folder / "gone"], check=True)
+    assert (folder / "gone").read_bytes() == patched(content, MIB, b"edited")
     (folder / "gone").unlink()
     assert sorted(each.name for each in folder.iterdir()) == ["file", "link"]
     assert (folder / "link").read_bytes() == patched(content, MIB, b"edited")

@@ -15,7 +15,7 @@ from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeConnection, NodeRefusal
 from ralnode_command_mount.client.reader import ContentReader
 from ralnode_command_mount.client.staging import DraftLeaves
-from ralnode_command_mount.messages import LEAF_BYTES, STAGED_LEAVES_MAX, Attributes, Entry, Written
+from ralnode_command_mount.messages import LEAF_BYTES, STAGED_LEAVES_MAX, Attributes, Entry, StagedLeaf, Written
 
 _AHEAD_BYTES_MIN: Final = 256 * 1024
 _AHEAD_BYTES_MAX: Final = 128 * LEAF_BYTES
@@ -61,6 +61,7 @@ class EditedContent:
         self._base_holes: frozenset[int] | None = None
         """The holes of the base, which a quota has counted already. They are fetched only when a quota refuses."""
         self._has_new_hole = False
+        self._borrowed_bytes = 0
         self._reserved = _Need(-1, -1)
 
     @property
@@ -124,6 +125,31 @@ class EditedContent:
         self._overwritten.update(self._data_of_base(indexes))
         self.size_bytes, self._has_new_hole = size_bytes, has_hole
 
+    async def borrow(self, root: bytes, source_offset: int, offset: int, size_bytes: int, target: Target) -> None:
+        """Put whole leaves of a stored content at a range. Raise EOPNOTSUPP if their bytes must be written instead."""
+        indexes = range(offset // LEAF_BYTES, leaf_count(offset + size_bytes))
+        if await self._replaces_stored_data(indexes):  # nobody reads the source, which could be damaged
+            raise OSError(errno.EOPNOTSUPP, "stored data is replaced only by bytes that were read")
+        file_bytes, has_hole = max(self.size_bytes, offset + size_bytes), self._has_new_hole or offset > self.size_bytes
+        await self.reserve(target, file_bytes, has_hole=has_hole)
+        request = messages.Borrow(self.leaves.draft, target.path, root, source_offset // LEAF_BYTES, len(indexes))
+        leaves = (await self._node.ask(request)).value
+        if sum(leaf_bytes for _, leaf_bytes in leaves) != size_bytes:
+            raise OSError(errno.EOPNOTSUPP, "the node cannot lend these leaves")
+        self.leaves.remove(indexes)
+        for index, (cid, leaf_bytes) in zip(indexes, leaves, strict=True):
+            self._complete.pop(index, None)
+            self.leaves.staged[index] = StagedLeaf(index, bytes.fromhex(cid), leaf_bytes)
+        self._borrowed_bytes += size_bytes
+        self.size_bytes, self._has_new_hole = file_bytes, has_hole
+
+    async def _replaces_stored_data(self, indexes: range) -> bool:
+        """Tell whether the base has been cut, or has data in one of these leaves."""
+        if self._kept_bytes < self._base.size_bytes:
+            return True
+        covered = self._data_of_base(indexes)
+        return bool(covered) and not (await self._reader.holes(self._base)).issuperset(covered)
+
     async def truncate(self, size_bytes: int, target: Target) -> None:
         """Extend the content with zeros, or cut it off. Cutting needs no reservation."""
         if size_bytes > self.size_bytes:
@@ -183,13 +209,14 @@ class EditedContent:
     async def _ask_for(
         self, need: _Need, target: Target, size_bytes: int, written: Collection[int], *, may_wait: bool
     ) -> None:
+        written_bytes = need.stored_bytes + self._borrowed_bytes
         request = messages.Reserve(
             self.leaves.draft,
             target.path,
             size_bytes,
             need.new_bytes,
             need.stored_bytes - self.leaves.sent_bytes,
-            ahead_bytes=min(max(_AHEAD_FACTOR * need.stored_bytes, _AHEAD_BYTES_MIN), _AHEAD_BYTES_MAX),
+            ahead_bytes=min(max(_AHEAD_FACTOR * written_bytes, _AHEAD_BYTES_MIN), _AHEAD_BYTES_MAX),
             base=self._base.root if self._kept_bytes else b"",
             transient=target.transient,
             superseded=self.leaves.take_superseded(),

@@ -38,6 +38,8 @@ _TRANSIENT_SECONDS_MAX: Final = 3600.0
 """A file that stays open leaves one version in the history for each period of this length."""
 _HELD_BYTES_MAX: Final = 64 * LEAF_BYTES
 """The most content of all files that is held in memory. Writes wait or fail beyond that."""
+_STAGED_COUNT_MAX: Final = 32_768
+"""The number of uncommitted leaves at which a copy commits. Within `COMMIT_SECONDS`, its list could outgrow a frame."""
 _RETRYABLE_ERRNOS: Final = (errno.EIO, errno.ENOSPC, errno.EDQUOT, errno.ENFILE)
 log = logging.getLogger("ralnode.mount")
 
@@ -122,6 +124,32 @@ class Editor:
             raise refusal(errno.EFBIG)
         with self._changing(inode) as content:
             await content.write(offset, data, self._target(inode))
+
+    async def copy(self, inode: Inode, source: Entry, source_offset: int, offset: int, size_bytes: int) -> int:
+        """Copy the beginning of a range of a stored file, by reference as far as it has whole leaves. Return the number
+        of bytes copied. Raise EOPNOTSUPP if the range must be read and written instead.
+        """
+        size_bytes = min(size_bytes, source.size_bytes - source_offset, messages.BORROWED_LEAVES_MAX * LEAF_BYTES)
+        end, head_bytes = offset + size_bytes, -offset % LEAF_BYTES
+        if source_offset + size_bytes < source.size_bytes or end < inode.entry.size_bytes:
+            end -= end % LEAF_BYTES  # only the last leaf of both files may be short
+        can_borrow = (
+            messages.BORROWING in self._node.features
+            and not inode.is_unlinked
+            and (source_offset - offset) % LEAF_BYTES == 0
+            and offset + head_bytes < end <= FILE_BYTES_MAX
+            and min(source.size_bytes, max(end, inode.entry.size_bytes)) > LEAF_BYTES  # a small file is sent whole
+        )
+        if not can_borrow:
+            raise refusal(errno.EOPNOTSUPP)
+        if head_bytes:
+            await self.write(inode, offset, bytes(await self._reader.fetch(source.root, source_offset, head_bytes)))
+            return head_bytes
+        if (state := self._uncommitted.get(inode)) and len(state.content.leaves.staged) >= _STAGED_COUNT_MAX:
+            await self.commit(inode)
+        with self._changing(inode) as content:
+            await content.borrow(source.root, source_offset, offset, end - offset, self._target(inode))
+        return end - offset
 
     async def truncate(self, inode: Inode, size_bytes: int) -> None:
         """Set the size of a file."""

@@ -10,8 +10,9 @@ import errno
 import os
 import stat
 import time
-from collections.abc import Collection, Coroutine
-from typing import Any, Final
+from collections.abc import Awaitable, Callable, Collection, Coroutine
+from functools import partial
+from typing import Any, Final, TypeVar
 
 from ralnode_command_mount.client.connection import NodeAwayError
 from ralnode_command_mount.client.content import Target, leaf_count
@@ -26,6 +27,7 @@ from ralnode_command_mount.fuse.abi import Request
 from ralnode_command_mount.fuse.session import Answer, Session
 from ralnode_command_mount.messages import LEAF_BYTES, Attributes
 
+T = TypeVar("T")
 _READING, _WRITING = 0, 1
 """The only two handles. A handle needs no state of its own."""
 _RETRY_SECONDS: Final = 2.0
@@ -148,15 +150,31 @@ class FileHandlers:
             raise
 
     async def _write(self, inode: Inode, offset: int, data: bytes) -> None:
-        for attempts_left in reversed(range(_WRITE_ATTEMPTS)):
+        await self._change(inode, partial(self._editor.write, inode, offset, data))
+
+    async def _change(self, inode: Inode, change: Callable[[], Awaitable[T]]) -> T:
+        """Change a file's content under its lock, and try again while the node is away."""
+        attempts_left = _WRITE_ATTEMPTS
+        while True:
             try:
                 await self._editor.limit_memory(inode)
                 async with inode.editable().lock:
-                    await self._editor.write(inode, offset, data)
-                    return
+                    return await change()
             except NodeAwayError:
+                attempts_left -= 1
                 if self.is_stopping or not attempts_left:
                     raise
+
+    async def copy_file_range(
+        self, request: Request, source_offset: int, target_id: int, offset: int, size_bytes: int
+    ) -> bytes:
+        """Copy by reference. After EOPNOTSUPP, the kernel reads and writes this range itself, unseen by the program."""
+        source, target = self._inodes[request.inode_id], self._inodes[target_id]
+        source.editable().check()
+        if source.has_local_changes:
+            raise refusal(errno.EOPNOTSUPP)
+        copy = partial(self._editor.copy, target, source.entry, source_offset, offset, size_bytes)
+        return abi.SIZE_OUT.pack(await self._change(target, copy))
 
     async def fallocate(self, request: Request, offset: int, size_bytes: int, mode: int) -> None:
         """Punch a hole. No space can be set aside for later, since every change of a file takes new blocks."""

@@ -92,6 +92,7 @@ OPERATIONS: Final = {
     44: Operation("readdirplus", Struct("=QQI20x")),
     45: Operation("rename2", Struct("=QI4x"), 2),
     46: Operation("lseek", Struct("=8xQI4x")),
+    47: Operation("copy_file_range", Struct("=8xQQ8xQQ8x")),
 }
 """The operations that are implemented, by opcode. The kernel does without the others, or handles them itself."""
 

@@ -113,6 +113,7 @@ class MountConnection(FrameProtocol):
             messages.Space: partial(measure_space, server.node),
             messages.FindHoles: self._drafts.find_holes,
             messages.Reserve: self._drafts.reserve,
+            messages.Borrow: self._drafts.borrow,
             messages.Pin: self._pins.replace,
             messages.Make: changes.make,
             messages.SetAttributes: changes.set_attributes,

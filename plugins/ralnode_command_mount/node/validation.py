@@ -12,11 +12,13 @@ from typing import Any, Final
 from ralnode.dag import cid as cids
 from ralnode.dag.errors import DagError
 from ralnode_command_mount.messages import (
+    BORROWED_LEAVES_MAX,
     FILE_BYTES_MAX,
     LEAF_BYTES,
     REASON_CHARS_MAX,
     UNSTORED_MAX,
     Attributes,
+    Borrow,
     Commit,
     FindHoles,
     Hello,
@@ -28,6 +30,7 @@ from ralnode_command_mount.messages import (
 
 _COUNTS: Final = (
     "draft",
+    "first_index",
     "kept_bytes",
     "offset",
     "size_bytes",
@@ -51,6 +54,8 @@ def check_values(request: Any) -> None:
     is_valid &= all(map(_is_leaf, getattr(request, "superseded", ())))
     if isinstance(request, FindHoles):
         is_valid &= _is_cid(request.root)
+    elif isinstance(request, Borrow):
+        is_valid &= _is_cid(request.root) and 0 < request.leaf_count <= BORROWED_LEAVES_MAX
     elif isinstance(request, Reclaim):
         for draft in request.drafts:
             check_values(draft)

@@ -3,6 +3,7 @@
 import os
 import stat
 import struct
+import subprocess
 import time
 from contextlib import contextmanager
 from itertools import count
@@ -166,3 +167,18 @@ def test_a_save_by_rename_keeps_the_old_version_and_leaves_no_temporary_file_in_
     client.delete("~WRL0002.tmp")
     assert len({each["size_bytes"] for each in versions(lab.mount.node, name)}) == 2
     assert b"~WR" not in lab.mount.node.run("ls", "--deleted")
+
+
+def test_a_server_side_copy_moves_few_bytes_and_respects_the_quota(lab, folder):
+    def copy_to(name):
+        command = ["smbclient", "//127.0.0.1/ordinary", "-N", "-p", str(lab.samba.port), "-s", lab.samba.config]
+        return subprocess.run([*command, "-D", folder, "-c", f"scopy film {name}"], capture_output=True, text=True)
+
+    node = lab.mount.node
+    (lab.mount / folder / "film").write_bytes(os.urandom(20 * MIB + 5))
+    with lab.mount.receiving_less_than(5 * MIB):
+        assert copy_to("copy").returncode == 0
+    assert node.ask("cid", path=f"{folder}/copy")["cid"] == node.ask("cid", path=f"{folder}/film")["cid"]
+    node.ask("set", path=folder, settings={"quota_bytes": 30 * MIB})
+    assert "NT_STATUS_DISK_FULL" in copy_to("second").stdout
+    assert node.ask("unstored")["files"] == []
