@@ -1,7 +1,7 @@
 """Answers the requests of a mount that change only rows: it makes, renames and removes entries, and sets attributes.
 
 Each request is one change of the namespace, with the errors of the system call behind it. Paths are those of the pool;
-server.py has confined them.
+server.py has confined them. It also repeats a request that has failed inside a folder that was added by its CID.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class Changes:
 
     async def make(self, request: messages.Make) -> list[Any]:
         path, attributes = request.path, request.attributes
-        await self._namespace.prepare(path)
+        await self._namespace.check_write(path, adds_content=False)
         facts = facts_with(attributes, other_facts(None), xattr_room(self._node))
 
         def work(content: Content, batch: WriteBatch) -> Written | OSError:
@@ -67,7 +67,10 @@ class Changes:
 
     async def set_attributes(self, request: messages.SetAttributes) -> list[Any]:
         path, attributes = request.path, request.attributes
-        await self._namespace.prepare(joined(path, "-") if attributes.is_folder else path)
+        if attributes.is_folder:
+            await self._namespace.prepare(joined(path, "-"))
+        else:
+            await self._namespace.check_write(path, adds_content=False)
         room_bytes = xattr_room(self._node)
 
         def work(batch: WriteBatch) -> Written | OSError:
@@ -102,7 +105,8 @@ class Changes:
 
     async def remove(self, request: messages.Remove) -> None:
         path = request.path
-        await self._namespace.expander.expand_above(joined(path, "-") if request.is_folder else path)
+        if request.is_folder:
+            await self._namespace.expander.expand_above(joined(path, "-"))
 
         def work(batch: WriteBatch) -> OSError | None:
             found = _stat(batch, path) if path else None
@@ -125,8 +129,7 @@ class Changes:
 
     async def rename(self, request: messages.Rename) -> list[Any]:
         old, new = request.path, request.new_path
-        await self._namespace.expander.expand_above(old, must_exist=True)
-        await self._namespace.prepare(new)
+        await self._namespace.check_write(new, adds_content=False)
         await self._namespace.replacements.check_move(old, new)
 
         def work(batch: WriteBatch) -> Written | OSError:
