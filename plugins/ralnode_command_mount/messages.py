@@ -35,7 +35,18 @@ NOTICES: Final = "notices"
 """With this feature, the mount may open a second connection with `Watch`."""
 BORROWING: Final = "borrowing"
 """With this feature, the mount may send `Borrow`."""
-FEATURES: Final[tuple[str, ...]] = (RESERVATIONS, HOLES, SPELLINGS, LARGE_XATTRS, RENAMES, NOTICES, BORROWING)
+DEFERRED_ATTRIBUTES: Final = "deferred attributes"
+"""With this feature, the node may answer a change of attributes before it is on disk, and the mount sends `Flush`."""
+FEATURES: Final[tuple[str, ...]] = (
+    RESERVATIONS,
+    HOLES,
+    SPELLINGS,
+    LARGE_XATTRS,
+    RENAMES,
+    NOTICES,
+    BORROWING,
+    DEFERRED_ATTRIBUTES,
+)
 """The names of the additions to version 1 that this release understands."""
 SOCKET_ROUTE: Final = "/v1/mount"
 """The route of the control socket that makes the node listen for mounts. It answers with `VERSION`."""
@@ -187,6 +198,11 @@ class XattrRoom:
 @dataclass(frozen=True, slots=True)
 class SnapshotTimes:
     """Asks for the times, in milliseconds, of the earlier states that are worth listing."""
+
+
+@dataclass(frozen=True, slots=True)
+class Flush:
+    """Waits until every answered change is on the node's disk."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -421,6 +437,8 @@ def feature_of(request: object) -> str | None:
         return RESERVATIONS
     if isinstance(request, FindSpellings):
         return SPELLINGS
+    if isinstance(request, Flush):
+        return DEFERRED_ATTRIBUTES
     if isinstance(request, Borrow):
         return BORROWING
     if isinstance(request, XattrRoom):
@@ -439,6 +457,7 @@ QUERIES: Final = (
     Space,
     XattrRoom,
     SnapshotTimes,
+    Flush,
     Pin,
     Report,
 )

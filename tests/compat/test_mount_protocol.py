@@ -28,6 +28,7 @@ ADDITIONS = {
     "renames": {"Hello.follows_renames"},
     "notices": {"Watch"},
     "borrowing": {"Borrow"},
+    "deferred attributes": {"Flush"},
 }
 """The requests and fields that each name in `messages.FEATURES` stands for, as a set of `Request` or `Request.field`."""
 

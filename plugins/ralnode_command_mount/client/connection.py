@@ -165,6 +165,11 @@ class NodeConnection:
                     message = replace(message, is_repeated=True)
                 await asyncio.sleep(_RETRY_SECONDS)
 
+    async def flush(self) -> None:
+        """Wait until the answered changes of attributes are on disk, as all other changes are. Raise OSError."""
+        if messages.DEFERRED_ATTRIBUTES in self.features:
+            await self.ask(messages.Flush())
+
     def tell(self, message: Any) -> None:
         """Send a request without waiting for its answer. It must be one that the end of the connection makes needless."""
         if self.is_connected:

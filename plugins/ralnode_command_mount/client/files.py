@@ -218,6 +218,7 @@ class FileHandlers:
         inode = self._inodes[request.inode_id]
         async with inode.editable().lock:
             await self._editor.commit(inode)
+        await self._names.node.flush()
 
     def release(self, request: Request, handle: int) -> Coroutine[Any, Any, None]:
         """End a handle. The inode is looked up at once, since the kernel may forget it before the answer."""

@@ -60,8 +60,9 @@ class ListingHandlers:
     def releasedir(self, _request: Request, handle: int) -> None:
         self._listings.pop(handle, None)
 
-    def fsyncdir(self, _request: Request) -> None:
-        """Do nothing. A change of a name is durable when it is answered, and a new file needs its own `close` or `fsync`."""
+    async def fsyncdir(self, _request: Request) -> None:
+        """Sync changed attributes. A name is durable when it is answered, and a new file needs its own `close` or `fsync`."""
+        await self._node.flush()
 
     async def readdirplus(self, request: Request, handle: int, offset: int, size_max: int) -> bytes:
         folder, listing = self._inodes[request.inode_id], self._listings.get(handle)

@@ -165,6 +165,8 @@ class FileSystem:
         self._reports.leave_note()
         if self._node.is_connected:
             await self._folder_times.store_older_than(0)
+            with suppress(OSError):  # the connection has logged the reason, and the node tries again
+                await self._node.flush()
         return sorted(self._reports.recent_losses)
 
 

@@ -105,7 +105,7 @@ class MountConnection(FrameProtocol):
         history = History()
         self._drafts, self._pins = Drafts(server.node, history), Pins(server.node)
         self._queries = queries = Queries(server.node)
-        changes = Changes(server.node, history)
+        self._changes = changes = Changes(server.node, history)
         self._handlers: dict[type, Callable[[Any], Awaitable[Any]]] = {
             messages.Stat: queries.stat,
             messages.FindSpellings: queries.find_spellings,
@@ -114,6 +114,7 @@ class MountConnection(FrameProtocol):
             messages.FindHoles: self._drafts.find_holes,
             messages.Reserve: self._drafts.reserve,
             messages.Borrow: self._drafts.borrow,
+            messages.Flush: lambda _: server.node.namespace.flush(),
             messages.Pin: self._pins.replace,
             messages.Make: changes.make,
             messages.SetAttributes: changes.set_attributes,
@@ -191,6 +192,7 @@ class MountConnection(FrameProtocol):
             self._drafts.renames = await self._server.node.namespace.read(lambda txn: RenameFollower(txn.table))
         self._hello = replace(request, folder=folder, features=features)
         self._drafts.features = self._queries.features = features
+        self._changes.defers_attributes = messages.DEFERRED_ATTRIBUTES in features
         return messages.Welcome(folder, features).to_wire()
 
     async def _run(self, request: Any, data: memoryview) -> Any:
