@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import asyncio
 from functools import partial
+from itertools import compress
 from typing import Final
 
 import numpy as np
 
 from ralnode.api import Keys, Root
+from ralnode.blocks.block_listing import states_of
 from ralnode.blocks.finder import WantedBlocks
 from ralnode.dag import cid as cids
 from ralnode.dag.build import Leaf
@@ -36,7 +38,7 @@ class BorrowedLeaves:
     def __init__(self) -> None:
         self._sources: dict[Root, list[Leaf]] = {}
         """The leaves of each source. The list is empty if the source has been declined."""
-        self._borrowed: set[bytes] = set()
+        self._on_peers: set[bytes] = set()
 
     async def borrow(
         self, node: NodeAccess, transaction: WriteTransaction, request: messages.Borrow
@@ -46,17 +48,18 @@ class BorrowedLeaves:
             self._sources[request.root] = await _hold(node, transaction, request.root)
         leaves = self._sources[request.root][request.first_index : request.first_index + request.leaf_count]
         keys = [leaf.cid for leaf in leaves]
-        if not await _have_replicas(node, distinct(cids.short_keys(keys))):
+        # A linked file does not count as a replica, since its owner may change it.
+        missing = list(compress(keys, await states_of(node.storage, keys) != COPY))
+        if missing and not await _do_peers_keep(node, distinct(cids.short_keys(missing))):
             self._sources[request.root] = []
             return []
-        self._borrowed.update(keys)
+        self._on_peers.update(missing)
         return [(leaf.cid.hex(), leaf.content_bytes) for leaf in leaves]
 
     def on_peers(self, node: NodeAccess) -> list[bytes]:
         """Return the leaves that only peers keep. The commit inherits them, so that those peers may be offline by then."""
-        keys, table = list(self._borrowed), node.engine.table
-        short = cids.short_keys(keys)
-        return [keys[at] for at in np.flatnonzero(table.has(short) & (table.held_of(short) != COPY))]
+        keys = list(self._on_peers)
+        return list(compress(keys, node.engine.table.has(cids.short_keys(keys))))
 
 
 async def _hold(node: NodeAccess, transaction: WriteTransaction, root: Root) -> list[Leaf]:
@@ -80,18 +83,12 @@ def _write_part(spill: Spill, root: Root, batch: WriteBatch) -> bool:
     return bool(rows)
 
 
-async def _have_replicas(node: NodeAccess, keys: Keys) -> bool:
-    """Tell whether each leaf has a replica here, or on a peer that knows the part and so will not free it.
-
-    A linked file does not count, since its owner may change it.
-    """
-    missing, version_vector = keys[node.engine.table.held_of(keys) != COPY], node.engine.version_vector()
-    if not len(missing):
-        return True
-    are_found = np.zeros(len(missing), bool)
+async def _do_peers_keep(node: NodeAccess, keys: Keys) -> bool:
+    """Tell whether each leaf has a replica on a peer that knows the part, and so will not free it."""
+    are_found, version_vector = np.zeros(len(keys), bool), node.engine.version_vector()
     for pause_seconds in _PAUSES_SECONDS:
         await asyncio.sleep(pause_seconds)
-        answers = await node.writes.finder.who_has(missing, version_vector, is_urgent=True, asks_laptops=False)
+        answers = await node.writes.finder.who_has(keys, version_vector, is_urgent=True, asks_laptops=False)
         for answer in answers.values():
             are_found |= answer.copies
         if are_found.all() or not any(answer.is_behind for answer in answers.values()):

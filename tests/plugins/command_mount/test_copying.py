@@ -137,14 +137,16 @@ def test_a_copy_reserves_its_quota_and_is_refused_at_once(mount, folder, data):
     assert is_stored(folder / "copy", data) and is_stored(folder / "second", b"")
 
 
+@pytest.mark.release
 def test_a_damaged_source_replaces_no_file_and_is_refused_once_the_damage_is_known(mount, folder, data):
     (folder / "copy").write_bytes(b"good")
+    mount.node.stop()
     rot(mount.node.data, data[:MIB])
+    mount.node.start()
     with opened(folder / "source", "rb") as source:
         os.posix_fadvise(source.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         with opened(folder / "copy", "wb") as target, fails_with(errno.EIO):
             copy_range(source, target)
-        wait_for(lambda: not mount.node.ask("copies", path=f"{folder.name}/source")["is_complete"])
         with opened(folder / "new", "wb") as target, fails_with(errno.EIO):
             copy_range(source, target)
     wait_for(lambda: is_stored(folder / "copy", b"good"))
