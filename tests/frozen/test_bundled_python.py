@@ -13,7 +13,12 @@ SYSTEM_FOLDERS = ("/etc/", "/lib/", "/usr/")
 PROBE = """
 import ctypes, curses, json, ssl, subprocess, zoneinfo
 from xml.etree import ElementTree
+from ralnode.api import hookimpl
 from ralnode.cli.system import environment
+
+@hookimpl
+def provide_planner():
+    return None
 
 info = ctypes.CDLL(ssl._ssl.__file__).OPENSSL_info
 info.restype = ctypes.c_char_p
@@ -64,7 +69,7 @@ def test_openssl_time_zones_and_terminals_use_the_hosts_files(found):
 def test_child_programs_inherit_no_redirected_paths(found, frozen):
     names = {line.partition("=")[0] for line in found["child"].splitlines()}
     added = {name for name in names - frozen.environment().keys() if not name.startswith("_PYI_")}
-    assert added <= {"SSL_CERT_FILE", "OPENBLAS_NUM_THREADS"}
+    assert added <= {"SSL_CERT_FILE", "OPENBLAS_NUM_THREADS", "NUMPY_MADVISE_HUGEPAGE"}
 
 
 def test_terminal_descriptions_are_sought_only_in_the_systems_folders(libraries):
