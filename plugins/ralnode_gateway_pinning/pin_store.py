@@ -63,7 +63,7 @@ class PinStore:
         await asyncio.to_thread(schema.prepare, self._path)
         self._db = await aiosqlite.connect(database_uri(self._path), uri=True)
         try:
-            await self._db.executescript("PRAGMA synchronous = FULL")
+            await self._db.executescript("PRAGMA synchronous = FULL; PRAGMA secure_delete = ON")
             self.created = await CreatedClock.load(self._db)
         except BaseException:
             await self._db.close()

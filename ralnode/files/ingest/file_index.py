@@ -41,7 +41,13 @@ CREATE INDEX unconfirmed ON files(folder) WHERE presence = 2;
 """
 """The schema. `stamp` is text because inodes and nanosecond dates can exceed SQLite's integers."""
 SCHEMA: Final = Schema("the index of local files", 1, partial(run_script, script=_TABLES))
-_PRAGMAS: Final = ("journal_mode = WAL", "synchronous = FULL", "wal_autocheckpoint = 256", "journal_size_limit = 0")
+_PRAGMAS: Final = (
+    "journal_mode = WAL",
+    "synchronous = FULL",
+    "wal_autocheckpoint = 256",
+    "journal_size_limit = 0",
+    "secure_delete = ON",
+)
 _FOLDER: Final = "folder = (SELECT id FROM folders WHERE key = ?)"
 _INODE_MASK: Final = (1 << 63) - 1
 _BULK_ENTRIES: Final = 4096

@@ -33,3 +33,17 @@ def test_many_entries_are_written_all_or_none(tmp_path):
             index.update("f", [*MANY, MANY[0]._replace(version=(b"w", 1 << 70))])
         assert index.page("f", b"", 6000) == MANY[:1]
     assert journal_mode(tmp_path) == "wal"
+
+
+def test_deleted_rows_are_overwritten_whatever_the_default_of_sqlite(tmp_path, monkeypatch):
+    connections, connect = [], sqlite3.connect
+
+    def connect_without_secure_delete(*arguments, **options):
+        connections.append(db := connect(*arguments, **options))
+        db.execute("PRAGMA secure_delete = OFF")
+        return db
+
+    monkeypatch.setattr(sqlite3, "connect", connect_without_secure_delete)
+    with closing(FileIndex(tmp_path)) as index:
+        index.update("f", MANY[:1])
+        assert connections[-1].execute("PRAGMA secure_delete").fetchone() == (1,)
