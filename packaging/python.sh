@@ -4,7 +4,7 @@
 LOCK=packaging/requirements.lock
 
 pinned_packages() { # PROCESSOR: prints micromamba's arguments for the Python that goes into an executable
-    # SQLite is pinned to a build without ICU, which would make the executable a third larger.
+    # SQLite is pinned to a build without ICU, whose large libraries would go into the executable.
     case $1 in
     x86_64) echo '--platform linux-64 python=3.14.8=hcd007b5_102_cp314 libsqlite=3.54.1=h0737f62_100' ;;
     aarch64) echo '--platform linux-aarch64 python=3.14.4=hfd9ac0a_100_cp314 libsqlite=3.52.0=h022381a_0' ;;

@@ -9,6 +9,7 @@ from PyInstaller.utils.hooks import collect_data_files, collect_entry_point, cop
 
 ROOT = os.path.dirname(SPECPATH)
 sys.path.insert(0, SPECPATH)
+from conda_libraries import chosen_libraries  # noqa: E402
 from glibc_floor import checked_floor  # noqa: E402
 from notices import notices  # noqa: E402
 from page_size import check_alignment  # noqa: E402
@@ -107,13 +108,12 @@ analysis.datas = [
     for entry in analysis.datas
     if not (".dist-info/" in entry[0] and entry[0].endswith(UNWANTED))
 ]
-# conda-forge's Python brings libraries of its own, and needs them even where a wheel has led PyInstaller to the host's.
 PREFIX = Path(sys.base_prefix)
-OWN_LIBRARIES = {file.name: str(file) for file in PREFIX.glob("lib/lib*.so*")} if (PREFIX / "conda-meta").is_dir() else {}
+CHOSEN = chosen_libraries(PREFIX)
 # These come from the host: every distribution has them, and Debian 12's own need glibc 2.36.
-FROM_HOST = {"libstdc++.so.6", "libgcc_s.so.1"} | ({"libexpat.so.1"} - OWN_LIBRARIES.keys())
+FROM_HOST = {"libstdc++.so.6", "libgcc_s.so.1"} | ({"libexpat.so.1"} - CHOSEN.keys())
 analysis.binaries = [
-    (name, OWN_LIBRARIES.get(name, path), kind) for name, path, kind in analysis.binaries if name not in FROM_HOST
+    (name, CHOSEN.get(name, path), kind) for name, path, kind in analysis.binaries if name not in FROM_HOST
 ]
 # PyInstaller bundles a library whose name it sees in a call of ctypes. The HEIC decoder must get the host's security updates.
 assert not [name for name, _path, _kind in analysis.binaries if "libheif" in name or "libde265" in name]

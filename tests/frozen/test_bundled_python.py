@@ -105,3 +105,10 @@ def test_the_executable_needs_no_newer_glibc_than_promised(frozen):
     if int(os.confstr("CS_GNU_LIBC_VERSION").split(".")[1]) > 36:
         pytest.skip("the promise holds for builds on Debian 12, and this system is newer")
     assert int(frozen.json("version")["glibc"].split(".")[1]) <= 35
+
+
+def test_sqlite_commits_without_syncing_the_times_of_its_files(executable):
+    if not any(Path("/usr/lib").glob("*-linux-gnu/libsqlite3.so.0")):
+        pytest.skip("the build takes this library from Debian's package libsqlite3-0, which is not installed")
+    command = ["readelf", "--wide", "--dyn-syms", executable.parent / "_internal/libsqlite3.so.0"]
+    assert " fdatasync@" in subprocess.check_output(command, text=True)
