@@ -5,6 +5,7 @@ test_crash.py cuts the power at random. Here the cut follows each kind of change
 
 from __future__ import annotations
 
+import os
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -132,3 +133,23 @@ async def test_release_0_3_finds_the_answered_blocks_after_a_power_cut(disk: Pow
     command = [python, "-E", "-c", READ_WITH_RELEASE, disk.folder / "store", *keys]
     output = subprocess.check_output(command, cwd=Path(__file__).parent, text=True)
     assert output.split() == ["COPY"] * 3 + [str(BLOCK_BYTES)] * 3
+
+
+@pytest.mark.slow
+async def test_the_answered_blocks_are_found_again_on_a_full_disk(disk: PoweredDisk, open_store: Any) -> None:
+    blocks = make_blocks(300, 1000)
+    store = await open_with_segment(open_store, disk.folder / "store")
+    for start in range(0, len(blocks), 30):
+        await store.put(blocks[start : start + 30])
+    await cut_power(disk, store)
+    with (disk.folder / "filler").open("wb") as filler:
+        for step_bytes in (1 << 20, 1024):
+            with pytest.raises(OSError, match="No space"):
+                while True:
+                    os.posix_fallocate(filler.fileno(), filler.seek(0, os.SEEK_END), step_bytes)
+        filler.truncate(filler.tell() - (64 << 10))  # a node frees more than this from its reserve files at a start
+        os.fsync(filler.fileno())
+    store = await open_store(disk.folder / "store", capacity_bytes=20 << 20)
+    found = await store.get_many(keys_of(blocks))
+    await store.close()
+    assert found == [block.data for block in blocks]
