@@ -37,6 +37,8 @@ BORROWING: Final = "borrowing"
 """With this feature, the mount may send `Borrow`."""
 DEFERRED_ATTRIBUTES: Final = "deferred attributes"
 """With this feature, the node may answer a change of attributes before it is on disk, and the mount sends `Flush`."""
+ATTACHED_LEAVES: Final = "attached leaves"
+"""With this feature, the mount may send `Commit.attached`."""
 FEATURES: Final[tuple[str, ...]] = (
     RESERVATIONS,
     HOLES,
@@ -46,6 +48,7 @@ FEATURES: Final[tuple[str, ...]] = (
     NOTICES,
     BORROWING,
     DEFERRED_ATTRIBUTES,
+    ATTACHED_LEAVES,
 )
 """The names of the additions to version 1 that this release understands."""
 SOCKET_ROUTE: Final = "/v1/mount"
@@ -406,6 +409,8 @@ class Commit:
     """The indexes of the leaves of `base` that have become zeros."""
     rewritten_bytes: int = 0
     """The size of the changed leaves that an earlier version of the same save has changed too. A quota counts them once."""
+    attached: tuple[int, ...] = ()
+    """The indexes of further leaves, which are in the frame's data in their full length. They save a `Stage` and its fsyncs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -435,6 +440,8 @@ def feature_of(request: object) -> str | None:
     """Return the feature without which a node would refuse or misread a request, or None."""
     if isinstance(request, Reserve | Reclaim | Report) or (isinstance(request, Remove) and request.draft):
         return RESERVATIONS
+    if isinstance(request, Commit) and request.attached:
+        return ATTACHED_LEAVES
     if isinstance(request, FindSpellings):
         return SPELLINGS
     if isinstance(request, Flush):

@@ -23,6 +23,7 @@ REQUESTS = [line["request"] for line in RECORDING if "request" in line]
 ADDITIONS = {
     "reservations": {"Reserve", "Reclaim", "Report", "Remove.draft", "Stage.superseded", "Commit.rewritten_bytes"},
     "holes": {"FindHoles", "Commit.holes"},
+    "attached leaves": {"Commit.attached"},
     "spellings": {"FindSpellings"},
     "large xattrs": {"XattrRoom"},
     "renames": {"Hello.follows_renames"},

@@ -265,9 +265,9 @@ class EditedContent:
         await self.leaves.send(indexes, path, self.size_bytes)
 
     async def prepare_commit(self, path: str) -> bytes:
-        """Stage all leaves of a large file, and return nothing; or return the whole content of a small one."""
+        """Stage all but the last leaves of a large file, and return nothing; or return the whole content of a small one."""
         if self.size_bytes > LEAF_BYTES:
-            await self._send(list(self.leaves.dirty), path)
+            await self._send(self.leaves.to_stage_before_commit(), path)
         await self.leaves.wait()
         return b"" if self.size_bytes > LEAF_BYTES else b"".join(await self.read(0, self.size_bytes))
 
@@ -286,7 +286,8 @@ class EditedContent:
             tuple(self._punched),
             self._rewritten_bytes(target),
         )
-        return Written.from_wire((await self._node.ask(request, [data])).value)
+        self._complete.clear()  # the commit may stage those leaves
+        return await self.leaves.commit(request, data)
 
 
 def leaf_count(size_bytes: int) -> int:

@@ -283,7 +283,7 @@ class Editor:
             edits.conflict_at = time.monotonic()
         inode.entry = inode.entry._replace(root=written.entry.root, hole_bytes=written.entry.hole_bytes)
         self.note_written(inode, written)
-        edits.leaves_changed_in_save.update(content.leaves.staged)
+        edits.leaves_changed_in_save.update(content.leaves.indexes() if content.size_bytes > LEAF_BYTES else ())
         self._detach(inode)
 
     @contextmanager

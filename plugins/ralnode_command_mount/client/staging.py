@@ -1,7 +1,8 @@
 """`DraftLeaves` holds the changed leaves of one file, and moves them from memory to the node.
 
 A leaf that was written to is *dirty* in memory, then *sent* to the node, and *staged* once it is durable there. If the node
-does not take it, it is dirty again. Nothing is spooled on the mount's disk, so a file may be larger than that.
+does not take it, it is dirty again. The last dirty leaves travel with the commit instead. Nothing is spooled on the mount's
+disk, so a file may be larger than that.
 """
 
 from __future__ import annotations
@@ -9,11 +10,12 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from typing import Final
 
 from ralnode_command_mount import messages
-from ralnode_command_mount.client.connection import NodeConnection, without_traceback
-from ralnode_command_mount.messages import LEAF_BYTES, STAGED_LEAVES_MAX, StagedLeaf
+from ralnode_command_mount.client.connection import NodeConnection, NodeRefusal, without_traceback
+from ralnode_command_mount.messages import LEAF_BYTES, STAGED_LEAVES_MAX, StagedLeaf, Written
 
 _SENDS_MAX: Final = 3
 """The most unanswered `Stage` requests of one file. The node hashes one while it stores another."""
@@ -33,6 +35,7 @@ class DraftLeaves:
         self._superseded: list[bytes] = []
         self._sends: set[asyncio.Task[None]] = set()
         self._error: OSError | None = None
+        self._has_attached = False
 
     @property
     def held_bytes(self) -> int:
@@ -94,6 +97,40 @@ class DraftLeaves:
                 self.staged[index] = StagedLeaf(index, cid, len(self.sent.pop(index)))
             else:
                 self._superseded.append(cid)
+
+    def to_stage_before_commit(self) -> list[int]:
+        """Return the indexes of the dirty leaves that a commit cannot carry. Only the first attempt carries any, because
+        the node cannot be told to free those when they change again.
+        """
+        may_attach = messages.ATTACHED_LEAVES in self._node.features and not self._has_attached
+        indexes = list(self.dirty)
+        return indexes[:-STAGED_LEAVES_MAX] if may_attach else indexes
+
+    async def commit(self, request: messages.Commit, data: bytes) -> Written:
+        """Send a commit with the `data` of a small file, or with the dirty leaves of a large one. Raise OSError."""
+        if request.size_bytes > LEAF_BYTES and self.dirty:
+            try:
+                return await self._commit_with_dirty(request)
+            except NodeRefusal:
+                if messages.ATTACHED_LEAVES in self._node.features:
+                    raise
+            # The node has been replaced by one of an earlier release, which takes only staged leaves.
+            await self.send(list(self.dirty), request.path, request.size_bytes)
+            await self.wait()
+            request = replace(request, leaves=tuple(self.staged.values()))
+        return Written.from_wire((await self._node.ask(request, [data])).value)
+
+    async def _commit_with_dirty(self, request: messages.Commit) -> Written:
+        self._has_attached = True
+        leaves = []
+        for index, leaf in self.dirty.items():
+            size_bytes = min(LEAF_BYTES, request.size_bytes - index * LEAF_BYTES)
+            leaves.append(leaf if len(leaf) == size_bytes else leaf.ljust(size_bytes, b"\0"))
+        try:
+            return Written.from_wire((await self._node.ask(replace(request, attached=tuple(self.dirty)), leaves)).value)
+        except BaseException:  # the socket may still refer to the leaves, so they must not be resized
+            self.dirty = {index: leaf.copy() for index, leaf in self.dirty.items()}
+            raise
 
     def abort(self) -> None:
         """Forget all leaves, and have the node end the draft with its reservation."""

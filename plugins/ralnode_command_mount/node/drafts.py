@@ -15,7 +15,7 @@ import stat
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import aclosing, asynccontextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, Final, Literal, TypeVar
 
@@ -33,7 +33,7 @@ from ralnode.namespace.model.rows import Kind, joined, split
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.add_rules import AddTarget
 from ralnode_command_mount import messages
-from ralnode_command_mount.messages import FILE_BYTES_MAX, LEAF_BYTES, Written
+from ralnode_command_mount.messages import FILE_BYTES_MAX, LEAF_BYTES, StagedLeaf, Written
 from ralnode_command_mount.node.borrowing import BorrowedLeaves
 from ralnode_command_mount.node.history import History
 from ralnode_command_mount.node.leaves import LostContentError, assemble, find_holes
@@ -139,8 +139,7 @@ class Drafts:
         return granted
 
     async def stage(self, request: messages.Stage, data: memoryview) -> list[str]:
-        if sum(request.sizes) != len(data) or not all(0 < size <= LEAF_BYTES for size in request.sizes):
-            raise OSError(errno.EINVAL, "the sizes of the leaves do not match their data")
+        _check_sizes(request.sizes, data)
         draft = self._draft(request.draft)
         hashing = asyncio.create_task(asyncio.to_thread(_cut, data, request.sizes))  # while earlier leaves are stored
         async with self._using(draft):
@@ -276,7 +275,7 @@ class Drafts:
         )
         if request.size_bytes <= LEAF_BYTES:
             return await self._commit_small(version, draft, bytes(data))
-        return await self._commit_large(version, draft)
+        return await self._commit_large(version, draft, data)
 
     async def _commit_small(self, version: VersionWriter, draft: _Draft, data: bytes) -> Written:
         path = version.request.path
@@ -290,8 +289,9 @@ class Drafts:
         await self._discard_unused(draft, [block.key])
         return written
 
-    async def _commit_large(self, version: VersionWriter, draft: _Draft) -> Written:
+    async def _commit_large(self, version: VersionWriter, draft: _Draft, attached_data: memoryview) -> Written:
         request = version.request
+        attached, last_blocks = await _cut_attached(request, attached_data)
         transaction = await self._transaction_at(draft, request.path)
         await self._check_earlier_leaves(
             transaction, [leaf.cid for leaf in request.leaves if leaf.cid not in draft.uses]
@@ -299,13 +299,14 @@ class Drafts:
 
         async def store(data: bytes) -> Leaf:
             leaf, block = await asyncio.to_thread(make_leaf, V1_2025, data)
-            await put([block])
+            note_unused([block])
+            await transaction.put([block])
             return leaf
 
-        async def put(blocks: Sequence[Block]) -> None:
+        def note_unused(blocks: Sequence[Block]) -> None:
             draft.uses.update(dict.fromkeys((block.key for block in blocks), 0))  # a later attempt may not need them
-            await transaction.put(blocks)
 
+        request = replace(request, leaves=(*request.leaves, *attached))
         # No row keeps the blocks of an evicted base, so they are read from the caches and stored again.
         base = await self._node.namespace.read(partial(_state_of_base, request)) if request.kept_bytes else "kept"
         get, read_staged = None if base == "evicted" else self._get_blocks, partial(self._read_staged, draft)
@@ -316,8 +317,9 @@ class Drafts:
                 raise
             raise LostContentError(f"the version of {request.path} that was open has been {base}") from None
         built, interior = await asyncio.to_thread(_build, assembly.leaves)
-        await put(interior)
-        await transaction.__aexit__(None, None, None)
+        last_blocks += interior
+        note_unused(last_blocks)
+        await transaction.put_last(last_blocks)
         dag = await self._writes.index.walk(built.cid)
         content = content_of(built, dag)
         if not self._is_reserving:
@@ -377,6 +379,22 @@ def _state_of_base(request: messages.Commit, txn: ReadTransaction) -> Literal["k
         return "kept"
     blank = [row for row in txn.table.ever_at(request.path) if row.content.kind is Kind.FILE and not row.content.root]
     return "evicted" if blank and max(blank, key=lambda row: row.ended).was_evicted else "erased"
+
+
+def _check_sizes(sizes: Sequence[int], data: memoryview) -> None:
+    if sum(sizes) != len(data) or not all(0 < size <= LEAF_BYTES for size in sizes):
+        raise OSError(errno.EINVAL, "the sizes of the leaves do not match their data")
+
+
+async def _cut_attached(request: messages.Commit, data: memoryview) -> tuple[list[StagedLeaf], list[Block]]:
+    """Return the leaves that came with a commit, and their blocks."""
+    indexes = request.attached
+    if min(indexes, default=0) < 0 or len(set(indexes)) != len(indexes):
+        raise OSError(errno.EINVAL, "the index of a leaf is negative or repeated")
+    sizes = [min(LEAF_BYTES, request.size_bytes - index * LEAF_BYTES) for index in indexes]
+    _check_sizes(sizes, data)
+    blocks = await asyncio.to_thread(_cut, data, sizes)
+    return [StagedLeaf(index, key, len(leaf)) for index, (key, leaf) in zip(indexes, blocks, strict=True)], blocks
 
 
 def _cut(data: memoryview, sizes: Sequence[int]) -> list[Block]:

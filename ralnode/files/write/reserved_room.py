@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Sequence
 from typing import Final
 
-from ralnode.api import Block, Reservation, StorageFullError
+from ralnode.api import Block, Held, Reservation, StorageFullError
 from ralnode.api.limits import KIB, MIB
 from ralnode.api.roles.storage import OverdraftStorage
 from ralnode.blocks.writer import Put
@@ -85,11 +85,16 @@ class ReservedRoom:
         if reservation is not None:
             await reservation.release()
 
+    def covers(self, blocks: Sequence[Block]) -> bool:
+        """Tell whether these blocks fit into the reservation, and so need not wait for room."""
+        return sum(len(block.data) for block in blocks) <= min(self._reserved_bytes, self._promised_bytes)
+
     async def with_room(self, blocks: Sequence[Block], put: Put) -> None:
         """Store a group of blocks in the promised room, or else as `Admission.with_room` does."""
         size_bytes, leaves = sum(len(block.data) for block in blocks), leaves_among(blocks)
-        if size_bytes <= self._promised_bytes:
-            self._promised_bytes -= size_bytes
+        is_promised = size_bytes <= self._promised_bytes
+        if is_promised or await self._are_stored(blocks):
+            self._promised_bytes -= size_bytes if is_promised else 0
             self._admission.count_blocks(self._request, blocks)
             try:
                 await self._put_promised(blocks, size_bytes, put)
@@ -100,6 +105,11 @@ class ReservedRoom:
                 self._request.spill.add(leaves)
                 return
         await self._admission.with_room(self._request, blocks, put)
+
+    async def _are_stored(self, blocks: Sequence[Block]) -> bool:
+        """Tell whether the blocks have their room already, as when a commit is repeated."""
+        held = await self._admission.storage.held([block.key for block in blocks])
+        return all(each in (Held.COPY, Held.CACHED) for each in held)
 
     async def _put_promised(self, blocks: Sequence[Block], size_bytes: int, put: Put) -> None:
         try:

@@ -14,7 +14,7 @@ import asyncio
 import time
 from array import array
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from itertools import chain, compress
@@ -36,7 +36,7 @@ from ralnode.dag import cid as cids
 from ralnode.dag.drive import drive
 from ralnode.dag.walk import Bounds, Dag, enumerate_dag
 from ralnode.engine.blockmap.block_rows import ABSENT, COPY
-from ralnode.engine.blockmap.key_sets import NO_KEYS, Flags
+from ralnode.engine.blockmap.key_sets import NO_KEYS, Flags, distinct
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.push.preloader import Preloader
 from ralnode.files.push.pusher import Pusher
@@ -132,6 +132,8 @@ class WriteTransaction:
         self._limit_bytes = 0
         self._staged_bytes = 0
         self._inherited = NO_KEYS
+        self._protection = ExitStack()
+        """Keeps garbage collection from the replicas that `put_last` has stored, until they have their row."""
         self._placement = Placement(destination.policy.copies, destination.policy.priority)
         self._preloader = Preloader(writes.pusher, self._placement, is_sync=destination.policy.sync)
         if options.is_resumable and (earlier := writes.admission.interrupted.pop(destination.path, None)):
@@ -314,6 +316,22 @@ class WriteTransaction:
                 self.group_guess.note_preloaded(keys, groups)
             await self._preloader.add(blocks, groups)
 
+    async def put_last(self, blocks: Sequence[Block]) -> None:
+        """Store the blocks that directly precede `commit`, and return when all blocks are durable.
+
+        If their room is reserved, they become replicas at once, which takes one fsync instead of three. Other blocks are
+        staged, since they may have to spill, or to wait for their copies under `sync`.
+        """
+        await self.flush()
+        if self.reserved_room.covers(blocks) and not (self.is_spilling or self.destination.has_sync):
+            keys = distinct(cids.short_keys([block.key for block in blocks]))
+            self._protection.enter_context(self._writes.guard.relying_on(keys))
+            await self._writes.guard.wait_for_removals(keys)
+            self._writer = self._writer or self._open_writer()
+            self._writer.staged = False
+        async with self:
+            await self.put(blocks)
+
     async def flush(self, *, waits: bool = True) -> None:
         """Hand all blocks that were put to the store. With `waits`, return only once they are durable."""
         if self._writer is not None:
@@ -388,6 +406,7 @@ class WriteTransaction:
         if error is not None:
             self._writes.admission.withdraw(self._request)
             self._preloader.cancel()
+            self._protection.close()
         self.expires_at = time.monotonic() + UNCOMMITTED_SECONDS
         may_resume = self._options.is_resumable and not self.is_spilling and not isinstance(error, StorageFullError)
         writer, self._writer = self._writer, None
@@ -471,7 +490,8 @@ class WriteTransaction:
             pushed = [(root, dag) for root, dag in dags if root in roots]
             placement = placement._replace(copies=max(2, placement.copies))
         async with with_second_copy(writes.pusher, pushed, self._inherited, placement):
-            return await writes.committer.commit(destination.path, dags, change, self._inherited)
+            with self._protection:
+                return await writes.committer.commit(destination.path, dags, change, self._inherited)
 
     async def abort(self) -> None:
         """End the transaction, and free at once the blocks that nothing else needs. Idempotent."""
@@ -486,6 +506,7 @@ class WriteTransaction:
         keys. Idempotent.
         """
         keys, self._keys = np.array(self._keys, np.uint64), array("Q")
+        self._protection.close()
         self._writes.committer.uncommitted.remove(keys)
         if self._spooled_counts is not None:
             self._writes.committer.uncommitted.remove_all(self._spooled_counts)
@@ -537,6 +558,7 @@ class WritePath:
         self.index = index
         self.engine = engine
         self.finder = finder
+        self.guard = guard
         self.trash = trash
         self.destinations = destinations
         self.pusher = pusher

@@ -40,8 +40,9 @@ class FakeNode:
         if isinstance(request, messages.Stage):
             self.leaves |= (staged := {os.urandom(8): bytes(each) for each in data})
             return Reply([key.hex() for key in staged], b"")
-        leaves = sorted(request.leaves, key=lambda leaf: leaf.index)
-        self.files[request.path] = data[0] + b"".join(self.leaves[leaf.cid] for leaf in leaves)
+        leaves = {leaf.index: self.leaves[leaf.cid] for leaf in request.leaves}
+        leaves.update(zip(request.attached, data, strict=False))
+        self.files[request.path] = b"".join(leaves[index] for index in sorted(leaves)) or data[0]
         return Reply(messages.Written(Entry(request.path, FILE, b"root"), ()).to_wire(), b"")
 
     async def fetch(self, cid, offset, size_bytes, _draft):
@@ -127,7 +128,8 @@ async def test_a_leaf_that_is_staged_again_frees_its_earlier_state(lab):
         await lab.write(file, number % 16 * MIB, bytes([number]) * MIB)
         await file.edits.content.leaves.wait()
     await lab.editor.commit(file)
-    assert len(lab.node.leaves) == 16
+    assert len(lab.node.leaves) <= 16
+    assert lab.node.files["image"][::MIB] == bytes(range(4 * 16, 5 * 16))
 
 
 async def test_a_waiting_file_keeps_its_name_although_the_kernel_forgets_it(lab):
