@@ -52,11 +52,13 @@ def relocate_library(library: bytes, prefix: bytes) -> bytes:
         # PREFIX/lib is a search path for libraries. /usr/lib in its place could override the bundled ones.
         new = relocate_text(re.sub(re.escape(prefix) + rb"/lib(?=:|\Z)", b"$ORIGIN", old), prefix)
         reserve = max(CONDA_PREFIX_BYTES - len(prefix), 0)
-        if len(new) > len(old) + (reserve if len(zeros) > reserve else 0):
+        is_from_conda = len(zeros) > reserve
+        if len(new) > len(old) + (reserve if is_from_conda else 0):
             raise ValueError(f"{os.fsdecode(old)} is too short to be replaced; install Python under a longer path")
-        # The bytes after the last prefix stay if they can, because a linker lets other strings share a string's end.
-        head = (new + b"\0").ljust(old.rindex(prefix) + len(prefix), b"\0")
-        return head + found[0][len(head) :]
+        if is_from_conda:
+            return new.ljust(len(found[0]), b"\0")
+        # A linker lets other strings share a string's end. Python's version is the end of a prefix like /opt/3.11.7.
+        return new + b"\0" + found[0][len(new) + 1 :]
 
     library = library.replace(TERMINFO_BY_NUMBER, TERMINFO_BY_LETTER)
     return re.sub(b"(" + re.escape(prefix) + END_OF_NAME + rb"[^\0]*)(\0+)", rewrite, library)

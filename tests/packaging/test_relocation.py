@@ -28,7 +28,8 @@ def test_a_string_is_replaced_in_place(old, new):
     assert changed.index(b"next\0") == library.index(b"next\0")
 
 
-def test_a_symbol_that_shares_the_end_of_a_search_path_keeps_its_name():
+def test_a_string_that_shares_the_end_of_a_path_is_kept():
+    assert relocate_library(b"/opt/3.11.7\0", b"/opt/3.11.7") == b"/usr\0" + b"3.11.7\0"
     assert relocate_library(b"/tmp/c++/lib\0", PREFIX) == b"$ORIGIN\0/lib\0"
 
 
