@@ -146,7 +146,7 @@ async def test_the_timer_flushes_and_tries_again_after_a_failure(attic, monkeypa
 
 
 async def test_a_long_change_syncs_the_commits_before_it_and_fails_with_them(attic, monkeypatch, tmp_path):
-    monkeypatch.setattr(durability, "_LONG_SECONDS", 0)
+    monkeypatch.setattr(durability, "_OVERDUE_SECONDS", 0)
     monkeypatch.setattr(durability, "_INSTRUCTIONS", 10)
     with monkeypatch.context() as patch:
         fail_flushes(patch, attic)

@@ -28,8 +28,8 @@ _CHECKPOINT_PAGES: Final = 900
 """The length of the WAL at which a commit starts a checkpoint. It is a little below SQLite's default, so that a few
 deferred commits do not push the WAL beyond the size at which it is truncated.
 """
-_LONG_SECONDS: Final = 0.1
-"""The time after which a running transaction syncs the deferred commits before it, so that they need not wait for it."""
+_OVERDUE_SECONDS: Final = 0.9
+"""The age of a deferred commit at which a running transaction syncs it, since no flush can come before that ends."""
 _INSTRUCTIONS: Final = 50_000
 """The SQLite instructions between two looks at that time."""
 
@@ -74,6 +74,8 @@ class WalFlusher:
         self._path = wal
         self._descriptor: int | None = None
         self._is_deferring = False
+        self._deferred_at = 0.0
+        """While `has_unflushed`, the monotonic time of the oldest deferred commit."""
         self._unwritten: bytes | None = None
         """After a failed fsync, the WAL as it was before. The kernel may drop its own copy at any time."""
 
@@ -122,6 +124,7 @@ class WalFlusher:
                 yield
         else:
             yield
+            self._deferred_at = time.monotonic()
         if self.has_unflushed and not self._is_deferring:
             self._commit_after_deferred()
         else:
@@ -130,8 +133,8 @@ class WalFlusher:
 
     @contextmanager
     def _syncing_if_long(self) -> Iterator[None]:
-        """Sync the WAL once if the enclosed statements take long. If that fails, raise its error at the exit."""
-        due_at, errors = time.monotonic() + _LONG_SECONDS, list[sqlite3.Error]()
+        """Sync the WAL once if that becomes overdue during the enclosed statements. Raise its error at the exit."""
+        due_at, errors = self._deferred_at + _OVERDUE_SECONDS, list[sqlite3.Error]()
 
         def sync_if_due() -> None:
             nonlocal due_at
