@@ -145,6 +145,7 @@ analysis.binaries = relocated(analysis.binaries, PREFIX, WORK / "relocated")
 analysis.pure = relocated(analysis.pure, PREFIX, WORK / "relocated")
 
 archive = PYZ(analysis.pure)
+archive.dependencies = relocated(archive.dependencies, PREFIX, WORK / "relocated")  # zlib and _struct, for the loader
 HOW = {"name": "ralnode", "strip": True, "upx": False}  # upx would break under MemoryDenyWriteExecute=
 if WANT != "onefile":
     executable = EXE(archive, analysis.scripts, [], exclude_binaries=True, **HOW)
