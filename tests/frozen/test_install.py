@@ -98,3 +98,45 @@ def test_data_is_purged_only_by_the_name_of_this_machine(executable: Path, tree:
         run(executable, "uninstall", "--purge-data", "--root", tree, "--confirm", os.uname().nodename).returncode == 0
     )
     assert not kept.exists()
+
+
+HOOK = "\nfrom ralnode.api import hookimpl\n@hookimpl\ndef provide_planner(): return None\n"
+EARLIER_BUILD = "0.0.9 2026-01-01T00:00:00Z"
+IN_NEW_BUILD = f"import os, sys\nif open(sys._MEIPASS + '/share/build').read() != {EARLIER_BUILD!r}: "
+
+
+@pytest.fixture
+def build_record(executable: Path, tree: Path) -> Path:
+    """Install the executable into the tree as an earlier build, and return the file that names the installed build."""
+    if run(Path("unshare"), "--mount", "--net", "true").returncode:
+        pytest.skip("only a root who may make namespaces can check the plugins of a tree")
+    assert run(executable, "install", "--root", tree).returncode == 0
+    record = tree / "opt/ralnode/_internal/share/build"
+    record.write_text(EARLIER_BUILD)
+    return record
+
+
+def test_an_upgrade_that_would_lose_a_plugin_changes_nothing(executable: Path, tree: Path, build_record: Path) -> None:
+    plugin = tree / "etc/ralnode/plugins/ralnode_mine.py"
+    plugin.touch()
+    before = set(tree.rglob("*"))
+    for fault, complaint in (("import gone", "No module named 'gone'"), ("os._exit(9)", "status 9")):
+        plugin.write_text(IN_NEW_BUILD + fault + HOOK)
+        done = run(executable, "install", "--root", tree)
+        assert done.returncode == 77 and complaint in " ".join(done.stderr.split()), done
+        assert build_record.read_text() == EARLIER_BUILD and set(tree.rglob("*")) == before
+
+
+def test_an_upgrade_tries_plugins_without_rights_and_only_notes_one_that_never_loaded(
+    executable: Path, tree: Path, build_record: Path
+) -> None:
+    plugins = tree / "etc/ralnode/plugins"
+    (plugins / "ralnode_talker.py").write_text("print('{ hello')" + HOOK)
+    (plugins / "ralnode_broken.py").write_text(
+        "import os, socket\n"
+        "raise ValueError(os.getuid(), os.getgroups(), os.path.exists('/home'), os.statvfs('/etc').f_flag & os.ST_RDONLY,"
+        f" os.readlink('/proc/self/ns/net') == {str(Path('/proc/self/ns/net').readlink())!r})"
+    )
+    done = run(executable, "install", "--root", tree)
+    assert done.returncode == 0 and "(990, [], False, 1, False)" in done.stdout and "talker" not in done.stdout, done
+    assert build_record.read_text() != EARLIER_BUILD
