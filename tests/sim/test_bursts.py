@@ -3,10 +3,12 @@
 from collections import Counter
 from itertools import count
 
+import numpy as np
 import pytest
 
 from ralnode.api import Health, Held
 from ralnode.engine import events as ev
+from ralnode.engine.replication import have
 from ralnode.testing.simulation import NodeSpec, cluster
 
 
@@ -39,6 +41,13 @@ class Burst:
 
     def within(self, seconds, condition):
         return self.c.clock.run_until_true(condition, seconds, look_every_seconds=0.1)
+
+    def urge_peers(self):
+        """Send the have request with which `add --wait` and `sync` on n0 ask for their copies."""
+        engine = self.c["n0"].engine
+        body = have.encode_request(have.HaveRequest(np.zeros(1, np.uint64), engine.version_vector(), is_urgent=True))
+        for peer in engine.live_others():
+            self.c["n0"].exchanges.begin(ev.SyncWith(engine.peer(peer), body, have_request=1 << 40))
 
     def green_nodes(self):
         return [node for node in self.c.up() if node.engine.status(node.now).health is Health.HEALTHY]
@@ -113,3 +122,12 @@ def test_a_burst_of_renames_does_not_delay_the_report_on_a_new_file(light_parts)
     burst.c.add_source("n0", 6)
     burst.c.run(1.5)
     assert burst.within(2.5, lambda: len(burst.green_nodes()) == 3)
+
+
+def test_a_write_that_waits_for_its_copies_is_not_delayed_by_a_burst(light_parts):
+    burst = Burst(light_parts)
+    burst.start(burst.add)
+    for _ in range(3):
+        root = burst.c.add_source("n0", 2).root
+        burst.urge_peers()
+        assert burst.within(0.2, lambda root=root: min(burst.copy_counts(root)) >= 2)
