@@ -6,6 +6,7 @@ import stat
 import subprocess
 
 import pytest
+from memory_dags import file_of
 from mount_clients import RawMount, a_moment_ago, contents, fails_with, snapshot
 from mounts import Mount, needs_fuse
 from releases import Pool
@@ -91,6 +92,7 @@ def test_the_node_refuses_every_change_of_a_read_only_connection(node):
             messages.Reserve(1, "private", 0, 0, 0),
             messages.Reclaim(()),
             messages.Abort(1),
+            messages.Borrow(1, "file", file_of(b"source").root, 0, 1),
         ]
         assert set(map(type, requests)) == set(messages.CHANGES)
         assert {raw.ask(request)[0] for request in requests} == {errno.EROFS}
