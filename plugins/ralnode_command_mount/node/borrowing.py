@@ -72,7 +72,8 @@ async def _hold(node: NodeAccess, transaction: WriteTransaction, root: Root) -> 
         return []
     leaves = await aligned_leaves(root, lambda keys: node.writes.finder.get(WantedBlocks(None, keys)))
     write_part = partial(_write_part, node.writes.spiller.spills[transaction.id], root)
-    return leaves if leaves and await node.namespace_db.change(write_part) else []
+    # A power cut ends the draft too, so the part need not wait for the disk.
+    return leaves if leaves and await node.namespace_db.change(write_part, may_defer=True) else []
 
 
 def _write_part(spill: Spill, root: Root, batch: WriteBatch) -> bool:
@@ -85,6 +86,7 @@ def _write_part(spill: Spill, root: Root, batch: WriteBatch) -> bool:
 
 async def _do_peers_keep(node: NodeAccess, keys: Keys) -> bool:
     """Tell whether each leaf has a replica on a peer that knows the part, and so will not free it."""
+    await node.namespace_db.gate.flush()  # only then does the version vector include the part
     are_found, version_vector = np.zeros(len(keys), bool), node.engine.version_vector()
     for pause_seconds in _PAUSES_SECONDS:
         await asyncio.sleep(pause_seconds)

@@ -3,9 +3,10 @@
 import errno
 import mmap
 import os
+import sqlite3
 import subprocess
 import sys
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 
 import pytest
 import range_copies
@@ -180,6 +181,16 @@ def test_an_accepted_copy_outlasts_the_erasure_of_its_source_and_a_restart(mount
         if stop:
             getattr(mount.node, stop)()
             mount.node.start()
+    assert is_stored(folder / "copy", data)
+
+
+@pytest.mark.release
+def test_no_hidden_row_keeps_the_source_after_a_copy(mount, folder, data):
+    query, root = "SELECT count(*) FROM rows WHERE root = ?", cid.parse(cid_of(mount, folder / "source"))
+    with both(folder) as files:
+        copy_range(*files)
+    with closing(sqlite3.connect(f"file:{mount.node.data}/names.db?mode=ro", uri=True)) as names:
+        wait_for(lambda: names.execute(query, [root]).fetchall() == [(2,)])
     assert is_stored(folder / "copy", data)
 
 
