@@ -1,12 +1,15 @@
 """The power fails under a whole node, just after it has answered. Its blocks, names and keys must all be on the disk."""
 
 import os
+import stat
+import subprocess
 import tempfile
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 from entrances import USABLE_ENTRANCES, Entrances
+from mounts import Mount, needs_fuse
 from power_cut import powered_disk
 from spawned_node import CURRENT, SpawnedNode
 from waits import free_port
@@ -94,3 +97,19 @@ def test_every_acknowledged_change_outlasts_a_power_cut(disk, node, ports):
                 node.ask("cid", path=path)
         node.ask("undelete", path="home/small-cli")
         assert entrances.read("home/small-cli") == removed
+
+
+@needs_fuse
+def test_a_power_cut_takes_at_most_the_attributes_that_were_changed_after_the_last_fsync(disk, node):
+    script = "umask 22; echo one >synced; echo two >late; chmod 600 synced; sync synced; chmod 600 late"
+    with Mount(node) as mount:
+        subprocess.run(["sh", "-ec", f'cd "$0"; {script}', mount.path], check=True)
+        disk.cut_power()
+        node.kill()
+    disk.restore_power()
+    node.start()
+    with Mount(node) as mount:
+        found = {file.name: (file.read_text(), stat.S_IMODE(file.stat().st_mode)) for file in mount.path.iterdir()}
+    assert found["synced"] == ("one\n", 0o600)
+    assert found["late"] in (("two\n", 0o600), ("two\n", 0o644))
+    assert [problem for each in node.ask("status")["nodes"] for problem in each["problems"]] == []
