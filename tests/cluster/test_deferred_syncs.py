@@ -49,7 +49,9 @@ def pool(started):
     started.restore_power()
     started.entrances.await_open()
     started.shell("ls >/dev/null")
-    return started
+    yield started
+    for machine in started.members:
+        machine.check_process()
 
 
 @pytest.fixture

@@ -39,6 +39,7 @@ class PoweredMachine(Machine):
         super().__init__(folder, code, first, gateway)
         self.shim, self.cached, self._journal = shim.Shim(folder / "shim"), DataFolder(self.data), folder / "journal"
         self.shim.record(writes=True)
+        self._killed = None
         self.gateway_ports = {"s3": self.s3_port, "webdav": free_port()}
         tables = "".join(f"\n[gateway.{name}]\nport = {port}" for name, port in self.gateway_ports.items())
         text = self.config.read_text().replace("gateway = []", f'gateway = ["s3", "webdav"]{tables}')
@@ -71,6 +72,15 @@ class PoweredMachine(Machine):
         self.kill()
         writeback.drop_cache(self._journal.read_bytes(), self.data, is_power_cut=True)
         self._journal.write_bytes(b"")
+
+    def kill(self):
+        self._killed = self.process if self.is_running else self._killed
+        super().kill()
+
+    def check_process(self):
+        """Fail if the node has ended by itself. Print the end of its log, which pytest shows if the test has failed."""
+        print(self.log_tail(20))
+        assert self.is_running or self.process is self._killed, f"{self.name} has ended with {self.process.returncode}"
 
     @contextmanager
     def _stopped(self):
