@@ -19,7 +19,17 @@ from functools import partial
 from typing import Final, NamedTuple
 from weakref import WeakKeyDictionary
 
-from ralnode.api import Block, Keys, RalnodeError, Reservation, Source, Storage, StorageFullError, UnavailableError
+from ralnode.api import (
+    Block,
+    Keys,
+    NotFoundError,
+    RalnodeError,
+    Reservation,
+    Source,
+    Storage,
+    StorageFullError,
+    UnavailableError,
+)
 from ralnode.api.limits import MIB
 from ralnode.blocks.block_listing import is_leaf
 from ralnode.blocks.dag_index import DagIndex
@@ -143,6 +153,10 @@ class Spiller:
         self._anchors = WeakKeyDictionary[ArrivingFile, _Anchor]()
         self._borrowed = Counter[str]()
         """The hidden folders whose anchors are being repeated in new parts. They must not be erased meanwhile."""
+        self._ended: set[str] = set()
+        """The hidden folders of closed spills that have yet to be erased. The engine does not list a part whose content
+        a later file has too.
+        """
         self._closed = asyncio.Event()
         self._owners_due_at = time.monotonic() + _OWNER_SECONDS
         self._finished_owners: set[str] = set()
@@ -164,6 +178,7 @@ class Spiller:
         if self.spills.pop(spill.name, None) is not None and spill.part_count:
             if time.monotonic() < self._owners_due_at:
                 self._finished_owners.add(_owner_of(spill.name))
+            self._ended.add(spill.name)
             self._closed.set()
 
     def expect(self, spill: Spill, size_bytes: int) -> None:
@@ -248,9 +263,13 @@ class Spiller:
         """
         while True:
             await self._wait_for_agreement()
-            for name in {_folder_of(part) for part in self._engine.content_set.parts() if self._is_over(part)}:
+            parts = self._engine.content_set.parts()
+            unlisted = self._ended - set(map(_folder_of, parts))
+            for name in unlisted | {_folder_of(part) for part in parts if self._is_over(part)}:
                 with suppress(RalnodeError):  # a wrong clock, a full disk: it is tried again
-                    await self._namespace_db.remove(partial(WriteBatch.erase, path=name))
+                    with suppress(NotFoundError):
+                        await self._namespace_db.remove(partial(WriteBatch.erase, path=name))
+                    self._ended.discard(name)
             with suppress(TimeoutError):
                 async with asyncio.timeout(_CLEANUP_SECONDS):
                     await self._closed.wait()

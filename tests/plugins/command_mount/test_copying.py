@@ -184,7 +184,6 @@ def test_an_accepted_copy_outlasts_the_erasure_of_its_source_and_a_restart(mount
     assert is_stored(folder / "copy", data)
 
 
-@pytest.mark.release
 def test_no_hidden_row_keeps_the_source_after_a_copy(mount, folder, data):
     query, root = "SELECT count(*) FROM rows WHERE root = ?", cid.parse(cid_of(mount, folder / "source"))
     with both(folder) as files:
