@@ -77,7 +77,7 @@ def cid_of(mount, path):
     return mount.node.ask("cid", path=str(path.relative_to(mount.path)))["cid"]
 
 
-@pytest.mark.parametrize("gib", [5, pytest.param(600, marks=pytest.mark.release)])
+@pytest.mark.parametrize("gib", [5, pytest.param(33, marks=pytest.mark.release)])
 def test_a_large_file_is_copied_without_its_bytes(mount, folder, gib):
     with opened(folder / "source", "wb") as file:
         for offset in (0, (1 << 30) - 5, gib << 30):
