@@ -71,9 +71,12 @@ async def _hold(node: NodeAccess, transaction: WriteTransaction, root: Root) -> 
     if destination.has_sync or (destination.needs_all_copies and destination.policy.copies > source.copies):
         return []
     leaves = await aligned_leaves(root, lambda keys: node.writes.finder.get(WantedBlocks(None, keys)))
+    if not leaves:
+        return []
     write_part = partial(_write_part, node.writes.spiller.spills[transaction.id], root)
     # A power cut ends the draft too, so the part need not wait for the disk.
-    return leaves if leaves and await node.namespace_db.change(write_part, may_defer=True) else []
+    is_held = await node.namespace_db.change(write_part, may_defer=True)
+    return leaves if is_held else []
 
 
 def _write_part(spill: Spill, root: Root, batch: WriteBatch) -> bool:
