@@ -323,7 +323,9 @@ class NamespaceDb:
             try:
                 for thread in (self._reader, self._delta_sender, self._checker):
                     await self._run_in(thread, lambda: None, needs_table=False)  # wait for the thread's current work
-                found = await self.watchers.announcing(partial(self._run_in, self._writer, needs_table=False), reopen)
+                found: NamesChanged = await self.watchers.announcing(
+                    partial(self._run_in, self._writer, needs_table=False), reopen
+                )
             finally:
                 self.change_count += 1
                 self._is_readable.set()
