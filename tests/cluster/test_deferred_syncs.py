@@ -264,7 +264,7 @@ def test_a_failed_fsync_of_the_index_costs_no_answered_block(pool, writer):
     writer.shim.lift()
     pool.restore_power()
     pool.entrances.await_open()
-    files |= dict(pool.put(size_bytes=size_bytes) for size_bytes in (3000, 1_100_000))
+    files |= dict(pool.put(size_bytes=size_bytes) for size_bytes in (1_100_000, 3000))
 
     for machine in pool.members:
         machine.cut_power()
