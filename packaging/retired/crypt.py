@@ -3,4 +3,8 @@
 legacycrypt has the same interface under another name, and calls the host's libcrypt as the standard module did.
 """
 
-from legacycrypt import *  # noqa: F403
+from unittest.mock import patch as _patch
+
+# find_library needs ldconfig, which the container image lacks.
+with _patch("ctypes.util.find_library", {"crypt": "libcrypt.so.1"}.get):
+    from legacycrypt import *  # noqa: F403

@@ -39,7 +39,7 @@ _TRANSIENT_SECONDS_MAX: Final = 3600.0
 _HELD_BYTES_MAX: Final = 64 * LEAF_BYTES
 """The most content of all files that is held in memory. Writes wait or fail beyond that."""
 _STAGED_COUNT_MAX: Final = 32_768
-"""The number of uncommitted leaves at which a copy commits. Within `COMMIT_SECONDS`, its list could outgrow a frame."""
+"""The number of uncommitted leaves at which a copy commits. A longer list of leaves might not fit into a frame."""
 _RETRYABLE_ERRNOS: Final = (errno.EIO, errno.ENOSPC, errno.EDQUOT, errno.ENFILE)
 log = logging.getLogger("ralnode.mount")
 

@@ -1,7 +1,7 @@
 """Answers the requests of a mount that change only rows: it makes, renames and removes entries, and sets attributes.
 
 Each request is one change of the namespace, with the errors of the system call behind it. Paths are those of the pool;
-server.py has confined them. It also repeats a request that has failed inside a folder that was added by its CID.
+server.py has confined them. The server repeats a request that has failed inside a folder that was added by its CID.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class Changes:
     def __init__(self, node: NodeAccess, history: History) -> None:
         self.defers_attributes = False
         """Whether changes of attributes may be answered before they are on the disk. That needs a mount which reports
-        every `fsync`, as a mount of 0.3.0 does not.
+        every `fsync`. A mount of 0.3.0 does not.
         """
         self._node = node
         self._history = history

@@ -62,8 +62,8 @@ class LocalRecord:
     def report_progress(self, now: Instant, delay_seconds: float) -> None:
         """Request a record with new figures, which a burst may delay.
 
-        A record that shows no replicas is never kept longer. Peers take such a node for stalled, or it is a laptop,
-        whose record tells them which files only it has.
+        There is no such delay while the published record shows no replicas. Peers would take a storing node for
+        stalled, and they need the record of a laptop to know which files only that laptop has.
         """
         if self._state.me.copy_bytes:
             self._state.record_schedule.record_progress(now, delay_seconds)

@@ -39,7 +39,7 @@ _ANSWER_SECONDS: Final = 5.0
 _REPEAT_SECONDS: Final = 0.3
 """The time that a peer gets to catch up before it is asked again."""
 _REPEAT_WITHIN_SECONDS: Final = 1.5
-"""The age of a batch from which no peer is asked again. The changes of a burst reach every healthy peer sooner."""
+"""No peer is asked again once a batch is this old. The changes of a burst reach every healthy peer sooner."""
 _PAUSE_SECONDS: Final = (2.0, 5.0, 15.0, 30.0, 60.0)
 """The growing pauses after batches that released nothing. The planned holders are probably still fetching."""
 

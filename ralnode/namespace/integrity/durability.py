@@ -31,7 +31,7 @@ deferred commits do not push the WAL beyond the size at which it is truncated.
 _OVERDUE_SECONDS: Final = 0.9
 """The age of a deferred commit at which a running transaction syncs it, since no flush can come before that ends."""
 _INSTRUCTIONS: Final = 50_000
-"""The SQLite instructions between two looks at that time."""
+"""The number of SQLite instructions between two checks for an overdue commit."""
 
 
 def rewrite_header(connection: sqlite3.Connection) -> None:
@@ -46,7 +46,7 @@ def _touch_header(connection: sqlite3.Connection) -> None:
 
 def rewrite_leftover_wal(connection: sqlite3.Connection, path: Path) -> None:
     """Write and sync a WAL that a full disk has kept from its checkpoint at the start, since an earlier process may have
-    ended after a failed fsync. Leave it where overwriting needs room. Raises sqlite3.Error.
+    ended after a failed fsync. Do nothing if overwriting may need free room. Raises sqlite3.Error.
     """
     try:
         with _as_sqlite_error():

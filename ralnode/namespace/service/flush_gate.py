@@ -27,7 +27,7 @@ from ralnode.namespace.service.change_feed import PART_CONTENTS_MAX, ChangeFeed
 from ralnode.namespace.store import NamespaceStore
 
 FLUSH_SECONDS: Final = 0.8
-"""The time after which a deferred commit is flushed. It leaves the fsync the rest of the promised second."""
+"""The time after which a deferred commit is flushed. The rest of the promised second is for the fsync."""
 _CALLBACKS_MAX: Final = 128
 """The most callbacks that wait for a flush. Each holds a lease, and a node has a limited number of those."""
 _LISTING_POLL_SECONDS: Final = 0.05
@@ -79,7 +79,7 @@ class FlushGate:
         """Send the event of a commit to the engine: now if the commit is flushed, and otherwise after the flush.
 
         A change of keys or users is flushed at once, because the engine enforces them. So is a large change. Only
-        those two raise LocalError.
+        such a flush can raise LocalError.
         """
         if self._withheld is not None:
             changed = _combine(self._withheld, self._postpone_erasures(self._withheld, changed))
