@@ -186,7 +186,9 @@ def test_each_machine_alone_has_its_answered_files_after_a_power_cut(pool, write
     try:
         for machine, files in ((writer, safe | plain), (peer, safe)):
             machine.start(machine.program)
-            assert {roots[path] for path in safe | plain} <= machine.cached.copies()
+            assert {roots[path] for path in safe | plain} <= machine.cached.blocks().keys()
+            named = machine.cached.files().keys() & (safe | plain)  # a block whose name was lost may become cache
+            assert {roots[path] for path in named} <= machine.cached.copies()
             assert [path for path in files if content_in(machine.cached, path) != files[path]] == []
     finally:
         for machine in pool.members:
@@ -195,6 +197,7 @@ def test_each_machine_alone_has_its_answered_files_after_a_power_cut(pool, write
     wait_until_settled(pool.members)
     pool.rest()
     assert peer.cached.files() == writer.cached.files() == roots
+    wait_for(lambda: {roots[path] for path in plain} <= peer.cached.copies(), what="the copies to count again")
     assert peer.read(changed) == plain[changed]
 
 
