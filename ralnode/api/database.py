@@ -5,6 +5,7 @@ They check the library's version, choose how a file is opened, and translate SQL
 
 from __future__ import annotations
 
+import os
 import sqlite3
 from pathlib import Path
 from typing import Final
@@ -12,6 +13,7 @@ from typing import Final
 from ralnode.api.disk_errors import is_full as is_full
 from ralnode.api.errors import ConfigError, LocalError, StorageFullError
 from ralnode.api.filesystem import file_system_type
+from ralnode.api.limits import MIB
 
 SQLITE_VERSION_MIN: Final = (3, 34, 0)
 _SAFE_TO_MAP: Final = frozenset({"ext2", "ext3", "ext4", "xfs", "tmpfs", "overlay"})
@@ -52,13 +54,33 @@ def checkpoint_old_wal(connection: sqlite3.Connection) -> None:
 
     If that process ended after a failed fsync, its last frames may be only in the page cache, where they look valid.
     Commits that were appended to them would be lost at the next reboot. A full disk must not stop a start, so the
-    WAL then stays. Raises sqlite3.Error.
+    WAL then stays, and is written again in its place. Raises sqlite3.Error.
     """
     try:
         connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()
     except sqlite3.Error as error:
         if not is_full(error):
             raise
+        _rewrite_wal(connection)
+
+
+def _rewrite_wal(connection: sqlite3.Connection) -> None:
+    """Write and sync a database's WAL again, except on a file system on which overwriting needs room."""
+    _, _, database = connection.execute("PRAGMA database_list").fetchone()
+    path = Path(f"{database}-wal")
+    try:
+        if path.exists() and is_safe_to_map(path):
+            with connection, path.open("r+b") as wal:
+                connection.execute("BEGIN IMMEDIATE")  # keeps other writers out
+                offset = 0
+                while part := os.pread(wal.fileno(), MIB, offset):
+                    offset += os.pwrite(wal.fileno(), part, offset)
+                os.fdatasync(wal)
+    except (OSError, sqlite3.Error) as error:
+        if not is_full(error):
+            failure = sqlite3.OperationalError(f"{path} could not be written again: {error}")
+            failure.sqlite_errorcode = getattr(error, "sqlite_errorcode", sqlite3.SQLITE_IOERR)
+            raise failure from error
 
 
 def remedy_for(error: sqlite3.Error) -> str:

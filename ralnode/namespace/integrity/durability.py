@@ -16,7 +16,6 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from ralnode.api.database import is_safe_to_map
 from ralnode.api.disk_errors import describe, is_full
 from ralnode.api.limits import MIB
 from ralnode.api.migrations import read_user_version
@@ -42,22 +41,6 @@ def rewrite_header(connection: sqlite3.Connection) -> None:
 
 def _touch_header(connection: sqlite3.Connection) -> None:
     connection.execute(f"PRAGMA user_version = {read_user_version(connection):d}")
-
-
-def rewrite_leftover_wal(connection: sqlite3.Connection, path: Path) -> None:
-    """Write and sync a WAL that a full disk has kept from its checkpoint at the start, since an earlier process may have
-    ended after a failed fsync. Do nothing if overwriting may need free room. Raises sqlite3.Error.
-    """
-    try:
-        with _as_sqlite_error():
-            if path.exists() and path.stat().st_size and is_safe_to_map(path):
-                with connection, path.open("r+b") as wal:
-                    connection.execute("BEGIN IMMEDIATE")  # keeps other writers out
-                    _rewrite(wal.fileno(), _copy(wal.fileno()))
-                    os.fdatasync(wal)
-    except sqlite3.Error as error:
-        if not is_full(error):
-            raise
 
 
 class WalFlusher:

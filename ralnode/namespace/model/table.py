@@ -18,7 +18,6 @@ from ralnode.api.migrations import migrate
 from ralnode.engine.cluster.trusted_time import Ages
 from ralnode.namespace.integrity import checksums
 from ralnode.namespace.integrity.checksums import STORED, DamagedError, row_checksum
-from ralnode.namespace.integrity.durability import rewrite_leftover_wal
 from ralnode.namespace.integrity.verification import (
     check_all,
     check_side_tables,
@@ -162,8 +161,6 @@ class Table:
         else:
             check_all(self.db)
         checkpoint_old_wal(self.db)
-        if self._wal is not None:
-            rewrite_leftover_wal(self.db, self._wal)
         checksums.install_triggers(self.db)
         for each in _SCRATCH:
             self.db.execute(f"CREATE TEMP TABLE {each}")
