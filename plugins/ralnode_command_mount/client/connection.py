@@ -108,6 +108,8 @@ class NodeConnection:
         self._unawaited: set[asyncio.Task[Reply]] = set()
         self._is_closed = False
         self._last_logged = ""
+        self._changed_count = self._flushed_count = 0
+        """How many of this mount's changes of attributes were answered, and how many of those are known to be on disk."""
 
     @property
     def is_connected(self) -> bool:
@@ -147,7 +149,7 @@ class NodeConnection:
                             link = await self.connect()
                     if (feature := messages.feature_of(message)) and feature not in self.features:
                         raise NodeRefusal(errno.EIO, "the node has been replaced by one of an earlier release")
-                    return await link.request(message, data)
+                    reply = await link.request(message, data)
                 except NodeRefusal as refusal:
                     if refusal.errno in _LOGGED_ERRNOS:
                         reason = _NOTHING_DONE.sub("", refusal.strerror or "")
@@ -161,14 +163,22 @@ class NodeConnection:
                     if time.monotonic() >= deadline:
                         self._log("the node does not answer. See: ralnode status")
                         raise NodeAwayError(errno.EIO, "the node does not answer") from None
+                else:
+                    self._changed_count += isinstance(message, messages.SetAttributes)
+                    return reply
                 if link is not None and hasattr(message, "is_repeated"):
                     message = replace(message, is_repeated=True)
                 await asyncio.sleep(_RETRY_SECONDS)
 
     async def flush(self) -> None:
-        """Wait until the answered changes of attributes are on disk, as all other changes are. Raise OSError."""
-        if messages.DEFERRED_ATTRIBUTES in self.features:
+        """Wait until the answered changes of attributes are on disk, as all other changes are. Raise OSError.
+
+        An absent node is awaited only if this mount has made such a change since its last flush.
+        """
+        changed_count = self._changed_count
+        if messages.DEFERRED_ATTRIBUTES in self.features and (self.is_connected or changed_count > self._flushed_count):
             await self.ask(messages.Flush())
+            self._flushed_count = changed_count
 
     def tell(self, message: Any) -> None:
         """Send a request without waiting for its answer. It must be one that the end of the connection makes needless."""
