@@ -72,4 +72,4 @@ def test_the_arm64_file_unpacks_itself_and_needs_the_promised_glibc(arm64_dist):
     command = [*EMULATOR, arm64_dist / "ralnode", "--version"]
     output = subprocess.check_output(command, cwd=ROOT, env={"PATH": os.environ["PATH"]}, text=True)
     assert output.startswith(f"ralnode {__version__}\n")
-    assert "2.35 or newer" in output
+    assert "2.34 or newer" in output or "2.35 or newer" in output  # it depends on the frozen Python

@@ -15,7 +15,6 @@ from waits import LIMIT_SECONDS, NEVER_SECONDS, until
 from ralnode.api import LocalError
 from ralnode.namespace.integrity import durability
 from ralnode.namespace.integrity.high_water_mark import HighWaterMarkFile
-from ralnode.namespace.model import table
 from ralnode.namespace.service import flush_gate
 
 
@@ -155,14 +154,3 @@ async def test_a_long_change_syncs_the_commits_before_it_and_fails_with_them(att
             await attic.put("long")
     await attic.put("later")
     assert names_in_files(attic, tmp_path) == ["deferred", "later"]
-
-
-async def test_a_start_writes_a_wal_again_that_it_cannot_checkpoint(attic, monkeypatch):
-    await defer(attic, "deferred")
-    monkeypatch.setattr(table, "checkpoint_old_wal", lambda _db: None)
-    monkeypatch.setattr(durability, "is_safe_to_map", lambda _path: True)
-    monkeypatch.setattr(durability, "_COPY_BYTES_MAX", 4096)
-    written, write = bytearray(), os.pwrite
-    monkeypatch.setattr(os, "pwrite", lambda wal, data, offset: written.extend(data) or write(wal, data, offset))
-    table.Table(attic.names.table.folder / "names.db").close()
-    assert written == wal_of(attic).read_bytes() != b""

@@ -90,6 +90,7 @@ async def run(
         raise RefusedError(f"the command {name!r} is not allowed from {where}; run it on {node.engine.me.name} itself")
     if not isinstance(params, Mapping):
         raise UsageError(f"command {name!r}: the parameters must be an object")
+    await node.namespace_db.gate.try_flushing()  # many commands combine the table's rows with what the engine knows
     name, params = await node.compat.translate_request(node, name, params)
     command = commands[name]
     parsed: Any = parse_request(command.params, params, f"command {name!r}")

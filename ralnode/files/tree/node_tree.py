@@ -158,7 +158,8 @@ class NodeTree:
         return path if path.isascii() else await self._namespace.reader.resolve(path)
 
     async def is_folder(self, path: str) -> bool:
-        if (entry := self._engine.content_set.entries.get(path)) is not None:
+        entry = self._engine.content_set.entries.get(path)
+        if entry is not None and not self._namespace.db.gate.has_deferred:
             return entry.is_folder
         try:
             return (await self.stat(path)).is_folder

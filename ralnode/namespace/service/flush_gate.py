@@ -55,7 +55,7 @@ class FlushGate:
         self._callbacks: list[Callable[[], object]] = []
         self._timer: asyncio.Task[None] | None = None
         """The task that flushes. It exists from before a deferred commit until the engine has heard of it."""
-        self._strict_count = 0
+        self._only_flushed_count = 0
         """The number of callers within `only_flushed`."""
         self._erased: set[Root] = set()
         """The contents that are erased, although `_withheld` presents them as trash; see `_postpone_erasures`."""
@@ -70,7 +70,7 @@ class FlushGate:
     def try_deferring(self) -> bool:
         """Return whether the next commit may be deferred, and if so schedule its flush."""
         content_count = len(self._withheld.sources) + len(self._withheld.gone) if self._withheld else 0
-        if self._strict_count or len(self._callbacks) >= _CALLBACKS_MAX or content_count >= PART_CONTENTS_MAX:
+        if self._only_flushed_count or len(self._callbacks) >= _CALLBACKS_MAX or content_count >= PART_CONTENTS_MAX:
             return False
         self._timer = self._timer or asyncio.create_task(self._flush_later(), name="flush names", context=Context())
         return True
@@ -121,6 +121,12 @@ class FlushGate:
         if self.has_deferred:
             await self._shielded(run())
 
+    async def try_flushing(self) -> None:
+        """Flush, so that the engine agrees with the table. Give up silently if the disk fails or takes long."""
+        with suppress(RalnodeError, TimeoutError):
+            async with asyncio.timeout(FLUSH_SECONDS):
+                await self.flush()
+
     async def flush_to_reach(self, vector: Mapping[bytes, int]) -> None:
         """Flush if only deferred commits keep this node behind a version vector. After an error it stays behind."""
         has_committed = self._withheld is not None and not ahead_of(vector, self._withheld.version_vector)
@@ -131,12 +137,12 @@ class FlushGate:
     @asynccontextmanager
     async def only_flushed(self) -> AsyncIterator[None]:
         """Flush, and defer no commit until the exit, so that the table has only durable rows. Raises LocalError."""
-        self._strict_count += 1
+        self._only_flushed_count += 1
         try:
             await self.flush()
             yield
         finally:
-            self._strict_count -= 1
+            self._only_flushed_count -= 1
 
     def after_flush(self, callback: Callable[[], object]) -> None:
         """Call a function once the engine has all commits so far, which may be at once."""
