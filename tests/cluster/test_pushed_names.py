@@ -22,7 +22,7 @@ def test_a_file_that_the_second_machine_lists_is_in_its_status_too(machines):
     mount, peer = machines
     for number in range(20):
         (mount / str(number)).write_bytes(os.urandom(99))
-        listed = {each["name"] for each in peer.ask("list", path="")["entries"]}
+        listed = {each["path"] for each in peer.ask("list", path="")["entries"]}
         assert listed <= {each["name"] for each in peer.ask("entries")["entries"]}
     assert listed
 
