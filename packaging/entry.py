@@ -28,11 +28,23 @@ def lock_unpacked_folder(folder: Path) -> None:
     os.register_at_fork(after_in_child=close_in_child)
 
 
+def import_from_running_file() -> None:
+    """Keep reading Python modules from this process's executable after an upgrade has replaced it.
+
+    PyInstaller opens the executable by its path for each import, and a mount outlives an upgrade.
+    """
+    archive, running = sys.modules["pyimod02_importers"].pyz_archive, "/proc/self/exe"
+    with suppress(OSError):  # /proc may be missing
+        if Path(running).samefile(archive._filename):  # it could be an emulator or the dynamic loader
+            archive._filename = running
+
+
 if __name__ == "__main__" and sys.argv[1:2] == ["--thumbnail-worker"]:
     # By its path, so that it loads nothing else of ralnode.
     runpy.run_path(f"{sys._MEIPASS}/ralnode_ui_web/thumbnail_worker.py", run_name="__main__")
 elif __name__ == "__main__":
     lock_unpacked_folder(Path(sys._MEIPASS))
+    import_from_running_file()
 
     import multiprocessing
 
