@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from typing import TYPE_CHECKING, Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -40,6 +41,7 @@ class Unplanned:
 
     plugins = PluginSet()
     compat = ControlAdapter()
+    namespace_db = AsyncMock()
 
     class engine:  # noqa: N801
         active_plan = None
