@@ -15,7 +15,7 @@ from heapq import merge
 from itertools import islice, zip_longest
 from typing import TypeVar
 
-from ralnode.namespace.model.encodings import HIDDEN
+from ralnode.namespace.model.encodings import HIDDEN, HIDDEN_ROW
 from ralnode.namespace.model.folders import IMPLIED, is_implied
 from ralnode.namespace.model.retention import TRASH_ONLY
 from ralnode.namespace.model.rows import (
@@ -236,7 +236,7 @@ class ReadTransaction:
 
         @lru_cache(maxsize=1024)  # files with equal content repeat the query
         def was_moved(root: bytes, ended: int) -> bool:
-            query = "SELECT 1 FROM rows WHERE root = ? AND root != x'' AND born = ?"
+            query = f"SELECT 1 FROM rows r WHERE root = ? AND root != x'' AND born = ? AND NOT {HIDDEN_ROW}"
             return self.table.db.execute(query, (root, ended)).fetchone() is not None
 
         def is_replaced(row: Row) -> bool:
@@ -311,7 +311,7 @@ class ReadTransaction:
         if not row.content.root:
             return ""
         found = self.table.rows(f"r.root = :root AND r.root != x'' AND {condition}", root=row.content.root, time=time)
-        return next((each.path for each in found if each.path != row.path), "")
+        return next((each.path for each in found if each.path != row.path and not each.path.startswith(HIDDEN)), "")
 
     def deleted(self, folder: str, limit: int, words: str = "") -> list[Deleted]:
         """List up to `limit` deleted files and folders below a folder, newest first. `words` search their names."""

@@ -12,7 +12,7 @@ from itertools import groupby, islice
 from operator import itemgetter
 from typing import Final
 
-from ralnode.namespace.model.encodings import HIDDEN, HOLD_OFFSET
+from ralnode.namespace.model.encodings import HIDDEN, HIDDEN_ROW, HOLD_OFFSET
 from ralnode.namespace.model.folders import is_vacant
 from ralnode.namespace.model.retention import ENDED
 from ralnode.namespace.model.rows import NEVER, folders_above, joined, split
@@ -30,8 +30,8 @@ WITH last AS (
     FROM rows r WHERE r.until < {NEVER} AND (r.root != x'' OR r.kind = 2) AND {{where}} GROUP BY +parent, name)
 SELECT parent, name, ended, size, until - {HOLD_OFFSET}, ends FROM last
 WHERE CASE WHEN root != x'' AND (root, ended) IN (
-    SELECT m.root, m.born FROM (SELECT DISTINCT root FROM last) t CROSS JOIN rows m ON m.root = t.root
-    WHERE m.root != x'' AND m.born >= (SELECT min(ended) FROM last))
+    SELECT r.root, r.born FROM (SELECT DISTINCT root FROM last) t CROSS JOIN rows r ON r.root = t.root
+    WHERE r.root != x'' AND r.born >= (SELECT min(ended) FROM last) AND NOT {HIDDEN_ROW})
 THEN 0 WHEN link IS NOT NULL AND (link, ended) IN (SELECT facts, born FROM rows WHERE kind = 2)
 THEN 0 ELSE NOT (
     EXISTS ({_SHOWN} s.parent = last.parent AND s.shown = last.name) OR EXISTS ({_SHOWN} s.parent = path)

@@ -460,7 +460,8 @@ class WriteBatch:
         if not lineage.choose(self.table, twins, former, {"parent": parent, "name": name, "path": path}):
             raise NotFoundError(f"there is no file or folder {path!r}, and none was deleted. Nothing was changed")
         lineage.choose_expanded_folders(self.table, path)
-        lineage.choose_rows_before_moves(self.table)
+        if not path.startswith(HIDDEN):  # a part is never a moved file, whenever it was written
+            lineage.choose_rows_before_moves(self.table)
 
     def empty_trash(self, folder: str = "") -> int:
         """Erase all ended rows at and below a path, held or not. Return the number of versions erased."""
