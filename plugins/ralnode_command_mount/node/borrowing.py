@@ -13,7 +13,7 @@ from typing import Final
 
 import numpy as np
 
-from ralnode.api import Keys, Root
+from ralnode.api import Keys, Root, Source
 from ralnode.blocks.block_listing import states_of
 from ralnode.blocks.finder import WantedBlocks
 from ralnode.dag import cid as cids
@@ -65,7 +65,8 @@ class BorrowedLeaves:
 async def _hold(node: NodeAccess, transaction: WriteTransaction, root: Root) -> list[Leaf]:
     """Keep a content for as long as a transaction lasts, and return its leaves. Return none if it cannot be borrowed."""
     source, destination = node.engine.content_set.get(root), transaction.destination
-    if source is None or root not in node.engine.table:
+    spill = node.writes.spiller.spills[transaction.id]
+    if source is None or root not in node.engine.table or not spill.owner:
         return []
     # Under `sync`, only the commit would find a damaged source. Further copies need room, which a write reserves.
     if destination.has_sync or (destination.needs_all_copies and destination.policy.copies > source.copies):
@@ -73,17 +74,16 @@ async def _hold(node: NodeAccess, transaction: WriteTransaction, root: Root) -> 
     leaves = await aligned_leaves(root, lambda keys: node.writes.finder.get(WantedBlocks(None, keys)))
     if not leaves:
         return []
-    write_part = partial(_write_part, node.writes.spiller.spills[transaction.id], root)
     # A power cut ends the draft too, so the part need not wait for the disk.
-    is_held = await node.namespace_db.change(write_part, may_defer=True)
+    is_held = await node.namespace_db.change(partial(_write_part, spill, source), may_defer=True)
     return leaves if is_held else []
 
 
-def _write_part(spill: Spill, root: Root, batch: WriteBatch) -> bool:
+def _write_part(spill: Spill, source: Source, batch: WriteBatch) -> bool:
     """Write a part with a content, and return True, unless that content has been erased."""
-    rows = list(batch.table.rows(f"r.root = :root AND r.root != x'' AND NOT {HIDDEN_ROW} LIMIT 1", root=root))
+    rows = list(batch.table.rows(f"r.root = :root AND r.root != x'' AND NOT {HIDDEN_ROW} LIMIT 1", root=source.root))
     if rows:
-        spill.write_parts([rows[0].content], batch)
+        spill.hold(rows[0].content, source, batch)
     return bool(rows)
 
 

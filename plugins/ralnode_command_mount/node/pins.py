@@ -43,7 +43,9 @@ class Pins:
         for root in (pins.keys() - roots).union(erased) & self._pins.keys():
             spiller.close(self._pins.pop(root).spill)
         for row in await self._node.namespace_db.read(partial(_trashed, roots=roots - pins.keys())):
-            pin = _Pin(spiller.open(self._node.writes.destinations.default_copies, 0), row.id)
+            source = self._node.engine.content_set.get(row.content.root)
+            copies = source.copies if source is not None else self._node.writes.destinations.default_copies
+            pin = _Pin(spiller.open(copies, 0), row.id)
             if self._pins.setdefault(row.content.root, pin) is pin:
                 with suppress(RalnodeError):  # a full disk; the version stays in the trash meanwhile
                     await self._node.namespace_db.change(partial(_write, pin=pin))

@@ -14,22 +14,12 @@ import time
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final, NamedTuple
 from weakref import WeakKeyDictionary
 
-from ralnode.api import (
-    Block,
-    Keys,
-    NotFoundError,
-    RalnodeError,
-    Reservation,
-    Source,
-    Storage,
-    StorageFullError,
-    UnavailableError,
-)
+from ralnode.api import Block, Keys, RalnodeError, Reservation, Source, Storage, StorageFullError, UnavailableError
 from ralnode.api.limits import MIB
 from ralnode.blocks.block_listing import is_leaf
 from ralnode.blocks.dag_index import DagIndex
@@ -42,7 +32,8 @@ from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.commit import Committer, content_of
 from ralnode.files.write.group_guess import ArrivingFile
 from ralnode.files.write.spill_parts import build_part, divide
-from ralnode.namespace.model.rows import Content
+from ralnode.namespace.model.rows import Content, Row, node_of
+from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.batch import WriteBatch
 
@@ -125,6 +116,20 @@ class Spill:
             batch.put_new(f"{self.name}/{self.part_count}", content)
             self.part_count += 1
 
+    @property
+    def owner(self) -> str:
+        """The owner that was given to `Spiller.open`."""
+        return _owner_of(self.name)
+
+    def hold(self, content: Content, source: Source, batch: WriteBatch) -> None:
+        """Keep a stored content with the copies and priority that it has. Those need a hidden folder of their own, which
+        stays only because it has this spill's owner.
+        """
+        beside = Spill(source.copies, source.priority)
+        beside.name += f"-{self.owner}"
+        beside.write_parts([content], batch)
+        self.part_count += 1
+
 
 class _Anchor(NamedTuple):
     """The leaf that has chosen the group of a file's latest part, and the hidden folder of that part."""
@@ -153,10 +158,6 @@ class Spiller:
         self._anchors = WeakKeyDictionary[ArrivingFile, _Anchor]()
         self._borrowed = Counter[str]()
         """The hidden folders whose anchors are being repeated in new parts. They must not be erased meanwhile."""
-        self._ended: set[str] = set()
-        """The hidden folders of closed spills that have yet to be erased. The engine does not list a part whose content
-        a later file has too.
-        """
         self._closed = asyncio.Event()
         self._owners_due_at = time.monotonic() + _OWNER_SECONDS
         self._finished_owners: set[str] = set()
@@ -178,7 +179,6 @@ class Spiller:
         if self.spills.pop(spill.name, None) is not None and spill.part_count:
             if time.monotonic() < self._owners_due_at:
                 self._finished_owners.add(_owner_of(spill.name))
-            self._ended.add(spill.name)
             self._closed.set()
 
     def expect(self, spill: Spill, size_bytes: int) -> None:
@@ -262,18 +262,25 @@ class Spiller:
         was killed.
         """
         while True:
-            await self._wait_for_agreement()
-            parts = self._engine.content_set.parts()
-            unlisted = self._ended - set(map(_folder_of, parts))
-            for name in unlisted | {_folder_of(part) for part in parts if self._is_over(part)}:
-                with suppress(RalnodeError):  # a wrong clock, a full disk: it is tried again
-                    with suppress(NotFoundError):
-                        await self._namespace_db.remove(partial(WriteBatch.erase, path=name))
-                    self._ended.discard(name)
+            with suppress(RalnodeError):  # the table cannot be read: it is tried again
+                await self._erase_ended()
             with suppress(TimeoutError):
                 async with asyncio.timeout(_CLEANUP_SECONDS):
                     await self._closed.wait()
             self._closed.clear()
+
+    async def _erase_ended(self) -> None:
+        rows = await self._namespace_db.read(_part_of_each_folder)
+        await self._wait_for_agreement()
+        contents = self._engine.content_set
+        found = [  # the engine does not list a part whose content a later row has too
+            replace(source, name=row.path, author=node_of(row.id.writer), added_unix_ms=row.born)
+            for row in rows
+            if (source := contents.get(row.content.root)) is not None
+        ]
+        for name in {_folder_of(part) for part in (*contents.parts(), *found) if self._is_over(part)}:
+            with suppress(RalnodeError):  # a wrong clock, a full disk: it is tried again
+                await self._namespace_db.remove(partial(WriteBatch.erase, path=name))
 
     async def _renew_spare(self) -> None:
         with suppress(StorageFullError):  # the rest of the old reservation lasts for some more parts
@@ -319,6 +326,11 @@ def leaves_among(blocks: Sequence[Block]) -> list[Leaf]:
     it.
     """
     return [Leaf(block.key, len(block.data), len(block.data)) for block in blocks if is_leaf(block)]
+
+
+def _part_of_each_folder(txn: ReadTransaction) -> list[Row]:
+    where = "r.parent > :first AND r.parent < :end AND r.parent GLOB :pattern AND r.shown IS NOT NULL GROUP BY r.parent"
+    return list(txn.table.rows(where, first=HIDDEN, end=f"{HIDDEN}g", pattern=f"{HIDDEN}{'[0-9a-f]' * 16}*"))
 
 
 def _folder_of(part: Source) -> str:
