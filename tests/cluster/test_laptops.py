@@ -82,6 +82,7 @@ async def test_the_pool_knows_of_a_large_file_as_soon_as_the_laptop_has_acknowle
         await until(lambda: "laptops" in laptop.engine.active_features and laptop.writes.pusher.ready_peers())
         laptop.writes.pusher.wait_seconds = 60
         await add(laptop, tmp_path / "scan", 3_000_000)
+        await nas.namespace_db.gate.flush()  # the engine hears of a pushed name only then
         assert nas.engine.version_vector() == laptop.engine.version_vector()
 
 
