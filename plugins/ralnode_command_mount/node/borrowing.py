@@ -90,6 +90,7 @@ def _write_part(spill: Spill, source: Source, batch: WriteBatch) -> bool:
 async def _do_peers_keep(node: NodeAccess, keys: Keys) -> bool:
     """Tell whether each leaf has a replica on a peer that knows the part, and so will not free it."""
     await node.namespace_db.gate.flush()  # only then does the version vector include the part
+    await node.writes.pusher.push_names_to_all()  # this is quicker than waiting for the peers to pull it
     are_found, version_vector = np.zeros(len(keys), bool), node.engine.version_vector()
     for pause_seconds in _PAUSES_SECONDS:
         await asyncio.sleep(pause_seconds)
