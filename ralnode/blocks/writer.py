@@ -117,6 +117,11 @@ class GroupWriter:
         await self.begin()
         await self._settle(0)
 
+    async def wait_for_begun(self) -> None:
+        """Wait until the groups that have begun are durable, and raise if one has failed. This may overlap other calls."""
+        if self._running:
+            await asyncio.shield(self._running[-1])  # each group waits for the one before
+
     def _is_group_full(self) -> bool:
         group = self._group
         is_large = group.size_bytes >= self.group_bytes or len(group.blocks) >= self._scale * PUT_BATCH_BLOCKS

@@ -147,8 +147,14 @@ class Drafts:
             await self._free_superseded(draft, transaction, request.superseded)
             blocks = await hashing
             draft.uses.update(block.key for block in blocks)
+            has_room = transaction.reserved_room.covers(blocks)
             await transaction.put(blocks)
-            await transaction.flush()
+            await transaction.flush(waits=not has_room)
+        try:
+            await transaction.wait_for_flush()  # the next leaves are written while these are synced
+        except Exception:
+            async with self._using(draft):  # this lets the next request begin afresh
+                raise
         return [block.key.hex() for block in blocks]
 
     async def borrow(self, request: messages.Borrow) -> list[tuple[str, int]]:

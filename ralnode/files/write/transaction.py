@@ -337,6 +337,11 @@ class WriteTransaction:
         if self._writer is not None:
             await (self._writer.finish() if waits else self._writer.begin())
 
+    async def wait_for_flush(self) -> None:
+        """Directly after a `flush` that did not wait, wait for its blocks while another task may put more."""
+        if self._writer is not None:
+            await self._writer.wait_for_begun()
+
     async def has(self, keys: Sequence[BlockKey]) -> Flags:
         """Tell for each block whether it is in the store, or was put here and has spilled to peers."""
         found: Flags = await states_of(self._writes.storage, keys) != ABSENT

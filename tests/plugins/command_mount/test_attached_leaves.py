@@ -10,6 +10,7 @@ from types import SimpleNamespace
 import pytest
 from home_nodes import Home
 from releases import Pool
+from waits import until
 
 from ralnode.api import Held, StorageFullError, UnavailableError
 from ralnode.dag import cid as cids
@@ -113,3 +114,25 @@ async def test_a_short_leaf_is_padded_and_leaves_that_do_not_fit_the_file_are_re
         assert raised.value.errno == errno.EINVAL
     await lab.content.truncate(9 * LEAF_BYTES, PHOTO)
     assert await is_stored_by_commit(lab, DATA.ljust(9 * LEAF_BYTES, b"\0"))
+
+
+async def test_staged_leaves_are_stored_concurrently_and_sent_again_after_a_failure(lab, monkeypatch):
+    put, arrived, may_fail = lab.node.storage.put, [], asyncio.Event()
+
+    async def fail_the_first(blocks, *arguments, **options):
+        arrived.append(blocks[0].key)
+        if blocks[0].key == KEYS[0]:
+            await may_fail.wait()
+            raise UnavailableError("not now")
+        await put(blocks, *arguments, **options)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(lab.node.writes.storage, "put", fail_the_first)
+        for index in range(3):
+            await lab.content.leaves.send([index], PHOTO.path, len(DATA))
+        await until(lambda: len(arrived) == 3)
+        may_fail.set()
+        with pytest.raises(OSError, match="not now"):
+            await lab.content.leaves.wait()
+    assert not lab.content.leaves.staged
+    assert await is_stored_by_commit(lab)
