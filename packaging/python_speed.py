@@ -13,12 +13,12 @@ def speed_notice(version: tuple[int, int], configure_arguments: str) -> str:
     if version < RELEASED_VERSION:
         reason = "is slower than the Python of a release"
     elif "--enable-optimizations" not in configure_arguments:  # Debian optimises its Python without this option.
-        reason = "was built without --enable-optimizations and may be slower than the Python of a release"
+        reason = "was built without --enable-optimizations and may be slower than the Python of a release for x86-64"
     else:
         return ""
     return (
         f"note: this executable has Python {version[0]}.{version[1]}, which {reason}.\n"
-        "To get that Python, build with micromamba installed and PYTHON unset.\n"
+        "A build with micromamba installed and PYTHON unset gets the Python of this processor's release.\n"
     )
 
 
