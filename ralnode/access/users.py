@@ -22,7 +22,7 @@ from ralnode.access.user_names import NAME_CHARS_MAX, is_user_name, normalize_na
 from ralnode.api import NotFoundError, RalnodeError, Tree, UsageError
 from ralnode.api.access import Grant, Right, User
 from ralnode.api.paths import check_path
-from ralnode.control.protocol.times import parse_time
+from ralnode.core.times import parse_time
 from ralnode.dag import cid
 from ralnode.engine.cluster import features
 from ralnode.engine.pool_view import PoolView

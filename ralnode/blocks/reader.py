@@ -20,8 +20,8 @@ from ralnode.api.paths import path_argument
 from ralnode.blocks.fallbacks import FallbackVersions
 from ralnode.blocks.finder import BlockFinder, WantedBlocks
 from ralnode.blocks.replica_counts import ReplicaCounter
-from ralnode.control.protocol.times import parse_time
 from ralnode.core.config.parsing import suggest
+from ralnode.core.times import parse_time
 from ralnode.dag import cid as cids
 from ralnode.dag.drive import Get, drive, read_file, stream
 from ralnode.dag.errors import DagError, MissingBlockError, PathError

@@ -12,7 +12,7 @@ from ralnode.api.finding import Search
 from ralnode.api.quantities import parse_size
 from ralnode.cli.context import global_options
 from ralnode.cli.paged_results import long_line, short_line, show_found
-from ralnode.control.protocol.times import parse_time
+from ralnode.core.times import parse_time
 
 _KINDS: Final = {
     "f": "file",

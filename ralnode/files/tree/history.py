@@ -15,7 +15,7 @@ from typing import Final
 from ralnode.api import Instant, NotFoundError, OccupiedError, RefusedError, UsageError
 from ralnode.api.paths import path_argument
 from ralnode.api.tree_answers import BroughtBackAnswer, DeletedLine, LogAnswer, RemovedAnswer, TrashAnswer, VersionLine
-from ralnode.control.protocol.times import parse_time
+from ralnode.core.times import parse_time
 from ralnode.dag import cid
 from ralnode.files.tree.access import NamespaceAccess, check_given
 from ralnode.files.tree.replacement_guard import refuse_unreadable

@@ -16,7 +16,7 @@ from ralnode.api.limits import FORBIDDEN_IN_NAMES
 from ralnode.api.paths import path_argument
 from ralnode.api.tree_answers import ListingLine
 from ralnode.blocks.reader import imported_folder_above
-from ralnode.control.protocol.times import parse_time
+from ralnode.core.times import parse_time
 from ralnode.dag import cid
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.files.tree.access import NamespaceAccess
