@@ -18,7 +18,7 @@ from ralnode.core.process.logs import logger
 from ralnode.internal.extension import NodeAccess
 from ralnode.internal.folder_list import WatchedFolder
 from ralnode.internal.format1_seeds import Untouched, load_seeds, renamed_tops
-from ralnode.internal.grants import Grant, read_grants
+from ralnode.internal.grants import ReaderGrant, read_grants
 from ralnode.localfs.model import FILE
 from ralnode_watch.backlog import RETRY_SECONDS
 from ralnode_watch.files import DirectFiles, DiskIdentity, FolderFiles, MissingError
@@ -55,7 +55,7 @@ class FolderWatcher:
     ) -> None:
         self.folder = folder
         self.reader = reader
-        self.grant: Grant | None = None
+        self.grant: ReaderGrant | None = None
         self.files: FolderFiles = DirectFiles(folder)
         self.restored_count: int | None = None if restores else 0
         """The number of removed files that are stored again, or None until the first scan has found them."""

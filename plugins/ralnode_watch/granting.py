@@ -10,14 +10,14 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 from ralnode.internal import account, units
-from ralnode.internal.grants import Grant
+from ralnode.internal.grants import ReaderGrant
 from ralnode.internal.service_grants import Service
 from ralnode_watch.files import MissingError
 from ralnode_watch.reader.client import ReaderAddress, ReaderConnection
 
 
 @contextmanager
-def granting(service: Service, folder: Path, grant: Grant) -> Iterator[None]:
+def granting(service: Service, folder: Path, grant: ReaderGrant) -> Iterator[None]:
     """Save a grant and test the reader with it. If the test or the `with` body fails, the earlier grant is put back."""
     if service.layout.is_running_system:
         units.systemctl("reset-failed", "ralnode-reader.socket", "ralnode-reader.service", may_fail=True)

@@ -16,7 +16,7 @@ from ralnode.api.files import atomic_write
 
 
 @dataclass(frozen=True, slots=True)
-class Grant:
+class ReaderGrant:
     """Root's permission to read one folder: as which user, and which of its entries."""
 
     user: str
@@ -32,7 +32,7 @@ class Grant:
     """The mount points below the folder that may be entered, relative to it. None allows all."""
 
 
-def read_grants(file: Path, *, must_be_roots: bool = False) -> dict[Path, Grant]:
+def read_grants(file: Path, *, must_be_roots: bool = False) -> dict[Path, ReaderGrant]:
     """Read the grants of one unit; a missing file has none. This blocks on the disk. Raises ConfigError if the file is
     damaged, or if `must_be_roots` is set and a user other than root may write it.
     """
@@ -41,14 +41,14 @@ def read_grants(file: Path, *, must_be_roots: bool = False) -> dict[Path, Grant]
             status = os.fstat(opened.fileno())
             if must_be_roots and (status.st_uid or status.st_mode & (stat.S_IWGRP | stat.S_IWOTH)):
                 raise ValueError("others than root may write it")
-            return {Path(folder): Grant(**table) for folder, table in json.load(opened).items()}
+            return {Path(folder): ReaderGrant(**table) for folder, table in json.load(opened).items()}
     except FileNotFoundError:
         return {}
     except (OSError, ValueError, TypeError, AttributeError) as error:
         raise ConfigError(f"cannot use {file}: {error}. Delete it, and repeat `sudo ralnode watch add`") from error
 
 
-def write_grants(file: Path, grants: Mapping[Path, Grant]) -> None:
+def write_grants(file: Path, grants: Mapping[Path, ReaderGrant]) -> None:
     """Replace the grants of one unit. Raises OSError."""
     if grants:
         table = {str(folder): asdict(grant) for folder, grant in grants.items()}

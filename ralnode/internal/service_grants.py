@@ -14,7 +14,7 @@ from typing import Final
 from ralnode.api import LocalError
 from ralnode.api.filesystem import mounts
 from ralnode.internal import access, account, units
-from ralnode.internal.grants import Grant, read_grants, write_grants
+from ralnode.internal.grants import ReaderGrant, read_grants, write_grants
 from ralnode.internal.held_folder import hold_folder
 from ralnode.internal.layout import Layout
 
@@ -40,7 +40,7 @@ class Service:
     def grants_file(self) -> Path:
         return self.layout.reader_grants(self.config)
 
-    def grants(self) -> dict[Path, Grant]:
+    def grants(self) -> dict[Path, ReaderGrant]:
         return read_grants(self.grants_file)
 
     def has_acls(self, folder: Path) -> bool:
@@ -55,7 +55,7 @@ class Service:
         other_users: bool | None = None,
         moved_from: Path | None = None,
         had_other_users: bool = False,
-    ) -> Grant:
+    ) -> ReaderGrant:
         """Return the grant for a resolved folder. A flag that is None keeps its earlier value. Raises RalnodeError.
 
         `had_other_users`: the node has stored the readable files of other users so far, and should go on. This widens
@@ -83,7 +83,7 @@ class Service:
             grant = replace(grant, includes_other_users=other_users, overrides_permissions=other_users)
         return grant
 
-    def record(self, folder: Path, grant: Grant | None) -> None:
+    def record(self, folder: Path, grant: ReaderGrant | None) -> None:
         """Save a folder's grant, or end it. The node follows within seconds. Raises RalnodeError."""
         others = {path: each for path, each in self.grants().items() if path != folder}
         try:
@@ -92,10 +92,10 @@ class Service:
             raise LocalError(f"cannot write {self.grants_file}: {error.strerror}") from error
 
 
-def _for_owner(folder: os.stat_result) -> Grant:
+def _for_owner(folder: os.stat_result) -> ReaderGrant:
     """Return a grant for a folder's owner, who need not have an account on this machine."""
     try:
         user = pwd.getpwuid(folder.st_uid)
     except KeyError:
-        return Grant(f"uid {folder.st_uid}", folder.st_uid, _NO_GROUP, [])
-    return Grant(user.pw_name, user.pw_uid, user.pw_gid, os.getgrouplist(user.pw_name, user.pw_gid))
+        return ReaderGrant(f"uid {folder.st_uid}", folder.st_uid, _NO_GROUP, [])
+    return ReaderGrant(user.pw_name, user.pw_uid, user.pw_gid, os.getgrouplist(user.pw_name, user.pw_gid))

@@ -8,7 +8,7 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
-from ralnode.internal.grants import Grant, read_grants, write_grants
+from ralnode.internal.grants import ReaderGrant, read_grants, write_grants
 from ralnode_watch.reader.client import ReaderAddress
 
 ANNA, OTTO, NODE = 61001, 61002, 61003
@@ -45,7 +45,7 @@ class ReaderProcess:
         return list(map(int, Path(f"/proc/{pid}/task/{pid}/children").read_text().split()))
 
     def grant(self, folder, **settings):
-        grant = Grant(**{"user": "anna", "uid": ANNA, "gid": ANNA, "groups": [], "mounts": []} | settings)
+        grant = ReaderGrant(**{"user": "anna", "uid": ANNA, "gid": ANNA, "groups": [], "mounts": []} | settings)
         write_grants(self.address.grants, read_grants(self.address.grants) | {folder: grant})
         return grant
 

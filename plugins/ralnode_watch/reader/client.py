@@ -20,7 +20,7 @@ from typing import Final
 from ralnode.api import LocalError, UsageError
 from ralnode.files.ingest.file_index import join_local, split_local
 from ralnode.internal import reader_protocol as protocol
-from ralnode.internal.grants import Grant
+from ralnode.internal.grants import ReaderGrant
 from ralnode.internal.reader_protocol import RESTART_REMEDY, Entry, Message, to_bytes, to_text
 from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, Item, Stamp
 from ralnode_watch.files import DiskIdentity, MissingError
@@ -187,7 +187,7 @@ class ReaderFiles:
 
     can_link = False
 
-    def __init__(self, address: ReaderAddress, folder: Path, grant: Grant) -> None:
+    def __init__(self, address: ReaderAddress, folder: Path, grant: ReaderGrant) -> None:
         self.privacy = Privacy(grant.includes_private_keys, grant.includes_other_users)
         self._folder = folder
         self._reader = ReaderConnection(address, folder)

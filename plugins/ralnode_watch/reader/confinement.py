@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api import RefusedError
-from ralnode.internal.grants import Grant
+from ralnode.internal.grants import ReaderGrant
 
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 _PR_SET_DUMPABLE: Final = 4
@@ -33,7 +33,7 @@ class ConfinementError(RefusedError):
     """A step of the confinement has failed. The process may still have root's rights, and must read nothing."""
 
 
-def confine(folder: Path, grant: Grant) -> None:
+def confine(folder: Path, grant: ReaderGrant) -> None:
     """Make a folder the root directory, and give up all rights but those of the grant. Needs root. Raises
     ConfinementError.
     """

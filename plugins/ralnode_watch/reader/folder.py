@@ -14,7 +14,7 @@ from collections.abc import Collection
 from contextlib import ExitStack
 
 from ralnode.files.ingest.file_index import join_local, split_local
-from ralnode.internal.grants import Grant
+from ralnode.internal.grants import ReaderGrant
 from ralnode.internal.reader_protocol import NAMES_MAX, Entry, Message, to_bytes, to_text
 from ralnode.localfs.birth_time import extended_status
 from ralnode.localfs.excludes import IGNORE_FILE
@@ -29,7 +29,7 @@ class ConfinedFolder:
     to it.
     """
 
-    def __init__(self, grant: Grant, mount_points: Collection[bytes]) -> None:
+    def __init__(self, grant: ReaderGrant, mount_points: Collection[bytes]) -> None:
         self._grant = grant
         self._privacy = Privacy(grant.includes_private_keys, grant.includes_other_users)
         self._mount_points = mount_points

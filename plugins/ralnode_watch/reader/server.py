@@ -19,7 +19,7 @@ from typing import Final, NoReturn
 from ralnode.api import RalnodeError, RefusedError
 from ralnode.api.filesystem import file_system_type, mounts
 from ralnode.internal import reader_protocol as protocol
-from ralnode.internal.grants import Grant, read_grants
+from ralnode.internal.grants import ReaderGrant, read_grants
 from ralnode.internal.held_folder import hold_folder
 from ralnode.internal.layout import GRANTS_SUFFIX, USER
 from ralnode.internal.reader_protocol import Message, to_text
@@ -53,7 +53,7 @@ def main(grants_dir: Path) -> None:
     """Serve the listening socket on standard input. Only the user who owns that socket may ask for files."""
     with socket.socket(fileno=sys.stdin.fileno()) as listener:
         owner = Path(listener.getsockname()).stat()
-        node = Grant(USER, owner.st_uid, owner.st_gid, [])
+        node = ReaderGrant(USER, owner.st_uid, owner.st_gid, [])
         signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel reaps the children
         gc.freeze()  # a child's collector then copies no pages
         listener.setblocking(True)
@@ -66,7 +66,7 @@ def main(grants_dir: Path) -> None:
                     _run_child(connection, grants_dir, node, is_from_node=peer_uid == node.uid)
 
 
-def _run_child(connection: socket.socket, grants_dir: Path, node: Grant, *, is_from_node: bool) -> NoReturn:
+def _run_child(connection: socket.socket, grants_dir: Path, node: ReaderGrant, *, is_from_node: bool) -> NoReturn:
     try:
         with suppress(EOFError, ConnectionError):
             _serve(connection, grants_dir, node, is_from_node=is_from_node)
@@ -76,7 +76,7 @@ def _run_child(connection: socket.socket, grants_dir: Path, node: Grant, *, is_f
         os._exit(0)
 
 
-def _serve(connection: socket.socket, grants_dir: Path, node: Grant, *, is_from_node: bool) -> None:
+def _serve(connection: socket.socket, grants_dir: Path, node: ReaderGrant, *, is_from_node: bool) -> None:
     """Answer the requests of one connection until it closes, a request is refused, or root changes the grants."""
     try:
         request, _ = protocol.receive(connection, protocol.REQUEST_BYTES_MAX)
@@ -108,7 +108,7 @@ def _serve(connection: socket.socket, grants_dir: Path, node: Grant, *, is_from_
         protocol.send(connection, {"refused": f"the request is malformed: {error}"})
 
 
-def _try_confinement(connection: socket.socket, folder: Path, node: Grant) -> None:
+def _try_confinement(connection: socket.socket, folder: Path, node: ReaderGrant) -> None:
     """Confine this process to a folder as the node's user, list that folder, and answer only that this has worked."""
     try:
         with hold_folder(folder.resolve()) as held:
@@ -120,7 +120,7 @@ def _try_confinement(connection: socket.socket, folder: Path, node: Grant) -> No
     protocol.send(connection, {"is_confined": True})
 
 
-def _greet(connection: socket.socket, path: Path, grant: Grant) -> ConfinedFolder | None:
+def _greet(connection: socket.socket, path: Path, grant: ReaderGrant) -> ConfinedFolder | None:
     """Confine this process to a folder, and answer the first request. Return None if the folder is missing."""
     try:
         with hold_folder(path) as held:
@@ -145,7 +145,7 @@ def _greet(connection: socket.socket, path: Path, grant: Grant) -> ConfinedFolde
     return ConfinedFolder(grant, below)
 
 
-def _find_grant(request: Message, grants_dir: Path) -> tuple[Path, Grant, GrantsVersion]:
+def _find_grant(request: Message, grants_dir: Path) -> tuple[Path, ReaderGrant, GrantsVersion]:
     """Return the folder that the first request names, its grant, and the version of the grants file. Raise RefusedError
     if root has not granted the folder.
     """
