@@ -21,7 +21,7 @@ from ralnode.namespace.write.add_rules import AddTarget
 
 @dataclass(frozen=True, slots=True)
 class Destination:
-    """The path of a write and the policy there, with the settings that the user has `requested_policy` for already applied."""
+    """The path of a write and its policy, which already includes the settings in `requested_policy`."""
 
     path: str
     policy: Policy = field(default_factory=Policy)

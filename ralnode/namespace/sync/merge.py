@@ -241,7 +241,7 @@ def read_delta(data: bytes | DeltaSpool, now_ms: int, known_ms: int = 0) -> Delt
     because every later change must be dated after it.
     """
     try:
-        values = fields.array(decode_plain(next(_frames(data)), 8, _ELEMENTS_MAX), "the news", 6)
+        values = fields.array(decode_plain(next(_frames(data)), 8, _ELEMENTS_MAX), "the delta", 6)
         version, expired, latest, writers, entries, remaining = values[:6]
         if version != VERSION:
             raise ValueError("made by another version of ralnode")
@@ -269,9 +269,9 @@ def _frames(data: bytes | DeltaSpool) -> Iterator[bytes]:
     while not at or at < len(data):
         size = int.from_bytes(data[at : at + 4], "big")
         if not size or at + 4 + size > len(data):
-            raise ValueError("the news are cut off")
+            raise ValueError("the delta is truncated")
         if size > _FRAME_BYTES_MAX:
-            raise ValueError("a part of the news is too long")
+            raise ValueError("a frame of the delta is too long")
         yield data[at + 4 : at + 4 + size]
         at += 4 + size
 
