@@ -51,6 +51,7 @@ class PoolView:
         self.is_away = state.membership.is_away
         self.peer = state.membership.peer
         self.features_of = state.node_records.features_of
+        self.is_outdated = state.node_records.is_outdated
         self.ever_met = state.node_records.known
         self.unaware_of_sharing = state.node_records.unaware_of_sharing
         self.clock_fault = state.clocks.fault

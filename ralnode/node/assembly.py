@@ -309,7 +309,7 @@ def open_cluster(node: Node, names: NamespaceStore) -> None:
     node.saver = StateSaver(node.storage, node.log_event)
     node.history = HistoryRecorder(node.storage, engine, engine.events, clock, node.log_event)
     node.namespace_sync = NamespaceSync(
-        node.namespace_db, node.transport, node.inbox, node.tasks, lambda: engine.active_features
+        node.namespace_db, node.transport, node.inbox, node.tasks, lambda: engine.active_features, engine.is_outdated
     )
     node.effects = Dispatcher(
         saver=node.saver,

@@ -108,6 +108,7 @@ class NamespaceSync:
     _inbox: Inbox
     _tasks: Tasks
     _active_features: Callable[[], Set[str]] = frozenset
+    _is_outdated: Callable[[NodeId], bool] = lambda _peer: False
 
     def __post_init__(self) -> None:
         self._numbers = itertools.count(1)
@@ -234,7 +235,7 @@ class NamespaceSync:
                 offer.fill_task.result()
             if body[1] != self._version:  # checked last: a feature may have been activated meanwhile
                 raise PeerError(
-                    TURNED_AWAY if body[1] < self._version else "a feature of the pool is not active here yet"
+                    TURNED_AWAY if self._is_outdated(peer) else "a new feature is not active on both machines yet"
                 )
             if not is_ready:
                 is_over = False

@@ -305,3 +305,14 @@ def test_a_request_is_known_by_its_first_bytes() -> None:
     body = encode_request(version_vector, 3, 4)
     assert is_request(body) and decode_request(body) == (version_vector, 3, 4)
     assert not is_request(b"") and not is_request(dagcbor.encode([1, 1, b"", 0, 0]))
+
+
+@pytest.mark.parametrize("is_outdated", [False, True])
+async def test_a_peer_that_does_not_use_a_feature_yet_is_told_to_upgrade_only_if_it_lacks_it(sides, is_outdated):
+    one, two = sides
+    two.namespace_sync = NamespaceSync(
+        two.machine.namespace_db, two.wire, two.inbox, two.tasks, lambda: {"users"}, lambda _peer: is_outdated
+    )
+    reason = await one.pull()
+    assert "feature" in reason
+    assert ("Upgrade ralnode" in reason) is is_outdated
