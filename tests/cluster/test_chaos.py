@@ -56,7 +56,9 @@ def test_the_auditor_catches_the_previous_release_which_stays_green_with_a_damag
 @pytest.mark.release
 @pytest.mark.needs_plugin("watch")
 def test_no_promise_is_broken_by_a_kill_between_the_steps_of_a_push():
-    tally = campaign.run([campaign.Plan(seed, "plain", 0, script="interrupt_pushes") for seed in range(3)], POOL_COUNT)
+    tally = campaign.run(
+        [campaign.Plan(seed, "patient", 0, script="interrupt_pushes") for seed in range(3)], POOL_COUNT
+    )
     print(tally)
     assert not tally.complaints, "\n".join(tally.complaints)
     assert tally.audit["pushes interrupted"] == len(pushes.CASES)
