@@ -2,7 +2,7 @@
 Trustless Gateway.
 
 This module registers the provider; `HttpTransport` in transport.py is the place to start reading.
-ralnode/docs/format.md describes the requests and the reasons for the design.
+ralnode/docs/format.md describes the requests, and reasons.md the design.
 """
 
 from ralnode.api import Provider, Transport, hookimpl
