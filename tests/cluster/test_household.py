@@ -1,5 +1,23 @@
 """A household uses the features of a small pool together, while the audit runs (tests/support/chaos/household).
 
+Beside the audit's checks, the test requires the following:
+
+- Each request is answered within the wait that the manual states for it, plus 25 seconds for the work on a busy
+  machine. The time counts anew when a machine goes or comes.
+- The reason is true, judged by the rights, quotas and capacities that the test has set and the machines that it has
+  switched off. A refused write never appears, except for the part that a mount had accepted.
+- One sign-in holds on every machine and through every restart. A guest's rights follow a rename and end with the guest,
+  on the page, WebDAV and SMB.
+- Every byte that `write` has accepted is in the nodes' data folders, or `ralnode unstored` names its file. The database
+  is intact and has every committed row.
+- The log, the database and the random writer's image keep no more versions than the rule in mount.md allows.
+- The recorder deletes a clip only if its quota or the pool really lacks room.
+- After the last fault every status turns healthy, each node keeps its share and no more, and erased files have left the
+  disks.
+- One node and both mounts run throughout the test. The rounds after the first are split into two halves. Each process
+  may use at most 10 MiB and 4 descriptors more in the second half than in the first. A run of fewer than three rounds
+  shows only fast leaks.
+
 | `RALNODE_HOUSEHOLD_…` | | default |
 |---|---|---|
 | `SEED` | fixes each member's choices and the faults, not their timing | 0 |
