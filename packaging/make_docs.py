@@ -93,6 +93,8 @@ def man() -> str:
         "/etc/ralnode/plugins", "plugins: files named ralnode_*.py", ".TP", "/var/lib/ralnode", "blocks and keys",
         ".SH EXIT STATUS", r"0 success, 64 wrong command line, 66 not found, 69 no node or no copy reachable, 74 disk or network "
         "error on this machine, 77 refused, 78 wrong configuration",
+        ".SH SEE ALSO", r"\fBralnode manual\fR lists the pages of the full manual, and \fBralnode manual guide\fR is the place "
+        "to begin. The web page of each machine has the same manual under /manual.",
     ]  # fmt: skip
     return "\n".join(lines) + "\n"
 

@@ -269,8 +269,9 @@ scrape_configs:
       - targets: ["127.0.0.1:9080"]
 ```
 
-Import the [dashboard](../../packaging/grafana-dashboard.json) into Grafana, and list the [alerts](../../packaging/prometheus-alerts.yml)
-under `rule_files:`. [Monitoring](monitoring.md) has checks and notifications that need no Prometheus."""
+Import `grafana-dashboard.json` into Grafana, and list `prometheus-alerts.yml` under `rule_files:`. Both are in the
+source's `packaging/` folder, and the Debian package puts them into `/usr/share/doc/ralnode`.
+[Monitoring](monitoring.md) has checks and notifications that need no Prometheus."""
 
 
 def metrics() -> str:

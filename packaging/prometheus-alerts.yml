@@ -1,5 +1,5 @@
 # Prometheus alerts for ralnode; list this file under `rule_files:`. The job must be called "ralnode".
-# ralnode/docs/metrics.md explains each metric.
+# `ralnode manual metrics` explains each metric.
 groups:
   - name: ralnode-data
     rules:

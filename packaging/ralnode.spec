@@ -33,7 +33,7 @@ datas += copy_metadata("ralnode")
 plugins = sorted(name for name in os.listdir(os.path.join(ROOT, "plugins")) if name.startswith("ralnode_"))
 hidden += submodules(["ralnode", *plugins])  # commands and plugins are imported by name
 for package in ["ralnode", *plugins]:
-    datas += collect_data_files(package)  # templates and styles of the status page
+    datas += collect_data_files(package)  # the manual with its pictures; templates and styles of the status page
 
 # entry.py runs the thumbnail worker by its path.
 datas += [(os.path.join(ROOT, "plugins", "ralnode_ui_web", "thumbnail_worker.py"), "ralnode_ui_web")]

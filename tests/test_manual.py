@@ -27,6 +27,8 @@ from ralnode.core.config.effective import load as load_config
 from ralnode.core.plugins.finder import Where
 from ralnode.core.plugins.host import load as load_plugins
 from ralnode.core.plugins.roles import DEFAULTS
+from ralnode.manual.pages import read_index
+from ralnode.manual.topics import INDEX, page_files
 
 PAGES = sorted(
     [ROOT / "README.md"]
@@ -69,14 +71,13 @@ def test_every_row_of_the_api_reference_has_a_description():
     assert [row for row in rows if re.search(r"\| *\|$", row)] == [], "give each of these fields a docstring"
 
 
-def test_the_readme_lists_every_page():
-    listed = re.findall(r"^\| \[.*?\]\(ralnode/docs/(.*?)\)", prose(ROOT / "README.md"), re.MULTILINE)
-    assert sorted(listed) == sorted(str(page.relative_to(DOCS)) for page in DOCS.rglob("*.md"))
+def test_the_index_lists_every_page():
+    assert sorted([INDEX, *(row.topic for row in read_index())]) == sorted(page_files())
 
 
 @pytest.mark.needs_plugin("watch", "install", "import", "backup", "doctor", "offsite")
 def test_the_architecture_page_names_only_files_that_exist():
-    paths = re.findall(r"`([\w/]+(?:\.py|/))`", prose(DOCS / "architecture.md"))
+    paths = re.findall(r"`([\w/]+(?:\.py|/))`", prose(DOCS / "architecture.md") + prose(DOCS / "reasons.md"))
     assert paths
     assert [path for path in paths if not (ROOT / path).exists() and not (ROOT / "ralnode" / path).exists()] == []
 

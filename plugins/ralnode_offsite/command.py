@@ -28,7 +28,7 @@ app = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)
 
 @app.callback(invoke_without_command=True)
 def overview(ctx: typer.Context) -> None:
-    """restic makes it, started every night by ralnode-offsite.timer; offsite.md in the manual sets that up.
+    """restic makes it, started every night by ralnode-offsite.timer; `ralnode manual offsite` has the steps.
     Without a command it shows when the last copy was made.
 
     \b

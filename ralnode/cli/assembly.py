@@ -30,7 +30,9 @@ PLUGIN_COMMANDS: Final = "ralnode.cli.plugin_commands"
 GLOBAL_OPTIONS_HINT: Final = (
     "All commands take --json, --node NAME, --socket PATH, --config FILE and --debug (see ralnode --help)."
 )
-EPILOG: Final = "To try it out: ralnode demo. To start for real: sudo ralnode install --now."
+EPILOG: Final = (
+    "To try it out: ralnode demo. To start for real: sudo ralnode install --now.\n\nTo learn more: ralnode manual."
+)
 
 
 def build(line: CommandLine) -> typer.Typer:

@@ -64,6 +64,7 @@ CORE_COMMANDS: Final = dict([
     _declare("capacity", "Show or change how much space this machine shares.", NODE),
     _declare("storage", "Show or change whether this machine keeps copies for the pool.", NODE),
     _declare("clock", "Show whether this machine's clock is trusted, or confirm it.", NODE),
+    _declare("manual", "Read or search the manual; no node needed.", NODE),
     _declare("plan", "Show which blocks this machine should keep, and why.", ADVANCED, "ralnode.cli.commands.plan:app"),
     _declare("rotate", "Change the pool's secret after its join code has leaked.", ADVANCED),
     _declare("cid", "Print the CID of a local file or folder; no node needed.", ADVANCED),

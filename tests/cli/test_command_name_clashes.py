@@ -12,7 +12,7 @@ from ralnode.api import hookimpl
 
 @hookimpl
 def register_commands(app):
-    for word in ("key", "du", "find", "offsite", "notify", "status"):
+    for word in ("key", "du", "find", "offsite", "notify", "status", "manual"):
         app.command(word, help="Of the plugin.")(lambda: print("theirs"))
     group = typer.Typer(help="Of the plugin.")
     group.command("up")(lambda: print("theirs"))
@@ -36,6 +36,7 @@ def plugin(monkeypatch, tmp_path):
         "ralnode_old_words",
         "ralnode_address_dropin",
         "ralnode_https",
+        "ralnode_manual",
         "ralnode_smart_dropin",
         "ralnode_unstored",
     ):
@@ -44,7 +45,15 @@ def plugin(monkeypatch, tmp_path):
 
 @pytest.mark.parametrize(
     "line",
-    ["key", "du", "find", pytest.param("offsite", marks=pytest.mark.needs_plugin("offsite")), "notify", "link up"],
+    [
+        "key",
+        "du",
+        "find",
+        pytest.param("offsite", marks=pytest.mark.needs_plugin("offsite")),
+        "notify",
+        "link up",
+        "manual",
+    ],
 )
 def test_the_plugin_keeps_a_name_that_was_free_in_the_releases(line, capsys):
     assert main(line.split()) == 0
@@ -54,7 +63,7 @@ def test_the_plugin_keeps_a_name_that_was_free_in_the_releases(line, capsys):
 def test_the_help_lists_what_runs_and_names_the_way_to_the_built_in_command(capsys, monkeypatch):
     assert main(["--help"]) == 0
     out, err = capsys.readouterr()
-    assert out.count("Of the plugin.") == 6
+    assert out.count("Of the plugin.") == 7
     assert "RALNODE_PLUGINS= ralnode du" in err
     assert "'status': there is a built-in one" in err
     monkeypatch.setenv("RALNODE_PLUGINS", "")
@@ -70,7 +79,7 @@ def test_other_commands_stay_built_in(word, capsys):
     assert err == ""
 
 
-@pytest.mark.parametrize("word", ["address", "https", "smart", "unstored"])
+@pytest.mark.parametrize("word", ["address", "https", "manual", "smart", "unstored"])
 def test_a_declared_command_keeps_a_name_that_was_free_in_release_0_3(word, tmp_path, capsys):
     module, folder = f"ralnode_{word}", tmp_path / "plugins"
     (folder / "theirs-1.dist-info").mkdir(mode=0o755)

@@ -30,7 +30,9 @@ _BUNDLED_PACKAGES: Final = {
     f"ralnode_{name}" for name in ("address", "backup", "doctor", "import", "install", "offsite", "smart", "watch")
 }
 """The bundled packages whose names earlier releases left free, so that a drop-in may have the same name."""
-NEWER_COMMANDS: Final = frozenset({"address", "clock", "https", "smart", "smb", "storage", "unstored", "user"})
+NEWER_COMMANDS: Final = frozenset(
+    {"address", "clock", "https", "manual", "smart", "smb", "storage", "unstored", "user"}
+)
 """The commands that came after release 0.2.0. A third party could declare such a word there, and so keeps it."""
 
 
