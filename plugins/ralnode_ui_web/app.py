@@ -35,6 +35,7 @@ from ralnode_ui_web.key_views import KeyViews
 from ralnode_ui_web.link_admin_views import LinkManagementViews
 from ralnode_ui_web.link_passwords import LinkPasswordViews
 from ralnode_ui_web.link_views import LinkViews
+from ralnode_ui_web.manual_views import ManualViews
 from ralnode_ui_web.notification_views import NotificationViews
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.pages import make_templates
@@ -70,6 +71,7 @@ class Site:
             LinkPasswordViews(node, self._replies),  # before the pattern /s/{path}
             NotificationViews(node, self._replies),
             CertificateViews(hosts, self._replies),
+            ManualViews(self._replies),
             KeyViews(node, self._replies),
             LinkManagementViews(node, self._replies, has_public_url=bool(options.public_url)),
             LinkViews(self._contents, self._replies, options.files_shown),

@@ -15,6 +15,7 @@ from ralnode.api.policy_text import format_change, format_keep, format_quota_use
 from ralnode.api.quantities import format_size
 from ralnode_ui_web.copies import Copies
 from ralnode_ui_web.filelist import short
+from ralnode_ui_web.help_topics import help_link, subject_of
 from ralnode_ui_web.history import History
 from ralnode_ui_web.nodecards import cards, online_summary
 from ralnode_ui_web.repairs import repairs
@@ -41,6 +42,7 @@ class Headline:
         self.spoken = status.sentence.partition(":")[0].replace("`", "")
         """The sentence without changing figures, for screen readers."""
         self.health = status.health.value
+        self.help_subject = subject_of(status)
         self.css = css
         self.icon = _ICONS.get(status.health, css)
         self.summary = " · ".join([nodes, counted(files, "file", "files"), *map(_progress, status.activities)])
@@ -74,7 +76,7 @@ def make_templates() -> Environment:
         size=format_size, counted=counted, clock=clock, day=day, iso=iso, moved=moved, marked=marked, quoted=quoted
     )
     environment.filters.update(keep=format_keep, quota_use=format_quota_use, change=format_change)
-    environment.globals.update(address=address, version=version)
+    environment.globals.update(address=address, version=version, help_link=help_link)
     return environment
 
 

@@ -12,7 +12,7 @@ from typing import Final
 from urllib.parse import quote
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
-from ralnode.api.problems import WATCH_KINDS
+from ralnode.api.problems import DISK_FILLED, READ_ONLY, WATCH_KINDS
 from ralnode.api.quantities import format_duration, format_size
 from ralnode_ui_web.copies import left_bytes
 from ralnode_ui_web.nodecards import DRAINED, UP, WELL
@@ -28,6 +28,8 @@ _RECENT_MS: Final = 3_600_000
 class Repair:
     """One problem with its advice, and optionally a link or command that helps."""
 
+    subject: str
+    """The name under which `help_topics.py` lists the section of the manual about it."""
     level: str
     """The severity: "error", "warning" or "info"."""
     title: str
@@ -59,7 +61,7 @@ def _unreadable(status: ClusterStatus) -> Iterator[Repair]:
         else "If you still have the file, add it again"
     )
     text = f"{listed([entry.name for entry in lost])}: parts are on no machine that is online. {advice}."
-    yield Repair("error", "Some files cannot be opened", text, "/damaged", "Show them")
+    yield Repair(Health.UNAVAILABLE, "error", "Some files cannot be opened", text, "/damaged", "Show them")
 
 
 def _away(status: ClusterStatus) -> Iterator[Repair]:
@@ -82,7 +84,7 @@ def _away(status: ClusterStatus) -> Iterator[Repair]:
         if node.host and any(up.host == node.host and node.name.startswith(f"{up.name}-") for up in _up(status)):
             text = text.replace("Switch it on", "Start it").replace("switch it on", "start it")
             text += " Its machine is on; `sudo ralnode disk list` there says what is wrong."
-        yield Repair(level, title, text)
+        yield Repair("offline", level, title, text)
 
 
 def _drained(status: ClusterStatus) -> Iterator[Repair]:
@@ -94,7 +96,7 @@ def _drained(status: ClusterStatus) -> Iterator[Repair]:
             if 0 < len(beside) < len(staying):
                 title, text = f"{node.name} is drained", f"Its machine is still needed for {listed(beside)}."
             link = f"/actions/stop?node={quote(node.id)}"
-            yield Repair("info", title, text, link, "Stop it", needs_admin=True)
+            yield Repair("drained", "info", title, text, link, "Stop it", needs_admin=True)
 
 
 def _room(status: ClusterStatus) -> Iterator[Repair]:
@@ -104,11 +106,11 @@ def _room(status: ClusterStatus) -> Iterator[Repair]:
         is_enough = len([*_up(status)]) >= status.default_copies
         if is_enough and status.storable_bytes < _ROOM_PART * kept_bytes:
             text = f"{format_size(status.storable_bytes)} more can be stored. Raise a capacity, add a machine, or remove files."
-            yield Repair("warning", "Almost no free space", text)
+            yield Repair(Health.FULL, "warning", "Almost no free space", text)
         return
     if status.is_planner_at_fault:
         text = f"The machines have room for them, but the planner {status.planner} does not use it. Choose another planner."
-        yield Repair("warning", "Some copies have no place", text)
+        yield Repair("planner", "warning", "Some copies have no place", text)
         return
     short_bytes = status.deficit_bytes - left_bytes(status)
     title = f"No room for {format_size(short_bytes)} of copies"
@@ -119,13 +121,15 @@ def _room(status: ClusterStatus) -> Iterator[Repair]:
     if fit:
         node = max(fit, key=_spare_bytes)
         text = f"The disk of {node.name} has room: raise its capacity to at least {format_size(node.capacity_bytes + short_bytes)}."
-        yield _capacity_repair(node, title, text)
+        yield _capacity_repair(Health.NO_ROOM, node, title, text)
     else:
-        yield Repair("warning", title, "Add a machine, free up disk space, or remove files.")
+        yield Repair(Health.NO_ROOM, "warning", title, "Add a machine, free up disk space, or remove files.")
 
 
-def _capacity_repair(node: NodeStatus, title: str, text: str) -> Repair:
-    return Repair("warning", title, text, f"/machines/{quote(node.id)}", "Change its capacity", needs_admin=True)
+def _capacity_repair(subject: str, node: NodeStatus, title: str, text: str) -> Repair:
+    return Repair(
+        subject, "warning", title, text, f"/machines/{quote(node.id)}", "Change its capacity", needs_admin=True
+    )
 
 
 def _spare_bytes(node: NodeStatus) -> int:
@@ -139,21 +143,21 @@ def _overpromised(status: ClusterStatus) -> Iterator[Repair]:
         if node.disk_total_bytes and node.disk_free_bytes < left:
             title = f"{node.name} shares more space than its disk has"
             text = f"Its capacity allows another {format_size(left)}, but only {format_size(node.disk_free_bytes)} are free. Lower the capacity, or free up disk space."
-            yield _capacity_repair(node, title, text)
+            yield _capacity_repair(DISK_FILLED, node, title, text)
 
 
 def _read_only(status: ClusterStatus) -> Iterator[Repair]:
     for node in _up(status):
         if node.read_only_reason:
             text = f"{node.read_only_reason}. Files on it can still be read."
-            yield Repair("error", f"{node.name} cannot store anything", text, command="ralnode doctor")
+            yield Repair(READ_ONLY, "error", f"{node.name} cannot store anything", text, command="ralnode doctor")
 
 
 def _warned(status: ClusterStatus) -> Iterator[Repair]:
     for node in status.nodes:
         if node.other_warning:
             text = sentence(node.other_warning)
-            yield Repair("error", f"{node.name} needs attention", text, command="ralnode doctor")
+            yield Repair("other", "error", f"{node.name} needs attention", text, command="ralnode doctor")
 
 
 def _reported(status: ClusterStatus) -> Iterator[Repair]:
@@ -162,7 +166,9 @@ def _reported(status: ClusterStatus) -> Iterator[Repair]:
             if not problem.is_transient:
                 text = f"{problem.text}. {sentence(problem.advice)}".removeprefix(". ")
                 link = "/watched" if problem.kind in WATCH_KINDS else ""
-                yield Repair("error", f"On {node.name}, {problem.summary}", text, link, "Show watched folders")
+                yield Repair(
+                    problem.kind, "error", f"On {node.name}, {problem.summary}", text, link, "Show watched folders"
+                )
 
 
 def _alone(status: ClusterStatus) -> Iterator[Repair]:
@@ -170,7 +176,9 @@ def _alone(status: ClusterStatus) -> Iterator[Repair]:
     if live < status.default_copies and not status.is_away:
         title = f"Only {counted(live, 'machine', 'machines')} online for {status.default_copies} copies"
         text = "Each copy needs its own machine: then nothing is lost when a disk dies."
-        yield Repair("warning", title, text, "/machines/add", "Add a machine", needs_admin=True)
+        yield Repair(
+            Health.TOO_FEW_MACHINES, "warning", title, text, "/machines/add", "Add a machine", needs_admin=True
+        )
 
 
 def _different_plans(status: ClusterStatus) -> Iterator[Repair]:
@@ -181,11 +189,14 @@ def _different_plans(status: ClusterStatus) -> Iterator[Repair]:
     if len(planners) > 1 and status.stored_health is not Health.MOVING:  # they differ briefly during a changeover
         used = "; ".join(f"{planner} on {listed(sorted(names))}" for planner, names in sorted(planners.items()))
         text = f"{used}. Some blocks may get too many or too few copies. Choose one for all with ralnode plan use NAME."
-        yield Repair("warning", "Machines use different planners", text, command="ralnode plugins")
+        yield Repair("planner", "warning", "Machines use different planners", text, command="ralnode plugins")
     versions = sorted({node.version for node in _up(status) if node.version})
     if len(versions) > 1:
         yield Repair(
-            "info", "Machines run different versions", f"{listed(versions)}. Upgrade the older ones when convenient."
+            "versions",
+            "info",
+            "Machines run different versions",
+            f"{listed(versions)}. Upgrade the older ones when convenient.",
         )
 
 
@@ -194,7 +205,7 @@ def _errors(status: ClusterStatus) -> Iterator[Repair]:
     recent = [line for line in status.events if line.level == "error" and since <= line.unix_ms <= status.unix_ms]
     if recent:
         title = f"{counted(len(recent), 'error', 'errors')} in the last hour"
-        yield Repair("warning", title, f"The latest: {recent[-1].text}", "/details#events", "Show events")
+        yield Repair("errors", "warning", title, f"The latest: {recent[-1].text}", "/details#events", "Show events")
 
 
 def _up(status: ClusterStatus) -> Iterator[NodeStatus]:

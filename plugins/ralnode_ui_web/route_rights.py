@@ -48,7 +48,7 @@ _ROUTES: Final[Mapping[Need, Mapping[str, tuple[str, ...]]]] = {
     Need.NOTHING: {
         "GET": (
             "/healthz", "/readyz", "/safez", "/static/{path}", "/sign-in", "/sign-in/link", "/s/{path}",
-            "/sign-in/reset", "/certificate", "/certificate.crt",
+            "/sign-in/reset", "/certificate", "/certificate.crt", "/manual", "/manual/{topic}",
         ),
         "POST": ("/sign-in", "/sign-in/link", "/sign-out", "/s/unlock", "/sign-in/reset"),
     },

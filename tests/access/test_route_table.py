@@ -50,7 +50,7 @@ PAGE = (
     (ADMINS, "POST", "/account/users/{name}/reset"),
     (ADMINS, "GET", "/notifications"),
     (ADMINS, "POST", "/notifications /notifications/test /notifications/remove"),
-    (EVERYBODY, "GET", "/certificate /certificate.crt"),
+    (EVERYBODY, "GET", "/certificate /certificate.crt /manual /manual/{topic}"),
     (EVERYBODY, "POST", "/sign-out"),
 )
 PAGE_ACTIONS = dict.fromkeys(["remove", "undelete", "move"], WRITERS) | dict.fromkeys(

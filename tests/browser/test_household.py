@@ -51,6 +51,11 @@ def test_each_uploads_shares_and_restores_and_no_user_finds_the_other(chromium, 
         own.click(f"button:has-text('Bring back'):has-text('{file.name}')")
         own.wait_for_selector("text=Brought back")
 
+        own.click("header >> text=Manual")
+        own.click("article >> text=Connecting your device")
+        own.click("aside >> text=Create a key")
+        own.wait_for_selector("h2:text('New key')")
+
         own.goto(file_url)
         own.click("main a[href^='/account/links']")
         own.fill("#password", "for the visitor")

@@ -1,0 +1,58 @@
+"""Serves the manual, its pictures and its search under /manual.
+
+These routes need no sign-in, because the text is the same in every installation, and helps those who cannot sign in.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ipaddress
+from contextlib import suppress
+
+from starlette.requests import Request
+from starlette.responses import FileResponse, Response
+from starlette.routing import Route
+
+from ralnode.internal.reverse_proxy import is_proxied
+from ralnode.manual.search import QUERY_CHARS_MAX, search
+from ralnode.manual.topics import INDEX, page_files, picture_files
+from ralnode_ui_web.manual_html import render_page
+from ralnode_ui_web.replies import ErrorReply, Replies
+
+
+class ManualViews:
+    """The routes /manual and /manual/{topic}. The query parameter `q` asks for a search."""
+
+    def __init__(self, replies: Replies) -> None:
+        self._replies = replies
+        self._thread_turn = asyncio.Lock()
+        """Readers take turns, so that they occupy only one of the node's threads."""
+
+    def routes(self) -> list[Route]:
+        return [Route("/manual", self.show), Route("/manual/{topic:path}", self.show)]
+
+    async def show(self, request: Request) -> Response:
+        topic = request.path_params.get("topic", INDEX).removesuffix("/")
+        if topic in picture_files():
+            return FileResponse(picture_files()[topic])
+        if topic not in page_files():
+            links = (("/manual", "All pages of the manual"),)
+            missing = ErrorReply(404, "The manual has no such page.", None, "NotFoundError", 66, links)
+            return self._replies.error_reply(request, missing)
+        query = request.query_params.get("q", "").strip()
+        async with self._thread_turn:
+            hits = await asyncio.to_thread(search, query) if query else ()
+            page = None if query else await asyncio.to_thread(render_page, topic)
+        return self._replies.page(
+            request, "manual.html", topic=topic, page=page, query=query, hits=hits, query_chars_max=QUERY_CHARS_MAX,
+            host=_host_for_devices(request),
+        )  # fmt: skip
+
+
+def _host_for_devices(request: Request) -> str:
+    """Return the name or IPv4 address by which the visitor came, or "" if it may not lead other devices here."""
+    host = request.url.hostname or ""
+    with suppress(ValueError):
+        if ipaddress.IPv4Address(host).is_loopback:
+            return ""
+    return "" if host == "localhost" or ":" in host or is_proxied(request.scope) else host
