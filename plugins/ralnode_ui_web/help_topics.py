@@ -42,8 +42,7 @@ _SUBJECTS: Final[Mapping[str, tuple[str, ...]]] = {
     "recovery#when-a-disk-fails": (problems.READ_ONLY, problems.UNREADABLE, problems.DISK_GONE, problems.COPIES_LOST),
     "smb#when-access-ends": (problems.SMB_CLOSED,),
     "upgrading#one-machine-at-a-time": (problems.PEER_TOO_OLD, "versions"),
-    "watching#what-a-change-does": (problems.WATCH_MISSING, problems.SCANNING, problems.WAITING),
-    "watching#what-is-left-out": (problems.LEFT_OUT, problems.NEVER_COPIED, problems.WATCH_FAILED),
+    "watching#what-is-left-out": problems.WATCH_KINDS,
 }
 TOPICS: Final = {subject: topic for topic, subjects in _SUBJECTS.items() for subject in subjects}
 
