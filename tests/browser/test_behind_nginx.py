@@ -93,7 +93,8 @@ def crawl(proxy: ProxiedNode, start: str, headers: dict[str, str]) -> set[str]:
         assert answer.status < 500, url
         assert answer.status == 200 or "/static/" not in url, url
         for found in UrlFinder(answer).urls:
-            if found.startswith("data:"):
+            is_cited_site = url.startswith(f"{proxy.origin}/nas/manual/") and found.startswith("https://")
+            if found.startswith("data:") or is_cited_site:
                 continue
             # Without its ticket, a live stream sends every fragment.
             target = re.sub(r"since=[^&]*&?|#.*", "", urljoin(url, found))
@@ -112,6 +113,7 @@ def test_no_url_of_the_page_leaves_the_prefix(proxy, admin) -> None:
     paths = crawl(proxy, f"{proxy.origin}/nas/", admin)
     sections = {path.split("/")[2] for path in paths}
     assert sections >= {"files", "content", "trash", "machines", "details", "account", "actions", "live", "static"}
+    assert "/nas/manual/pictures/light.png" in paths
 
 
 def test_a_stranger_is_led_to_the_sign_in_and_is_not_local(proxy) -> None:
