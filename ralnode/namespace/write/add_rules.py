@@ -56,6 +56,12 @@ def is_same_origin(one: str, other: str) -> bool:
     return bool(one) and _without_machine_name(one) == _without_machine_name(other)
 
 
+def replaces_other_source(target: AddTarget, origin: str) -> bool:
+    """Tell whether an add replaces a top-level entry that was added from elsewhere. `origin` is that of the entry."""
+    is_from_elsewhere = bool(target.origin) and not is_same_origin(origin, target.origin)
+    return target.replaces and "/" not in target.path and is_from_elsewhere
+
+
 def is_other_machine(origin: str, node: NodeInfo) -> bool:
     """Tell whether an origin names a machine other than this node."""
     return bool(re.match(r"[0-9a-f]{12} ", origin)) and not origin.startswith(node.id.hex()[:12])
@@ -146,7 +152,7 @@ class _Add:
             self._update()
         elif self._files:
             self._create()
-        self._settle_rest(is_other=target.replaces and "/" not in path and target.origin not in ("", old_origin))
+        self._settle_rest(is_other=replaces_other_source(target, old_origin))
         if "/" not in path:
             batch.set_origin(path, old_origin if keeps_origin else target.origin)
         self._apply_settings()

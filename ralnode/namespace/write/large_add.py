@@ -23,7 +23,15 @@ from ralnode.namespace.model.add_target import AddOutcome, AddTarget
 from ralnode.namespace.model.rows import Kind, entry_of, folders_above, joined, split
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
-from ralnode.namespace.write.add_rules import NewFile, _Add, _check, _check_known, _empty_mirror_error, is_same_origin
+from ralnode.namespace.write.add_rules import (
+    NewFile,
+    _Add,
+    _check,
+    _check_known,
+    _empty_mirror_error,
+    is_same_origin,
+    replaces_other_source,
+)
 from ralnode.namespace.write.add_wins import note_added
 from ralnode.namespace.write.batch import WriteBatch
 
@@ -140,7 +148,7 @@ class LargeAdd:
             batch.check_free(target.path, Kind.FOLDER, None)
         self._was_there = _has_rows(table, target.path)
         origin = ReadTransaction(table).origin(target.path)
-        self._is_other = target.replaces and "/" not in target.path and target.origin not in ("", origin)
+        self._is_other = replaces_other_source(target, origin)
 
     def _note(self, part: _Part, outcome: AddOutcome) -> None:
         self.part_count += 1

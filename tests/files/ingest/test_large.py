@@ -131,6 +131,18 @@ async def test_parts_come_to_the_same_as_one_change(lab):
     assert sorted(await lab.texts("parts")) == ["a/0", "x/y", "x/z"]
 
 
+@pytest.mark.parametrize("in_parts", [True, False])
+async def test_replacing_from_the_same_folder_of_a_renamed_machine_removes_nothing(lab, in_parts):
+    await lab.add("x", in_parts=in_parts)
+    names = lab.node.writes.namespace_db
+    origin = await names.read(lambda reading: reading.origin("x"))
+    assert " attic:" in origin
+    await names.change(lambda batch: batch.set_origin("x", origin.replace(" attic:", " former-name:")))
+    (lab.top / "a/0").unlink()
+    await lab.add("x", in_parts=in_parts, replace=True, excludes=["a-b/"])
+    assert await lab.texts("x") == FILES
+
+
 async def test_a_small_last_part_is_published_with_the_one_before(lab, monkeypatch):
     monkeypatch.setattr("ralnode.files.ingest.spooled_files.PART_ENTRIES", 48)
     lab.write(files := {f"{number}": f"{number}" for number in range(51)}, top := lab.top.with_name("flat"))
