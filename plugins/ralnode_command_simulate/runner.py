@@ -107,10 +107,14 @@ def _lost(scene: Scene, text: str, seed: int) -> Sequence[str]:
     names = [machine.name for machine in scene.machines]
     count = int(text[:6]) if text.isdecimal() else 0
     chosen = [word.strip() for word in text.split(",")] if not count else []
+    if len(names) == 1:
+        raise UsageError(f"--lose {text}: the pool has only one node, and one must remain")
+    if text == "0" and text not in names:
+        raise UsageError("--lose 0: lose at least one node, or leave the option out")
     if unknown := sorted(set(chosen) - set(names)):
         raise UsageError(f"--lose: there is no node {unknown[0]!r}; there are: {', '.join(names[:20])}")
-    if not 1 <= (count or len(set(chosen))) < len(names):
-        raise UsageError(f"--lose {text}: of {len(names)} nodes 1 to {len(names) - 1} can be lost")
+    if (count or len(set(chosen))) >= len(names):
+        raise UsageError(f"--lose {text}: at most {len(names) - 1} of the {len(names)} nodes can be lost")
     return chosen or scenes.chosen_to_lose(scene.machines, count, seed)
 
 

@@ -109,7 +109,10 @@ def test_a_planner_that_fails_is_left_out_by_name(cli: Cli, tmp_path: Path) -> N
     ("line", "code", "says"),
     [
         (["--nodes", "lots"], 64, "lots"),
-        (["--nodes", "1TB*3", "--lose", "3"], 64, "1 to 2"),
+        (["--nodes", "1TB*3", "--lose", "3"], 64, "at most 2 of the 3 nodes"),
+        (["--nodes", "1TB*2", "--lose", "2"], 64, "at most 1 of the 2 nodes"),
+        (["--nodes", "1TB", "--lose", "1"], 64, "has only one node"),
+        (["--nodes", "1TB*2", "--lose", "0"], 64, "at least one node"),
         (["--nodes", "1TB*3", "--lose", "desk"], 64, "node-1"),
         (["--nodes", "1TB*3", "--grow", "0"], 64, "1 to 1,000"),
         (["--nodes", "1TB*3", "--grow", "lots"], 64, "lots"),
