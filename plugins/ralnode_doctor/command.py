@@ -158,9 +158,10 @@ def _format(diagnosis: Diagnosis) -> RenderableType:
         table = grid("SETTING", "VALUE", "FROM")
         for row in diagnosis.config:
             name, value = wording.setting(row)
-            table.add_row(
-                name, clean(value), clean(row.origin), style="dim" if row.origin.startswith("default") else ""
-            )
+            origin = clean(row.origin)
+            if (row.key, origin) == ("use.planner", "default") and not diagnosis.is_running:
+                origin += ", unless the pool has chosen another"  # only a running node knows the choice
+            table.add_row(name, clean(value), origin, style="dim" if row.origin.startswith("default") else "")
         parts += [table, Text()]
     for each in diagnosis.findings:
         sign, style = _LEVEL_STYLES[each.level]

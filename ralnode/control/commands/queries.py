@@ -39,7 +39,19 @@ async def plugins(node: ControlAccess, _params: parameters.Nothing) -> PluginsAn
 async def config(node: ControlAccess, _params: parameters.Nothing) -> answers.ConfigAnswer:
     found = node.config
     rows = tuple(
-        answers.ConfigRow(key, answers.format_value(value), origin)
+        answers.ConfigRow(
+            key, answers.format_value(value), _planner_origin(node, origin) if key == "use.planner" else origin
+        )
         for key, value, origin in effective(found, node.chosen)
     )
     return answers.ConfigAnswer(rows, str(found.path or ""), found.warnings)
+
+
+def _planner_origin(node: ControlAccess, configured: str) -> str:
+    """Say where the running planner comes from. The pool's choice overrules the default, but not a pin."""
+    chosen = node.engine.planner_choice.name
+    if node.planners.pin or not chosen:
+        return configured
+    if chosen == node.chosen.one("planner").provider.name:
+        return "ralnode plan use"
+    return f"in place of the pool's choice, {chosen}"

@@ -15,6 +15,8 @@ from waits import until
 
 from ralnode.api import Health, NotFoundError, Plan, PluginError, Provider, RefusedError
 from ralnode.api.safety import is_safe
+from ralnode.control.commands import queries
+from ralnode.control.protocol.parameters import Nothing
 from ralnode.core.plugins.host import Offer
 from ralnode.engine.cluster.features import PLANNER_CHOICE
 
@@ -348,3 +350,20 @@ async def test_a_swap_does_not_pass_a_lost_copy_off_as_a_move(lab, monkeypatch):
         await until(lambda: all(plans_with("mirror", node) and node.status().plan_agreement for node in nodes))
         assert {node.status().health for node in nodes} == {Health.REPAIRING}
     await settled("mirror", *nodes)
+
+
+async def test_the_settings_say_where_the_planner_comes_from(lab):
+    async def shown(node):
+        rows = (await queries.config(node, Nothing())).rows
+        return next((row.value, row.origin) for row in rows if row.key == "use.planner")
+
+    node = await lab.start("attic")
+    assert await shown(node) == ("rendezvous", "default")
+    await until(lambda: plans_with("rendezvous", node))
+    await use(node, "mirror")
+    await until(lambda: node.planner is lab.mirror)
+    assert await shown(node) == ("mirror", "ralnode plan use")
+    node = await lab.start("attic", has_mirror=False)
+    assert await shown(node) == ("rendezvous", "in place of the pool's choice, mirror")
+    node = await lab.start("attic", settings='[use]\nplanner = "random"')
+    assert await shown(node) == ("random", str(lab.path / "attic.toml"))
