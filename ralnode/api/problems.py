@@ -7,7 +7,7 @@ with the words and the advice that the status prints for each. Plugins add their
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 WATCH_MISSING: Final = "watched disk missing"
@@ -111,9 +111,13 @@ class ProblemKind:
     """The words for a plugin's own kind of problem. `singular` and `plural` follow a count, as in "2 tapes are full"."""
 
     kind: str
+    """The `kind` of the problems that these words describe."""
     singular: str
+    """The words after a count of 1, such as `tape is full`."""
     plural: str
+    """The words after any other count."""
     advice: str
+    """The remedy that `ralnode doctor` and the page show."""
 
     def register(self) -> None:
         """Make the words known in this process, as loading the plugin does. The words of built-in kinds cannot change."""
@@ -136,6 +140,8 @@ class Problem:
     """Whether the true number may be higher than `count`."""
     is_transient: bool = False
     """Whether the problem ends without anybody's help while the node runs."""
+    words: ProblemKind | None = field(default=None, compare=False)
+    """The words for a plugin's kind, if the node that made the status has that plugin. Only the node sets this."""
 
     @property
     def summary(self) -> str:
@@ -147,6 +153,14 @@ class Problem:
     def advice(self) -> str:
         return self._texts()[2]
 
+    def with_words(self) -> Problem:
+        """Attach the words of its plugin, for readers of the status that have not loaded the plugin."""
+        if self.kind in _TEXTS or self.kind not in _PLUGIN_TEXTS:
+            return self
+        return replace(self, words=ProblemKind(self.kind, *map(str, _PLUGIN_TEXTS[self.kind])))
+
     def _texts(self) -> tuple[str, str, str]:
+        if self.words:
+            return self.words.singular, self.words.plural, self.words.advice
         unknown = (f"problem ({self.kind})", f"problems ({self.kind})", "run `ralnode doctor` on that machine")
         return _TEXTS.get(self.kind) or _PLUGIN_TEXTS.get(self.kind, unknown)

@@ -6,14 +6,14 @@ engine/health/pool_status.py builds it. The page, `ralnode status`, `--json` and
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final, Literal, TypeAlias
 
 from ralnode.api.laptop import LaptopReport
 from ralnode.api.model import Liveness
 from ralnode.api.offsite import OffsiteStatus
-from ralnode.api.problems import OFFSITE_OVERDUE, RESTORE_UNFINISHED, Problem
+from ralnode.api.problems import OFFSITE_OVERDUE, RESTORE_UNFINISHED, RUNNING_KINDS, UNSTORED_CHANGE_KINDS, Problem
 from ralnode.compat.api import restore
 
 Readers: TypeAlias = Literal["members", "lan"]
@@ -151,6 +151,22 @@ class NodeStatus:
     def other_warning(self) -> str:
         """Return `warning` without what `problems` says too."""
         return self.warning.removesuffix(self.problem_warning).removesuffix("; ")
+
+    def headline(self, problem: Problem) -> str:
+        """Return the sentence with which the pool's headline names one of this node's problems."""
+        is_live = self.liveness in (Liveness.ALIVE, Liveness.SUSPECT)
+        has_detail = problem.kind in UNSTORED_CHANGE_KINDS or (problem.kind in RUNNING_KINDS and is_live)
+        detail = f" ({problem.text})" if problem.text and has_detail else ""
+        if is_live:
+            return f"On {self.name}, {problem.summary}{detail}."
+        if self.laptop:
+            return f"{self.name} is away, and {problem.summary}{detail}."
+        return f"{self.name} is offline, and last reported: {problem.summary}{detail}."
+
+    def warnings_below(self, sentence: str) -> list[str]:
+        """Return the lines to show below the pool's headline. They do not repeat a summary that `sentence` has."""
+        untold = tuple(each for each in self.problems if each.text or self.headline(each) not in sentence)
+        return [line for line in (self.other_warning, replace(self, problems=untold).problem_warning) if line]
 
     @property
     def free_bytes(self) -> int:

@@ -28,12 +28,13 @@ def build_status(node: Node) -> ClusterStatus:
     warnings = [each.warning() for each in (node.services, node.plugins, node.extensions)]
     me = next(each for each in status.nodes if each.is_me)
     warning = "; ".join(filter(None, (me.warning, *warnings, me.problem_warning)))
+    nodes = (replace(n, problems=tuple(p.with_words() for p in n.problems)) if n.problems else n for n in status.nodes)
     is_healthy = status.stored_health in (Health.HEALTHY, Health.FULL)
     advice = "" if is_healthy else node.upgrade_advice(node.engine.ever_met())
     status = replace(
         status,
         sentence=" ".join(filter(None, (status.sentence, limit.status_text if limit else "", advice))),
-        nodes=tuple(replace(n, warning=warning) if n.is_me else n for n in status.nodes),
+        nodes=tuple(replace(n, warning=warning) if n.is_me else n for n in nodes),
         gateways=node.open_gateways(),
         check=node.verify_job.state.status,
         readers=node.readers(),

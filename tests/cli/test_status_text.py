@@ -10,6 +10,7 @@ from page_status import node
 from rich.console import Console
 
 from ralnode.api import CheckStatus, ClusterStatus, EntryStatus, Health, Liveness, NodeStatus
+from ralnode.api.problems import Problem, ProblemKind
 from ralnode.api.tree_answers import LogAnswer, VersionLine
 from ralnode.cli.commands.add import format_added
 from ralnode.cli.console import console as standard_output
@@ -18,6 +19,7 @@ from ralnode.cli.render.nodes import table as node_table
 from ralnode.cli.text import format_time
 from ralnode.control.protocol.adds import AddedAnswer
 from ralnode.core.times import parse_time
+from ralnode.engine.health.problem_status import with_problems
 
 HOUR_MS = 3_600_000
 STATUS = ClusterStatus("", Health.HEALTHY, "id", "g", "p", "", True, (), (), 0, 0, None, (), 100 * HOUR_MS, "1")
@@ -170,3 +172,14 @@ def test_what_is_sent_to_a_machine_is_shown_as_its_input() -> None:
     head, row, *note = table_lines(node("cellar", send_bytes_per_second=442_000, receive_bytes_per_second=0))
     assert head.endswith(" IN") and row.endswith("442 kB/s")
     assert "with this one" in " ".join(note)
+
+
+@pytest.mark.parametrize("liveness", [Liveness.ALIVE, Liveness.DEAD])
+def test_each_problem_is_named_once_even_if_the_headline_has_no_room_for_it(liveness: Liveness) -> None:
+    problem = Problem("jam", words=ProblemKind("jam", "tape is jammed", "tapes are jammed", "free it"))
+    nodes = tuple(node(name, problems=(problem,), liveness=liveness) for name in ("cellar", "desk", "shed"))
+    console = Console(width=300, file=io.StringIO(), record=True)
+    console.print(status.overview(with_problems(replace(STATUS, nodes=nodes))))
+    text = console.export_text()
+    assert text.count("1 tape is jammed") == 3
+    assert "shed: 1 tape is jammed" in text

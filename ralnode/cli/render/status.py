@@ -33,8 +33,7 @@ def overview(status: ClusterStatus) -> RenderableType:
     parts += [
         Text(f"{clean(node.name)}: {clean(text)}", style="yellow")
         for node in status.nodes
-        for text in (node.other_warning, node.problem_warning)
-        if text
+        for text in node.warnings_below(status.sentence)
     ]
     parts += [Text(), nodes.table(status.nodes), Text()]
     if unhealthy:

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Final
 
 from ralnode.api import ClusterStatus, Health, NodeStatus
-from ralnode.api.problems import RUNNING_KINDS, UNSTORED_CHANGE_KINDS, WATCH_KINDS, Problem
+from ralnode.api.problems import WATCH_KINDS, Problem
 from ralnode.engine.cluster.membership import LIVE
 
 _HEADLINES_MAX: Final = 2
@@ -23,7 +23,7 @@ def with_problems(status: ClusterStatus) -> ClusterStatus:
         return status
     found.sort(key=lambda pair: not _needs_help(*pair))
     needs_help = _needs_help(*found[0])
-    sentences = [_headline(*pair) for pair in found[:_HEADLINES_MAX]]
+    sentences = [node.headline(problem) for node, problem in found[:_HEADLINES_MAX]]
     if more := len(found[_HEADLINES_MAX:]):
         sentences.append(f"There {'is 1 more problem' if more == 1 else f'are {more:,} more problems'}.")
     if needs_help:
@@ -39,13 +39,3 @@ def with_problems(status: ClusterStatus) -> ClusterStatus:
 
 def _needs_help(node: NodeStatus, problem: Problem) -> bool:
     return not problem.is_transient or node.liveness not in LIVE
-
-
-def _headline(node: NodeStatus, problem: Problem) -> str:
-    has_detail = problem.kind in UNSTORED_CHANGE_KINDS or (problem.kind in RUNNING_KINDS and node.liveness in LIVE)
-    detail = f" ({problem.text})" if problem.text and has_detail else ""
-    if node.liveness in LIVE:
-        return f"On {node.name}, {problem.summary}{detail}."
-    if node.laptop:
-        return f"{node.name} is away, and {problem.summary}{detail}."
-    return f"{node.name} is offline, and last reported: {problem.summary}{detail}."
