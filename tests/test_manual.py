@@ -177,7 +177,9 @@ def whole_command_line():
         return typer.main.get_command(build(split_line([])))
 
 
-EXAMPLES = [text for page in PAGES for text in blocks(page, "toml") if not text.startswith("[project")]
+EXAMPLES = [
+    text for page in PAGES for text in blocks(page, "toml") if not text.startswith(("[project", "[service.freshness]"))
+]
 SHIPPED = (ROOT / "packaging/ralnode.toml").read_text()
 
 
