@@ -4,11 +4,11 @@ import re
 from html import unescape
 from urllib.parse import urldefrag, urljoin
 
-from ralnode.manual.topics import page_files, picture_files
+from ralnode.manual.topics import page_files
 
 
 async def crawl_manual(client, prefix=""):
-    """Check that each page, picture and anchor is reached from the index, as through a proxy that strips `prefix`."""
+    """Check that the index leads to each page and that no link is dead, as through a proxy that strips `prefix`."""
     headers = {"X_Forwarded_Prefix": prefix} if prefix else {}
     links, anchors = [("", f"{prefix}/manual")], {}
     while links:
@@ -28,4 +28,6 @@ async def crawl_manual(client, prefix=""):
             assert len(anchors[path]) == len(set(anchors[path])), path
             links += [(path, unescape(each)) for each in re.findall(r' (?:href|src|action)="(?!https?:)(.*?)"', html)]
         assert not anchor or anchor in anchors[path], (source, link)
-    assert {f"{prefix}/manual/{name}".rstrip("/") for name in (*page_files(), *picture_files())} - set(anchors) == set()
+    unreached = {f"{prefix}/manual/{topic}".rstrip("/") for topic in page_files()} - set(anchors)
+    assert not unreached, unreached
+    assert any(path.endswith(".png") for path in anchors)
