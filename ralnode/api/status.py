@@ -6,7 +6,7 @@ engine/health/pool_status.py builds it. The page, `ralnode status`, `--json` and
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, Literal, TypeAlias
 
@@ -142,15 +142,21 @@ class NodeStatus:
         return self.laptop is not None and self.liveness in (Liveness.SUSPECT, Liveness.DEAD)
 
     @property
+    def _problems_needing_help(self) -> list[Problem]:
+        own = (each for each in self.problems if each.kind not in (OFFSITE_OVERDUE, RESTORE_UNFINISHED))
+        return [each for each in own if not each.is_transient]
+
+    @property
     def problem_warning(self) -> str:
         """Describe the problems that need somebody's help."""
-        own = (each for each in self.problems if each.kind not in (OFFSITE_OVERDUE, RESTORE_UNFINISHED))
-        return "; ".join(each.text or each.summary for each in own if not each.is_transient)
+        return "; ".join(each.text or each.summary for each in self._problems_needing_help)
 
     @property
     def other_warning(self) -> str:
         """Return `warning` without what `problems` says too."""
-        return self.warning.removesuffix(self.problem_warning).removesuffix("; ")
+        parts = self.warning.removesuffix(self.problem_warning).removesuffix("; ").split("; ")
+        texts = {each.text for each in self._problems_needing_help}  # a peer's wrong clock is in both
+        return "; ".join(part for part in parts if part not in texts)
 
     def headline(self, problem: Problem) -> str:
         """Return the sentence with which the pool's headline names one of this node's problems."""
@@ -164,9 +170,15 @@ class NodeStatus:
         return f"{self.name} is offline, and last reported: {problem.summary}{detail}."
 
     def warnings_below(self, sentence: str) -> list[str]:
-        """Return the lines to show below the pool's headline. They do not repeat a summary that `sentence` has."""
-        untold = tuple(each for each in self.problems if each.text or self.headline(each) not in sentence)
-        return [line for line in (self.other_warning, replace(self, problems=untold).problem_warning) if line]
+        """Return the lines to show below the pool's headline. They add what `sentence` leaves out of each problem."""
+        untold = []
+        for problem in self._problems_needing_help:
+            headline, detail = self.headline(problem), problem.text and f" ({problem.text})"
+            if headline not in sentence:
+                untold.append(problem.summary + detail)
+            elif detail not in headline:
+                untold.append(problem.text)
+        return [line for line in (self.other_warning, "; ".join(untold)) if line]
 
     @property
     def free_bytes(self) -> int:

@@ -183,3 +183,17 @@ def test_each_problem_is_named_once_even_if_the_headline_has_no_room_for_it(live
     text = console.export_text()
     assert text.count("1 tape is jammed") == 3
     assert "shed: 1 tape is jammed" in text
+
+
+def test_each_problem_and_its_cause_are_shown_once() -> None:
+    problems = (
+        Problem("clock wrong", text="its clock is 2 h behind"),
+        Problem("left out", text="snow.jpg"),
+        Problem("disk gone", text="/mnt/red"),
+    )
+    cellar = node("cellar", problems=problems, warning="its clock is 2 h behind; upgrade it")
+    console = Console(width=300, file=io.StringIO(), record=True)
+    console.print(status.overview(with_problems(replace(STATUS, nodes=(cellar,)))))
+    text = console.export_text()
+    assert [(text.count(each.summary), text.count(each.text)) for each in problems] == [(1, 1)] * 3
+    assert "cellar: upgrade it\n" in text
