@@ -39,10 +39,19 @@ def check(target: Target) -> Iterator[Finding]:
                 yield warning(problem.kind, found, problem.advice)
     if target.status:
         yield from _check_planners(target.status)
-    if target.status and target.status.health is Health.NO_ROOM and target.status.is_planner_at_fault:
-        yield warning("files", target.status.sentence, "choose another planner: ralnode plan use NAME")
-    elif target.status and target.status.health in _REMEDIES:
-        yield warning("files", target.status.sentence, _REMEDIES[target.status.health])
+        yield from _check_files(target.status)
+
+
+def _check_files(status: ClusterStatus) -> Iterator[Finding]:
+    """Warn of missing copies. The headline describes them, unless it would repeat the nodes' problems."""
+    health = status.stored_health
+    if health not in _REMEDIES:
+        return
+    fault = "some cannot be read" if health is Health.UNAVAILABLE else "some have too few copies"
+    found = f"{fault}; see `ralnode status`" if status.health_without_problems else status.sentence
+    blames_planner = health is Health.NO_ROOM and status.is_planner_at_fault
+    remedy = "choose another planner: ralnode plan use NAME" if blames_planner else _REMEDIES[health]
+    yield warning("files", found, remedy)
 
 
 def _check_planners(status: ClusterStatus) -> Iterator[Finding]:

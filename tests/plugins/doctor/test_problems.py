@@ -10,6 +10,7 @@ from ralnode.api.checks import Level
 from ralnode.api.problems import DISK_KINDS, FILE_FAILING, READ_ONLY, UNREADABLE, Problem
 from ralnode.cli.client import NodeClient
 from ralnode.core.config.effective import load
+from ralnode.engine.health.problem_status import with_problems
 from ralnode.identity import secret_file
 from ralnode_doctor import command, disk, peers, problems
 from ralnode_doctor.finding import Target
@@ -53,3 +54,10 @@ def test_doctor_advises_another_planner_instead_of_more_room_if_the_planner_is_a
     poorly_planned = replace(status(0), health=Health.NO_ROOM, is_planner_at_fault=True)
     (finding,) = [each for each in problems.check(Target(None, None, poorly_planned)) if each.about == "files"]
     assert "ralnode plan use" in finding.remedy
+
+
+@pytest.mark.parametrize("health", [Health.TOO_FEW_MACHINES, Health.NO_ROOM, Health.REPAIRING, Health.UNAVAILABLE])
+def test_a_problem_does_not_hide_missing_copies_and_is_named_once(health):
+    now = with_problems(replace(status(0), health=health, nodes=(node("attic", problems=(Problem("jam"),)),)))
+    findings = problems.check(Target(None, None, now))
+    assert [(each.about, "jam" in each.found) for each in findings] == [("jam", True), ("files", False)]
