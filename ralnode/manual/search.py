@@ -12,6 +12,8 @@ from ralnode.manual.pages import Section, read_index, read_page, sections_of
 
 QUERY_CHARS_MAX: Final = 200
 """The limit keeps a search cheap, since a visitor of the web page can search without signing in."""
+_QUOTES: Final = "()`'“”„‘’«»"
+"""These are ignored around a word, since they come with a pasted message or a phone's keyboard."""
 _EXCERPT_CHARS: Final = 150
 _LEAD_CHARS: Final = 40
 
@@ -29,7 +31,8 @@ def search(query: str) -> list[SearchHit]:
     """Return the sections in which each word of the query begins a word, in any case. The page's title counts as part
     of each section. Raise UsageError for an empty or overlong query.
     """
-    words = query.lower().replace('"', " ").split()
+    typed = query.lower().replace('"', " ").split()
+    words = [word for each in typed if (word := each.lstrip(_QUOTES).rstrip(_QUOTES + ".,;:?!"))]
     if not words or len(query) > QUERY_CHARS_MAX:
         raise UsageError(f"a search needs at least one word, and takes at most {QUERY_CHARS_MAX} characters")
     patterns = [_pattern(word) for word in dict.fromkeys(words)]

@@ -64,10 +64,11 @@ def test_the_list_names_every_topic(manual):
         ("machines", "machines", ""),
         ("troubleshooting", "guide/troubleshooting", ""),
         ("add", "commands", "ralnode-add"),
+        ("Watch add", "commands", "ralnode-watch-add"),
     ],
 )
 def test_a_topic_has_several_spellings(manual, typed, topic, section):
-    answer = json.loads(manual(typed, "--json"))
+    answer = json.loads(manual(*typed.split(), "--json"))
     assert (answer["topic"], answer["section"]) == (topic, section)
     assert answer["markdown"].startswith("#") and answer["markdown"] in read_page(topic)
 
@@ -75,6 +76,11 @@ def test_a_topic_has_several_spellings(manual, typed, topic, section):
 def test_a_section_has_its_subsections_and_ends_before_the_next(manual):
     headings = re.findall(r"^(.*)\n[-.=]+$", manual("commands#ralnode-address"), re.MULTILINE)
     assert headings == ["ralnode address", "ralnode address off", "ralnode address set"]
+
+
+@pytest.mark.parametrize("query", ["“time machine”", "Time Machine?", "`time`, machine."])
+def test_a_search_ignores_the_punctuation_around_words(manual, query):
+    assert manual("-s", query) == manual("-s", "time machine")
 
 
 def test_a_search_puts_the_section_with_that_heading_first(manual):

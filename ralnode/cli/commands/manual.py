@@ -62,8 +62,6 @@ def command(
         if not (hits := search(typed)):
             raise NotFoundError(f"no section of the manual has all words of {typed!r}. Try fewer or shorter words")
         answer, text = {"hits": hits}, terminal.format_hits(hits, columns)
-    elif len(words or ()) > 1:
-        raise UsageError("name one topic, or add --search to look for these words")
     elif typed:
         topic, anchor = _find_topic(typed)
         markdown = read_section(topic, anchor) if anchor else read_page(topic)
@@ -90,8 +88,10 @@ def _find_topic(typed: str) -> tuple[str, str]:
             raise NotFoundError(f"the page {topics[name]!r} has no section {anchor!r}. Try: {offered}")
         return topics[name], anchor
     for section in sections_of("commands"):
-        if section.title == f"ralnode {typed}":
+        if section.title == f"ralnode {typed.lower()}":
             return "commands", section.anchor
+    if " " in typed:
+        raise UsageError("name one topic, or add --search to look for these words")
     guess = "".join(f" Did you mean {topics[each]!r}?" for each in get_close_matches(name, topics, 1, 0.7))
     raise NotFoundError(
         f"the manual has no topic {typed!r}.{guess} `ralnode manual` lists the topics, and --search looks in their text"
