@@ -12,6 +12,7 @@ from typing import Final, NamedTuple, TypeAlias
 from jinja2 import Environment
 from markupsafe import Markup, escape
 
+from ralnode.api import Health
 from ralnode_ui_web.pages import Page
 from ralnode_ui_web.text_format import short_hash
 
@@ -63,4 +64,7 @@ def fragments_of(templates: Environment, page: Page, view: View) -> Fragments:
         entries = (each for each in page.status.entries if view.entry in ("", each.name))
         facts = [(each.name, each.size_bytes, each.file_count, each.changed_unix_ms, each.health) for each in entries]
         found["mark"] = escape(short_hash(repr(facts)))
+        has_problem = page.status.health_without_problems or page.status.health is Health.AT_RISK
+        if not page.status.entries and not has_problem:  # hidden within the fragment, so that an update can show it
+            found["truth"] = Markup("<div hidden>{}</div>").format(found["truth"])
     return found

@@ -12,7 +12,7 @@ from typing import Final
 from urllib.parse import quote
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
-from ralnode.api.problems import DISK_FILLED, READ_ONLY, WATCH_KINDS
+from ralnode.api.problems import DISK_FILLED, DISK_KINDS, WATCH_KINDS
 from ralnode.api.quantities import format_duration, format_size
 from ralnode_ui_web.copies import left_bytes
 from ralnode_ui_web.nodecards import DRAINED, UP, WELL
@@ -116,7 +116,7 @@ def _room(status: ClusterStatus) -> Iterator[Repair]:
     title = f"No room for {format_size(short_bytes)} of copies"
     # More capacity helps only on a node that does not hold everything yet, because two replicas on one node count as
     # one.
-    roomy = (node for node in _up(status) if _spare_bytes(node) >= short_bytes)
+    roomy = (node for node in _up(status) if _spare_bytes(node) >= max(1, short_bytes))
     fit = [node for node in roomy if node.copy_bytes + short_bytes <= kept_bytes]
     if fit:
         node = max(fit, key=_spare_bytes)
@@ -133,7 +133,9 @@ def _capacity_repair(subject: str, node: NodeStatus, title: str, text: str) -> R
 
 
 def _spare_bytes(node: NodeStatus) -> int:
-    """Return the free space on a node's disk beyond what its capacity already claims."""
+    """Return the free space on a node's disk beyond what its capacity already claims. A failing disk has none."""
+    if any(problem.kind in DISK_KINDS for problem in node.problems):
+        return 0
     return node.disk_free_bytes - max(0, node.capacity_bytes - node.used_bytes)
 
 
@@ -144,13 +146,6 @@ def _overpromised(status: ClusterStatus) -> Iterator[Repair]:
             title = f"{node.name} shares more space than its disk has"
             text = f"Its capacity allows another {format_size(left)}, but only {format_size(node.disk_free_bytes)} are free. Lower the capacity, or free up disk space."
             yield _capacity_repair(DISK_FILLED, node, title, text)
-
-
-def _read_only(status: ClusterStatus) -> Iterator[Repair]:
-    for node in _up(status):
-        if node.read_only_reason:
-            text = f"{node.read_only_reason}. Files on it can still be read."
-            yield Repair(READ_ONLY, "error", f"{node.name} cannot store anything", text, command="ralnode doctor")
 
 
 def _warned(status: ClusterStatus) -> Iterator[Repair]:
@@ -214,7 +209,6 @@ def _up(status: ClusterStatus) -> Iterator[NodeStatus]:
 
 _FINDERS: Final[tuple[Callable[[ClusterStatus], Iterator[Repair]], ...]] = (
     _unreadable,
-    _read_only,
     _warned,
     _reported,
     _away,

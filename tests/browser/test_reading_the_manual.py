@@ -15,7 +15,13 @@ pytestmark = pytest.mark.slow
 @pytest.mark.parametrize(("width", "scheme"), [(1366, "light"), (390, "dark")])
 def test_a_reader_follows_a_problem_searches_and_sees_pictures(chromium, watch, tmp_path, width, scheme):
     nodes = (node("attic", is_me=True, problems=(Problem(CLOCK_WRONG),)),)
-    now = replace(status(3), health=Health.AT_RISK, sentence="On attic, 1 clock is wrong.", nodes=nodes)
+    now = replace(
+        status(3),
+        health=Health.AT_RISK,
+        health_without_problems=Health.HEALTHY,
+        sentence="On attic, 1 clock is wrong.",
+        nodes=nodes,
+    )
     context = chromium.new_context(viewport={"width": width, "height": 800}, color_scheme=scheme)
     with ServedPage(ScriptedNode(now), tmp_path) as served, watch.follow(context):
         page = context.new_page()

@@ -11,6 +11,7 @@ from page_status import node, status
 import ralnode_ui_web
 from ralnode.api import Health
 from ralnode.api.problems import KINDS, Problem
+from ralnode.engine.health.problem_status import with_problems
 from ralnode.internal.pool_address import PoolAddress
 from ralnode.manual.pages import parse, parser, sections_of
 from ralnode_ui_web.help_topics import TOPICS
@@ -84,7 +85,7 @@ def help_targets(part, now):
     ("kind", "target"), [("clock wrong", "clocks#a-wrong-clock"), ("tape full", "guide/troubleshooting")]
 )
 def test_the_headline_and_the_list_link_a_problem_to_its_section(kind, target):
-    now = replace(status(0), health=Health.AT_RISK, nodes=(node("attic", problems=(Problem(kind),)),))
+    now = with_problems(replace(status(0), nodes=(node("attic", problems=(Problem(kind),)),)))
     assert help_targets("truth", now) == [target]
     assert help_targets("repairs", now)[0] == target
     assert help_targets("truth", replace(status(0), health=Health.HEALTHY)) == []

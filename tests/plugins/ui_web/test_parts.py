@@ -10,6 +10,7 @@ from page_status import NOW_MS, entry, node, sorted_lines, status
 
 from ralnode.api import CheckStatus, EventLine, Health, Liveness, PlanChange
 from ralnode.api.laptop import LaptopReport
+from ralnode.api.problems import READ_ONLY, Problem
 from ralnode.api.tree_answers import HolderLine, ListingLine
 from ralnode_ui_web import blockmap, filelist, text_format
 from ralnode_ui_web.copies import Copies
@@ -328,7 +329,7 @@ def test_each_problem_is_named_with_its_remedy() -> None:
         entries=(lost,),
         storable_bytes=0,
         nodes=(
-            node("attic", read_only_reason="an fsync failed", used_bytes=95 * GB, capacity_bytes=100 * GB),
+            node("attic", problems=(Problem(READ_ONLY),), used_bytes=95 * GB, capacity_bytes=100 * GB),
             node("cellar", disk_free_bytes=10 * GB, version="0.2.0"),
             node("desk", liveness=Liveness.DEAD, repair_in_seconds=100.0),
             node("shed", planner="random/1", warning="its clock is 2 h behind"),
@@ -337,8 +338,8 @@ def test_each_problem_is_named_with_its_remedy() -> None:
     )
     assert found == [
         "Some files cannot be opened",
-        "attic cannot store anything",
         "shed needs attention",
+        "On attic, 1 disk refuses writes",
         "desk is offline",
         "Almost no free space",
         "cellar shares more space than its disk has",

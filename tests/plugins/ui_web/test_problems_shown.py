@@ -1,0 +1,50 @@
+"""The page shows each problem once, with advice and a Help link that fit it."""
+
+from dataclasses import replace
+
+import pytest
+from page_status import entry, node, status
+
+from ralnode.api import Health
+from ralnode.api.problems import CLOCK_WRONG, DISK_GONE, LEFT_OUT, READ_ONLY, UNREADABLE, Problem
+from ralnode.engine.health.problem_status import with_problems
+from ralnode_ui_web.fragments import View, fragments_of
+from ralnode_ui_web.history import History
+from ralnode_ui_web.pages import Page, make_templates
+from ralnode_ui_web.repairs import repairs
+
+
+def files_tab(health=Health.HEALTHY, **own):
+    now = with_problems(replace(status(0), health=health, nodes=(node("attic", **own),)))
+    return fragments_of(make_templates(), Page(now, History()), View("files"))
+
+
+def test_a_live_update_uncovers_the_headline_of_an_empty_pool():
+    assert files_tab()["truth"].startswith("<div hidden>")
+    assert " hidden>" not in files_tab(problems=(Problem("jam"),))["truth"]
+    assert " hidden>" not in files_tab(Health.AT_RISK)["truth"]
+
+
+def test_help_for_a_wrong_clock_does_not_lead_to_the_section_of_another_problem():
+    parts = files_tab(Health.AT_RISK, warning="its clock is 2 h behind", problems=(Problem(LEFT_OUT),))
+    assert "/manual/monitoring#problems" in parts["truth"]
+    assert '/manual/guide/troubleshooting"' in parts["warning"]
+
+
+@pytest.mark.parametrize(
+    ("kind", "field"), [(READ_ONLY, "read_only_reason"), (UNREADABLE, "read_only_reason"), (CLOCK_WRONG, "warning")]
+)
+def test_a_fault_is_listed_once(kind, field):
+    faulty = node("attic", problems=(Problem(kind, text="the cause"), Problem("jam")), **{field: "the cause"})
+    found = repairs(replace(status(0), nodes=(faulty, node("cellar"))))
+    assert [each.subject for each in found if each.level == "error"] == [kind, "jam"]
+
+
+def test_more_capacity_is_not_advised_for_a_failed_disk():
+    def advice(*problems):
+        nodes = (node("attic", copy_bytes=0, problems=problems),)
+        found = repairs(replace(status(0), nodes=nodes, entries=(entry(1, health=Health.NO_ROOM),)))
+        return next(each.text for each in found if each.subject == Health.NO_ROOM)
+
+    assert advice().startswith("The disk of attic has room")
+    assert advice(Problem(DISK_GONE)).startswith("Add a machine")
