@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
 _URL_ATTRIBUTES: Final = {"link_open": "href", "image": "src"}
 _TITLE_TOKENS: Final = 3
+"""A page begins with the opening tag, the text and the closing tag of its title."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -50,7 +50,7 @@ class ManualViews:
 
 
 def _host_for_devices(request: Request) -> str:
-    """Return the name or IPv4 address by which the visitor came, or "" if it may not lead other devices here."""
+    """Return the name or IPv4 address by which the visitor came, or "" if other devices might not reach it."""
     host = request.url.hostname or ""
     with suppress(ValueError):
         if ipaddress.IPv4Address(host).is_loopback:

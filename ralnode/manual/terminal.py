@@ -1,7 +1,7 @@
 """Lays out the manual as text for a terminal or a pipe.
 
 rich's Markdown would cut off table cells and break commands. Here, code is never wrapped or indented, so that it can be
-copied. A table that is too wide becomes a list, and a link becomes a numbered note with the command that follows it.
+copied. A table that is too wide becomes a list, and a link becomes a numbered note with the command that opens it.
 """
 
 from __future__ import annotations
