@@ -119,9 +119,9 @@ class SmbMachine:
 
         return wait_for(names, explain=lambda: f"{self.report()} {self.read_logs()}")[0]
 
-    def smb(self, share, user, password, commands):
+    def smb(self, share, user, password, commands, seconds=LIMIT_SECONDS):
         """Run commands of smbclient in a new session, and return all that it prints."""
-        return self.run(*self._client(share, user, password), "-c", commands, check=False)
+        return self.run(*self._client(share, user, password), f"--timeout={seconds}", "-c", commands, check=False)
 
     @contextmanager
     def session(self, share, user, password):

@@ -267,7 +267,7 @@ class Smb:
         names = {each["folder"]: each["name"] for each in self._machine.report()["shares"]}
         top = max((each for each in names if not each or is_within(paths[0], each)), key=len)
         commands = commands.format(*(path.removeprefix(top).lstrip("/") or "." for path in paths))
-        output = self._machine.smb(names[top], self._user, self._password, commands)
+        output = self._machine.smb(names[top], self._user, self._password, commands, _PATIENCE_SECONDS)
         # A folder cannot be made if it exists. Of the share's own folder, Samba then calls the name invalid.
         existing = r"OBJECT_NAME_COLLISION making|OBJECT_NAME_INVALID making remote directory \\\.\n"
         if not (status := re.search(rf"NT_STATUS_(?!{existing})(\w+)", output)):
