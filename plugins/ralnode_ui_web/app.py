@@ -71,7 +71,7 @@ class Site:
             LinkPasswordViews(node, self._replies),  # before the pattern /s/{path}
             NotificationViews(node, self._replies),
             CertificateViews(hosts, self._replies),
-            ManualViews(self._replies),
+            ManualViews(node, self._replies),
             KeyViews(node, self._replies),
             LinkManagementViews(node, self._replies, has_public_url=bool(options.public_url)),
             LinkViews(self._contents, self._replies, options.files_shown),

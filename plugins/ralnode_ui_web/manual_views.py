@@ -13,18 +13,20 @@ from starlette.requests import Request
 from starlette.responses import FileResponse, Response
 from starlette.routing import Route
 
+from ralnode.access.smb_passwords import KEYS_OWNER
+from ralnode.api import NodeApi, NodeInfo
 from ralnode.internal.reverse_proxy import is_proxied
 from ralnode.manual.search import QUERY_CHARS_MAX, search
 from ralnode.manual.topics import INDEX, page_files, picture_files
 from ralnode_ui_web.manual_html import render_page
-from ralnode_ui_web.replies import ErrorReply, Replies
+from ralnode_ui_web.replies import ErrorReply, Replies, Views
 
 
-class ManualViews:
+class ManualViews(Views):
     """The routes /manual and /manual/{topic}. The query parameter `q` asks for a search."""
 
-    def __init__(self, replies: Replies) -> None:
-        self._replies = replies
+    def __init__(self, node: NodeApi, replies: Replies) -> None:
+        super().__init__(node, replies)
         self._thread_turn = asyncio.Lock()
         """Readers take turns, so that they occupy only one of the node's threads."""
 
@@ -43,10 +45,16 @@ class ManualViews:
         async with self._thread_turn:
             hits = await asyncio.to_thread(search, query) if query else ()
             page = None if query else await asyncio.to_thread(render_page, topic)
+        smb_servers = await self._smb_servers() if topic == "connecting" and request.state.who.user else None
         return self._replies.page(
             request, "manual.html", topic=topic, page=page, query=query, hits=hits, query_chars_max=QUERY_CHARS_MAX,
-            host=_host_for_devices(request),
+            host=_host_for_devices(request), smb_servers=smb_servers,
         )  # fmt: skip
+
+    async def _smb_servers(self) -> list[NodeInfo]:
+        """Return the online nodes that serve SMB to the pool's users, in the same order on every machine."""
+        keys = await self._node.pool_settings(KEYS_OWNER)
+        return sorted((each for each in self._node.nodes() if each.id.hex() in keys), key=lambda each: each.name)
 
 
 def _host_for_devices(request: Request) -> str:
