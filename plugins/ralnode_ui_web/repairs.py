@@ -21,6 +21,8 @@ from ralnode_ui_web.text_format import counted, listed, sentence
 _SHOWN_MAX: Final = 20
 _ROOM_PART: Final = 0.1
 """A warning appears when the remaining space is less than this fraction of the stored data."""
+_CAPACITY_FACTOR: Final = 1.05
+"""An advised capacity has this margin, because a node's space offer leaves out its index and ignores a small rise."""
 _RECENT_MS: Final = 3_600_000
 
 
@@ -120,7 +122,9 @@ def _room(status: ClusterStatus) -> Iterator[Repair]:
     fit = [node for node in roomy if node.copy_bytes + short_bytes <= kept_bytes]
     if fit:
         node = max(fit, key=_spare_bytes)
-        text = f"The disk of {node.name} has room: raise its capacity to at least {format_size(node.capacity_bytes + short_bytes)}."
+        wanted_bytes = round((node.capacity_bytes + short_bytes) * _CAPACITY_FACTOR)
+        advised_bytes = min(wanted_bytes, node.capacity_bytes + _spare_bytes(node))
+        text = f"The disk of {node.name} has room: raise its capacity to at least {format_size(advised_bytes)}."
         yield _capacity_repair(Health.NO_ROOM, node, title, text)
     else:
         yield Repair(Health.NO_ROOM, "warning", title, "Add a machine, free up disk space, or remove files.")

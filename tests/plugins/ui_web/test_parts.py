@@ -316,7 +316,9 @@ def test_copies_without_room_are_reported_with_the_disk_that_would_cure_it() -> 
     now = replace(well, entries=entries, nodes=nodes, health=Health.NO_ROOM, deficit_bytes=100 * GB, events=())
     (repair,) = repairs(now)
     assert repair.title == "No room for 100 GB of copies"
-    assert repair.text == "The disk of cellar has room: raise its capacity to at least 300 GB."
+    assert repair.text == "The disk of cellar has room: raise its capacity to at least 315 GB."
+    (repair,) = repairs(replace(now, nodes=(nodes[0], replace(nodes[1], disk_free_bytes=105 * GB))))
+    assert repair.text.endswith("at least 305 GB."), "the margin never exceeds the disk"
     (repair,) = repairs(replace(now, nodes=(nodes[0], replace(nodes[1], disk_free_bytes=GB))))
     assert repair.text == "Add a machine, free up disk space, or remove files."
     (repair,) = repairs(replace(now, is_planner_at_fault=True))
