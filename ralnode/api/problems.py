@@ -121,7 +121,9 @@ class ProblemKind:
 
     def register(self) -> None:
         """Make the words known in this process, as loading the plugin does. The words of built-in kinds cannot change."""
-        _PLUGIN_TEXTS[self.kind] = (self.singular, self.plural, self.advice)
+        words = (self.singular, self.plural, self.advice)
+        singular, plural, advice = (str(each).encode(errors="replace").decode() for each in words)
+        _PLUGIN_TEXTS[self.kind] = (singular, plural, advice)
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,7 +159,7 @@ class Problem:
         """Attach the words of its plugin, for readers of the status that have not loaded the plugin."""
         if self.kind in _TEXTS or self.kind not in _PLUGIN_TEXTS:
             return self
-        return replace(self, words=ProblemKind(self.kind, *map(str, _PLUGIN_TEXTS[self.kind])))
+        return replace(self, words=ProblemKind(self.kind, *_PLUGIN_TEXTS[self.kind]))
 
     def _texts(self) -> tuple[str, str, str]:
         if self.words:

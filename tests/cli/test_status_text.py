@@ -197,3 +197,8 @@ def test_each_problem_and_its_cause_are_shown_once() -> None:
     text = console.export_text()
     assert [(text.count(each.summary), text.count(each.text)) for each in problems] == [(1, 1)] * 3
     assert "cellar: upgrade it\n" in text
+
+
+def test_a_plugins_words_can_be_sent_even_if_they_quote_an_undecodable_file_name():
+    ProblemKind("odd tape", "tape is odd", "tapes are odd", "look in /mnt/\udcff").register()
+    assert Problem("odd tape").with_words().advice.encode() == b"look in /mnt/?"
