@@ -75,7 +75,7 @@ def test_a_plugin_that_cannot_be_imported_is_reported_once_and_other_plugins_sti
 
 def test_a_problem_of_a_plugin_is_shown_with_its_own_words_and_advice(diagnose, monkeypatch):
     node = SimpleNamespace(name="attic", is_me=True, liveness=None, planner="", problems=[Problem("reel full", 2)])
-    monkeypatch.setattr(command, "_running", lambda _: (SimpleNamespace(nodes=[node], health=None), None))
+    monkeypatch.setattr(command, "_running", lambda _: (SimpleNamespace(nodes=[node], stored_health=None), None))
     monkeypatch.setattr(command, "CHECK_MODULES", (problems,))
     provider = """[]
 from ralnode.api import Provider
