@@ -199,7 +199,7 @@ def unfreed(world: World, nodes: Sequence[SimulatedNode]) -> str:
     for node in nodes:
         contents = [world.contents.of(source.root) for source in node.engine.content_set.all()]
         can_tell = contents and all(stored.issuperset(content.interior) for content in contents)
-        if can_tell and (unused := set(node.disk.copies()) - _blocks_in_use(world, node)):
+        if can_tell and (unused := set(node.disk.copies()) - _blocks_in_use(world, node) - node.refused_blocks):
             return f"{node.name} still keeps {len(unused)} blocks of no file"
     return ""
 

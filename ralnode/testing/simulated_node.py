@@ -105,6 +105,8 @@ class SimulatedNode:
         self.boots = 0
         self.life = 0
         """The number of times that the disk was lost. After a loss, record numbers may be used again."""
+        self.refused_blocks: set[BlockKey] = set()
+        """The blocks of refused adds. On a real node the write path frees them, which is not simulated."""
         self.skew_ms = 0
         self.lie = Lie.NONE
         self.false_claims: set[Root] = set()
@@ -395,6 +397,8 @@ class SimulatedNode:
         if is_added:
             world.published[source.root] = source
             world.unsure.discard(source.root)
+        else:
+            self.refused_blocks.update(content.interior, content.leaves)
         return is_added
 
     def write(self, work: Callable[[WriteBatch], object], added: Sequence[Source] = ()) -> bool:
