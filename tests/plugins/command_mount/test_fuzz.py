@@ -206,7 +206,11 @@ def test_no_wild_request_hits_a_bug_in_the_node_or_stores_what_a_mount_cannot_sh
 
         send()
         for folder in ("", "folder"):
-            entries, _ = raw.ask(messages.List(folder))[1]
+            code, value = raw.ask(messages.List(folder))
+            if folder and code == errno.ESTALE:  # a wild request may have removed it
+                continue
+            assert not code, (folder, value)
+            entries, _ = value
             for each in entries:
                 assert Presentation(0, 0).attr(inodes.add(inodes.top, Entry.from_wire(each)))
     assert node.is_running and "Traceback" not in node.read_log(), node.read_log()
