@@ -62,6 +62,7 @@ from ralnode.core.config.schema import NodeOptions
 from ralnode.core.plugins.construction import Named
 from ralnode.core.plugins.finder import Refused
 from ralnode.core.plugins.host import PluginSet
+from ralnode.core.plugins.planners import InstalledPlanners
 from ralnode.core.plugins.roles import ROLES
 from ralnode.core.plugins.selection import Chosen
 from ralnode.dag import cid
@@ -386,6 +387,7 @@ class ControlNode:
         self.plugins = PluginSet()
         self.plugins.refused.append(Refused("bad", "/x/ralnode_bad.py", "it is broken"))
         self.chosen = Chosen(dict.fromkeys(ROLES, ()))
+        self.planners = InstalledPlanners(self.plugins, self.config, AsyncMock())
         self.hinted: list[Address] = []
         self.rotation = FakeRotation()
         self.stops: list[float | None] = []
@@ -475,6 +477,9 @@ class ControlNode:
 
     async def share(self, readers: Readers) -> None:
         self.handle(ev.ReadersChosen(readers))
+
+    def check_feature(self, _feature: str, _purpose: str) -> None:
+        """Accept every feature, since these nodes all run one release."""
 
     async def require_feature(self, feature: str, _purpose: str) -> None:
         self.handle(ev.FeatureActivated(feature))

@@ -12,9 +12,11 @@ from urllib.parse import urlencode
 import pytest
 from unix_http import UnixConnection
 
+from ralnode.api import Provider
 from ralnode.cli.client import NodeClient
 from ralnode.control.commands.registry import all_commands
-from ralnode.core.plugins.host import PluginSet
+from ralnode.core.plugins.host import Offer, PluginSet
+from ralnode.core.plugins.selection import Chosen
 
 TEXTS = (
     "",
@@ -61,7 +63,9 @@ async def check(client: NodeClient, method: str, target: str, body: Any = None) 
     assert status != 500 and "a bug in ralnode" not in text, (target[:200], data[:200], text[:300])
 
 
-async def test_no_parameter_of_a_command_makes_a_fault(client: NodeClient, caplog: pytest.LogCaptureFixture) -> None:
+async def test_no_parameter_of_a_command_makes_a_fault(node, client, caplog):
+    planner = Offer("planner", Provider("everything", lambda _context: node.planner), "test", "test")
+    node.chosen = Chosen({**node.chosen.by_role, "planner": (planner,)})
     caplog.set_level(logging.ERROR)
     for name, command in sorted(all_commands(PluginSet()).items()):
         hints = get_type_hints(command.params)
