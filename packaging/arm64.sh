@@ -29,6 +29,8 @@ prepare_arm64() {
 
 select_arm64_python() { # sets $arm64_python, its $python_version and $arm64_library, and a $native_python of that version
     if wants_pinned_python && [ -e build/python/.made-from ] && install_pinned_python aarch64 build/arm64/python; then
+        install_packages gcc-aarch64-linux-gnu # for arguments.c
+        has aarch64-linux-gnu-gcc || cannot_emulate "it needs the package gcc-aarch64-linux-gnu"
         native_python=build/python/bin/python arm64_python=$(pwd -P)/build/arm64/python/bin/python
         python_version=$($native_python -c 'import sysconfig; print(sysconfig.get_python_version())')
         arm64_library=build/arm64/python/lib/python$python_version

@@ -5,6 +5,7 @@ import sys
 from pathlib import Path
 
 from PyInstaller import isolated
+from PyInstaller.depend import bindepend
 from PyInstaller.utils.hooks import collect_data_files, collect_entry_point, copy_metadata
 
 ROOT = os.path.dirname(SPECPATH)
@@ -146,6 +147,9 @@ analysis.pure = relocated(analysis.pure, PREFIX, WORK / "relocated")
 
 archive = PYZ(analysis.pure)
 archive.dependencies = relocated(archive.dependencies, PREFIX, WORK / "relocated")  # zlib and _struct, for the loader
+if sys.version_info >= (3, 14):  # the loader opens this library in place of libpython; arguments.c says why
+    analysis.binaries.append(("libarguments.so", str(WORK / "libarguments.so"), "BINARY"))
+    bindepend.get_python_library_path = lambda: str(WORK / "libarguments.so")
 HOW = {"name": "ralnode", "strip": True, "upx": False}  # upx would break under MemoryDenyWriteExecute=
 if WANT != "onefile":
     executable = EXE(archive, analysis.scripts, [], exclude_binaries=True, **HOW)

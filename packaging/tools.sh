@@ -80,8 +80,8 @@ install_packages() { # "PACKAGE...": those of Debian that are absent
     [ -z "$absent" ] || attempt "Debian's$absent" "root and apt-get" from_debian $absent
 }
 
-from_debian() { # PACKAGE...
-    apt-get update -qq &&
+from_debian() { # PACKAGE...: steps of a check may call this at once, and `apt-get update` does not wait for another
+    flock "$tools" apt-get update -qq &&
         DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends --no-remove -o DPkg::Lock::Timeout=300 "$@"
 }
 
