@@ -68,7 +68,7 @@ def test_openssl_time_zones_and_terminals_use_the_hosts_files(found):
 
 def test_child_programs_inherit_no_redirected_paths(found, frozen):
     names = {line.partition("=")[0] for line in found["child"].splitlines()}
-    added = {name for name in names - frozen.environment().keys() if not name.startswith("_PYI_")}
+    added = names - frozen.environment().keys()
     assert added <= {"SSL_CERT_FILE", "OPENBLAS_NUM_THREADS", "NUMPY_MADVISE_HUGEPAGE"}
 
 
