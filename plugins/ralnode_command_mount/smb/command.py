@@ -229,7 +229,7 @@ def run_helper(
         helper.run(PLACES)
 
 
-@app.command("mend", hidden=True)
+@app.command("mend")
 def mend(ctx: typer.Context) -> None:
     """Bring the shares' units and options up to date. An upgrade runs this, and then restarts them.
 
