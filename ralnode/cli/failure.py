@@ -30,7 +30,8 @@ def report(error: Exception, line: CommandLine) -> int:
         text = json.dumps({"error": message, "exit_code": code, "class": kind}, ensure_ascii=False)
     else:
         text = f"ralnode: {clean(' '.join(filter(None, map(str.strip, message.splitlines()))))}"
-    sys.stdout.flush()
+    if sys.stdout:
+        sys.stdout.flush()
     typer.echo(text, err=True)
     return code
 

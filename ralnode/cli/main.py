@@ -46,6 +46,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     os.environ.setdefault(*SMALL_PAGES)
     line = split_line(sys.argv[1:] if arguments is None else arguments)
     try:
+        if not sys.stdout:
+            message = "standard output is closed. To discard the output, redirect it to /dev/null"
+            raise load("ralnode.api.errors", "LocalError")(message)
         command, words = typer.main.get_command(build(line)), [*line.options, *line.rest]
         refuse_repeated(command, words)
         result = command(args=words, prog_name="ralnode", standalone_mode=False)

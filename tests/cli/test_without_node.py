@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import socket
 import subprocess
 import sys
@@ -304,3 +305,10 @@ def test_doctor_names_settings_as_the_manual_does(cli: Cli) -> None:
     report = cli("doctor", "--json").json
     assert {row["key"]: row["value"] for row in report["config"]}["node.capacity_bytes"] == "5000000000"
     assert "membership" in {each["about"] for each in report["findings"]}
+
+
+def test_a_closed_standard_output_is_refused_in_one_line(cli):
+    process = cli.start("version", preexec_fn=lambda: os.close(1))
+    said = process.communicate()[1]
+    assert said == "ralnode: standard output is closed. To discard the output, redirect it to /dev/null\n"
+    assert process.returncode == 74
