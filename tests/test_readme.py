@@ -1,4 +1,4 @@
-"""What the README and the guide for plugins show is run."""
+"""What the README and the guide show is run."""
 
 import json
 import re
@@ -17,8 +17,8 @@ README = (ROOT / "README.md").read_text()
 
 
 def planner_code() -> str:
-    text = (ROOT / "ralnode/docs/plugins.md").read_text()
-    section = text[text.index("## A planner in 20 lines") :]
+    text = (ROOT / "ralnode/docs/guide/planner.md").read_text()
+    section = text[text.index("## Write your own") :]
     found = re.search(r"```python\n(.*?)```", section, re.DOTALL)
     assert found
     return found[1]

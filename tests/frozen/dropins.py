@@ -10,9 +10,9 @@ ROOT = Path(__file__).parents[2]
 
 
 def mirror_planner() -> str:
-    """The planner `mirror` that the guide for plugins shows."""
-    text = (ROOT / "ralnode/docs/plugins.md").read_text()
-    found = re.search(r"```python\n(.*?)```", text[text.index("## A planner in 20 lines") :], re.DOTALL)
+    """The planner `mirror` that the guide shows."""
+    text = (ROOT / "ralnode/docs/guide/planner.md").read_text()
+    found = re.search(r"```python\n(.*?)```", text[text.index("## Write your own") :], re.DOTALL)
     assert found
     return found[1]
 

@@ -1,6 +1,5 @@
 """No block of the guide escapes the transcript runner, and the runner notices output that has changed."""
 
-import re
 
 import pytest
 from guide_lab import MACHINES, Lab
@@ -16,11 +15,6 @@ def test_the_contents_list_every_chapter_and_have_no_steps():
 def test_every_block_is_excused_or_runs_on_a_machine_of_the_lab(chapter):
     machines = {step.machine for step in read_steps(chapter.read_text())}
     assert machines and machines <= set(MACHINES)
-
-
-def test_the_guide_and_the_reference_show_the_same_planner():
-    planner = re.search(r"```python\n.*?```", (GUIDE / "planner.md").read_text(), re.DOTALL)[0]
-    assert planner in (GUIDE.parent / "plugins.md").read_text()
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 else:
     Cli = CliNode = Any
 
-GUIDE = Path(__file__).parents[3] / "ralnode/docs/plugins.md"
+GUIDE = Path(__file__).parents[3] / "ralnode/docs/guide/planner.md"
 LAB = ["--nodes", "4TB,attic=2TB@roof,1TB*2", "--files", "film=1TB,300GB*2", "--blocks", "1500"]
 
 
