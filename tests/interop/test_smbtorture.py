@@ -33,8 +33,12 @@ MANUAL = (Path(ralnode.__file__).parent / "docs/smb-files.md").read_text()
 
 @pytest.fixture(scope="module", params=SUITES)
 def lab(request):
-    """The local files get the execute bit, without which most tests fail there and would prove nothing."""
-    with smb_lab(samba_tree(request.param), more="fruit:copyfile = yes", local_options={"map archive": "yes"}) as made:
+    """The local files get the execute bit, without which most tests fail there and would prove nothing.
+
+    With inotify, a busy Samba reports some of its own changes twice, also in a local folder, and tests count them.
+    """
+    more = "fruit:copyfile = yes\nkernel change notify = no"
+    with smb_lab(samba_tree(request.param), more=more, local_options={"map archive": "yes"}) as made:
         made.mount.node.ask("large_attributes")
         yield made
 
