@@ -1,7 +1,7 @@
 """The clean-shutdown mark, which lets a store with a large index serve reads before that index has been checked. The
 checks themselves are here too.
 
-A clean close writes the inode, size and times of `index.db` into `index.db-clean_shutdown_mark`. If they are unchanged at the next
+A clean close writes the inode, size and times of `index.db` into `index.db-seal`. If they are unchanged at the next
 start, no crash and no other program has touched the index, and only decay of the disk could have damaged it. `Audit`
 then checks for that in the background. Until the audit passes, the store serves reads, but neither claims to hold a
 block nor changes one. lifecycle.py writes and reads the mark.
@@ -115,7 +115,7 @@ def is_consistent(index: sqlite3.Connection) -> bool:
     million blocks.
 
     They disagree if the file and its WAL date from different times, if the file was copied while being written, or if a
-    bit of a place has flipped.
+    bit of a place or of a value's type has flipped.
     """
     checksum = "coalesce(sum((file * 1000003 + offset) % 2147483647), 0)"
     by_place = f"SELECT count(*), {checksum} FROM blocks INDEXED BY blocks_by_place"  # noqa: S608
@@ -126,7 +126,8 @@ def is_consistent(index: sqlite3.Connection) -> bool:
             return False
         sums[file] = index.execute(f"{by_place} WHERE file = ?", (file,)).fetchone()  # twice as fast as GROUP BY
     # Without a column that only the table has, SQLite reads the index again, even if told NOT INDEXED.
-    by_key = index.execute(f"SELECT count(length), {checksum} FROM blocks").fetchone()  # noqa: S608
+    has_numbers = "typeof(length) = 'integer' AND typeof(until) = 'integer'"
+    by_key = index.execute(f"SELECT count(*), {checksum} FROM blocks WHERE {has_numbers}").fetchone()  # noqa: S608
     counted = dict(index.execute("SELECT id, live_count FROM segments WHERE live_count != 0").fetchall())
     are_equal = by_key == tuple(map(sum, zip(*sums.values(), strict=True)))
     return are_equal and counted == {file: count for file, (count, _) in sums.items() if file}

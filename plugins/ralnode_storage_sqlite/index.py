@@ -21,6 +21,8 @@ from ralnode.api import BlockKey, Keys, StorageError
 from ralnode.api.database import remedy_for
 from ralnode.api.disk_errors import describe, is_damage
 from ralnode.api.limits import BLOCK_BYTES_MAX
+from ralnode.dag import cid
+from ralnode.dag.errors import DagError
 from ralnode_storage_sqlite import schema
 from ralnode_storage_sqlite.disk import Stamp
 from ralnode_storage_sqlite.faults import DiskHealth, UnreadableError
@@ -238,8 +240,12 @@ class Index:
             raise self._damaged("has a key of the wrong length", is_proven=True) from None
 
     async def keys_from(self, key: BlockKey, limit: int) -> list[BlockKey]:
+        """Return the next keys. Raises IndexDamagedError if one is malformed, or out of order, which makes paging endless."""
         rows = await self._rows(self._scans, "SELECT key FROM blocks WHERE key >= ? ORDER BY key LIMIT ?", (key, limit))
-        return [row[0] for row in rows]
+        keys = [row[0] for row in rows]
+        if not all(map(_is_key, keys)) or [key, *keys] != sorted([key, *keys]):
+            raise self._damaged("has a damaged key", is_proven=True)
+        return keys
 
     async def after(self, place: Place, limit: int) -> list[tuple[BlockKey, Place]]:
         """Return the next blocks in the order of (file, offset). Raises IndexDamagedError if one is elsewhere by its key."""
@@ -330,6 +336,14 @@ class Index:
         if end := prefix_end(prefix):
             sql, parameters = f"{sql} AND name < ?", [prefix, end]
         return dict(await self._rows(self._lookups, sql, parameters))
+
+
+def _is_key(value: Any) -> bool:
+    try:
+        cid.short_key(value)
+    except (DagError, TypeError, AttributeError):  # SQLite may return a value of any type
+        return False
+    return True
 
 
 def pieces(items: Sequence[Any], size: int) -> Iterable[Sequence[Any]]:

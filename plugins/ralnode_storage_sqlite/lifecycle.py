@@ -38,6 +38,7 @@ from ralnode_storage_sqlite.segments import SegmentWriter
 from ralnode_storage_sqlite.small_reader import SmallReader
 from ralnode_storage_sqlite.space_account import SpaceAccount
 from ralnode_storage_sqlite.store_dir import StoreDir
+from ralnode_storage_sqlite.suspicion import save_suspicion, take_suspicion
 from ralnode_storage_sqlite.table import SegmentTable
 from ralnode_storage_sqlite.threads import Threads
 from ralnode_storage_sqlite.verified import VerifiedPlaces
@@ -103,7 +104,9 @@ class OpenStore:
             await self.writer.stop()
             await self.parts.index.close()
             faults = self.parts.account.faults
-            if not (faults.read_only_reason or self.parts.index.has_failed):
+            if faults.is_index_suspect:
+                await self.parts.threads.write(save_suspicion, self.parts.store_dir, faults)
+            elif not (faults.read_only_reason or self.parts.index.has_failed):
                 await self.parts.threads.write(mark_clean_shutdown, self.parts.store_dir)
         except sqlite3.Error as error:  # the last checkpoint: the next start does it
             self.parts.log.warning("the index could not be closed well: %s", error)
@@ -132,7 +135,7 @@ async def open_store(
     threads = Threads(options.read_threads, log, timeout_seconds)
     index = Index(store_dir.index, threads, account.faults)
     try:
-        check = _check_for(account.faults, was_clean=await threads.write(take_shutdown_mark, store_dir))
+        check = await threads.write(_choose_check, store_dir, account.faults)
         recovered = await threads.write(recover, store_dir, disk, log, announce, check)
         await index.open()
         rows = await index.segments()
@@ -152,6 +155,9 @@ async def open_store(
     except BaseException as error:
         with contextlib.suppress(sqlite3.Error):
             await index.close()
+        account.faults.is_index_suspect |= is_damage(error)
+        if account.faults.is_index_suspect:
+            await threads.write(save_suspicion, store_dir, account.faults)
         threads.stop()
         if isinstance(error, sqlite3.Error | OSError):
             raise _open_error(error, store_dir) from error
@@ -170,11 +176,10 @@ def _open_error(error: sqlite3.Error | OSError, store_dir: StoreDir) -> StorageE
     return StorageError(f"cannot open storage {path}: {reason}. No block was deleted. {remedy}.")
 
 
-def _check_for(faults: DiskHealth, *, was_clean: bool) -> Check:
-    """Choose how thoroughly to check the index. `was_clean` means that the last shutdown was marked as clean."""
-    if faults.is_index_suspect:
-        return Check.KNOWN_CORRUPT if faults.is_index_inconsistent else Check.THOROUGH
-    return Check.LATER if was_clean else Check.QUICK
+def _choose_check(store_dir: StoreDir, faults: DiskHealth) -> Check:
+    """Choose how thoroughly to check the index, and remove the marks of the last shutdown. This blocks."""
+    was_clean = take_shutdown_mark(store_dir)
+    return take_suspicion(store_dir, faults) or (Check.LATER if was_clean else Check.QUICK)
 
 
 async def _fill(

@@ -168,6 +168,7 @@ class Rebuild:
             index.replace(old)
         for suffix in ("-wal", "-shm"):
             self._disk.unlink(index.with_name(index.name + suffix))
+        self._disk.unlink(self._dir.suspicion_mark)
         self._disk.sync_folder(self._dir.data_dir)
         self._new.replace(index)
         self._disk.sync_folder(self._dir.data_dir)

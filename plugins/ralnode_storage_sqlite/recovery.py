@@ -121,6 +121,7 @@ def _rebuild_cause(store_dir: StoreDir, disk: Disk, announce: Announce, check: C
     try:
         with closing(schema.connect(store_dir.index)) as index:
             schema.prepare(index, store_dir.index, announce)
+            schema.check_layout(index)
             if sizes and schema.has_first_generation(index) and store_dir.generation() is None:
                 store_dir.write_generation(schema.generation(index))  # or an upgrade would hash every block again
             if not sizes:

@@ -10,7 +10,8 @@ from __future__ import annotations
 import os
 import secrets
 import sqlite3
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -128,12 +129,45 @@ def set_owner(connection: sqlite3.Connection, text: str) -> None:
         _set_meta(connection, owner=text)
 
 
+class GarbledError(sqlite3.DatabaseError):
+    """Corruption of the index that SQLite does not report as such. `is_damage` recognises it by its code."""
+
+    sqlite_errorcode = sqlite3.SQLITE_CORRUPT
+
+
+@contextmanager
+def _reading_schema() -> Iterator[None]:
+    """Raise GarbledError where Python cannot decode SQLite's complaint, because that quotes a damaged schema."""
+    try:
+        yield
+    except UnicodeDecodeError as error:
+        raise GarbledError("its schema is malformed") from error
+
+
+def _columns(connection: sqlite3.Connection) -> set[tuple[str, str]]:
+    """Return the table and the name of every column."""
+    with _reading_schema():
+        return set(connection.execute("SELECT t.name, c.name FROM sqlite_schema t, pragma_table_info(t.name) c"))
+
+
+def check_layout(connection: sqlite3.Connection) -> None:
+    """Raise GarbledError if a prepared index lacks a column or a row of `meta` that a new index has."""
+    meta_rows = "SELECT name, typeof(value) FROM meta"
+    with closing(sqlite3.connect(":memory:")) as new:
+        _create(new)
+        if _columns(new) - _columns(connection) or set(new.execute(meta_rows)) - set(connection.execute(meta_rows)):
+            raise GarbledError("a column or a counter is missing")
+
+
 def version(connection: sqlite3.Connection) -> int:
-    """Return the schema version, or 0 for a file without tables."""
-    if not connection.execute("SELECT 1 FROM sqlite_schema WHERE name = 'meta'").fetchall():
+    """Return the schema version, or 0 for a file without tables. Raise GarbledError if it has tables but no version."""
+    if not (columns := _columns(connection)):
         return 0
-    rows = connection.execute("SELECT value FROM meta WHERE name = 'schema'").fetchall()
-    return int(rows[0][0]) if rows else 0
+    if {("meta", "name"), ("meta", "value")} <= columns:
+        for (number,) in connection.execute("SELECT value FROM meta WHERE name = 'schema'").fetchall():
+            if str(number).isdecimal() and int(number):
+                return int(number)
+    raise GarbledError("it has no schema version")
 
 
 SCHEMA: Final = Schema(
@@ -172,7 +206,8 @@ def connect(path: Path, *, read_only: bool = False) -> sqlite3.Connection:
         if read_only:
             connection.execute("PRAGMA query_only = ON")
         else:
-            connection.execute("PRAGMA journal_mode = WAL")
+            with _reading_schema():
+                connection.execute("PRAGMA journal_mode = WAL")
             connection.execute("PRAGMA synchronous = FULL")
             connection.execute("PRAGMA secure_delete = ON")  # builds of SQLite differ in their default
             connection.execute("PRAGMA cache_size = -6144")  # KiB; a larger transaction writes its pages repeatedly

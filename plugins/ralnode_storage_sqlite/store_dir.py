@@ -39,6 +39,8 @@ class StoreDir:
         self.wal = data_dir / "index.db-wal"
         self.clean_shutdown_mark = data_dir / "index.db-seal"
         """The clean-shutdown mark (clean_shutdown.py)."""
+        self.suspicion_mark = data_dir / "index.db-suspect"
+        """The mark that asks the next start to check the index thoroughly (suspicion.py)."""
         self.old_index = data_dir / "index.old"
         """The previous index. It exists only while a rebuilt index takes its place, or after a crash at that moment."""
         self.marker = self.segments / MARKER

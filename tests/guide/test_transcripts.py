@@ -1,6 +1,5 @@
 """No block of the guide escapes the transcript runner, and the runner notices output that has changed."""
 
-
 import pytest
 from guide_lab import MACHINES, Lab
 from transcripts import GUIDE, chapters, matches, read_steps
