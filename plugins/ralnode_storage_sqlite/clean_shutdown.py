@@ -115,7 +115,7 @@ def is_consistent(index: sqlite3.Connection) -> bool:
     million blocks.
 
     They disagree if the file and its WAL date from different times, if the file was copied while being written, or if a
-    bit of a place or of a value's type has flipped.
+    flipped bit has changed a place or a value's type.
     """
     checksum = "coalesce(sum((file * 1000003 + offset) % 2147483647), 0)"
     by_place = f"SELECT count(*), {checksum} FROM blocks INDEXED BY blocks_by_place"  # noqa: S608
@@ -125,9 +125,9 @@ def is_consistent(index: sqlite3.Connection) -> bool:
         if type(file) is not int or file in sums:
             return False
         sums[file] = index.execute(f"{by_place} WHERE file = ?", (file,)).fetchone()  # twice as fast as GROUP BY
-    # Without a column that only the table has, SQLite reads the index again, even if told NOT INDEXED.
-    has_numbers = "typeof(length) = 'integer' AND typeof(until) = 'integer'"
-    by_key = index.execute(f"SELECT count(*), {checksum} FROM blocks WHERE {has_numbers}").fetchone()  # noqa: S608
+    # Only the table has these columns. Without them, SQLite would read the index again, even if told NOT INDEXED.
+    types_condition = "typeof(length) = 'integer' AND typeof(until) = 'integer'"
+    by_key = index.execute(f"SELECT count(*), {checksum} FROM blocks WHERE {types_condition}").fetchone()  # noqa: S608
     counted = dict(index.execute("SELECT id, live_count FROM segments WHERE live_count != 0").fetchall())
     are_equal = by_key == tuple(map(sum, zip(*sums.values(), strict=True)))
     return are_equal and counted == {file: count for file, (count, _) in sums.items() if file}

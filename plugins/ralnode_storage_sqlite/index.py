@@ -12,6 +12,7 @@ import sqlite3
 import threading
 from collections.abc import Awaitable, Iterable, Sequence
 from functools import lru_cache, partial
+from itertools import pairwise
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias, cast
 
@@ -240,10 +241,11 @@ class Index:
             raise self._damaged("has a key of the wrong length", is_proven=True) from None
 
     async def keys_from(self, key: BlockKey, limit: int) -> list[BlockKey]:
-        """Return the next keys. Raises IndexDamagedError if one is malformed, or out of order, which makes paging endless."""
+        """Return the next keys. Raises IndexDamagedError if one is malformed or out of order."""
         rows = await self._rows(self._scans, "SELECT key FROM blocks WHERE key >= ? ORDER BY key LIMIT ?", (key, limit))
         keys = [row[0] for row in rows]
-        if not all(map(_is_key, keys)) or [key, *keys] != sorted([key, *keys]):
+        # With keys out of order, a caller that asks for page after page would never finish.
+        if not all(map(is_key, keys)) or any(later < earlier for earlier, later in pairwise([key, *keys])):
             raise self._damaged("has a damaged key", is_proven=True)
         return keys
 
@@ -338,7 +340,8 @@ class Index:
         return dict(await self._rows(self._lookups, sql, parameters))
 
 
-def _is_key(value: Any) -> bool:
+def is_key(value: Any) -> bool:
+    """Tell whether a value from the index is a well-formed block key."""
     try:
         cid.short_key(value)
     except (DagError, TypeError, AttributeError):  # SQLite may return a value of any type

@@ -22,7 +22,6 @@ from ralnode_storage_sqlite import space_account as room
 from ralnode_storage_sqlite.clean_shutdown import Audit, mark_clean_shutdown, take_shutdown_mark
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.evictor import Evictor
-from ralnode_storage_sqlite.faults import DiskHealth
 from ralnode_storage_sqlite.index import Index
 from ralnode_storage_sqlite.linked_files import LinkManager
 from ralnode_storage_sqlite.losses import Losses, OnBlocks
@@ -38,7 +37,7 @@ from ralnode_storage_sqlite.segments import SegmentWriter
 from ralnode_storage_sqlite.small_reader import SmallReader
 from ralnode_storage_sqlite.space_account import SpaceAccount
 from ralnode_storage_sqlite.store_dir import StoreDir
-from ralnode_storage_sqlite.suspicion import save_suspicion, take_suspicion
+from ralnode_storage_sqlite.suspicion import check_due, clear_suspicion, save_suspicion
 from ralnode_storage_sqlite.table import SegmentTable
 from ralnode_storage_sqlite.threads import Threads
 from ralnode_storage_sqlite.verified import VerifiedPlaces
@@ -100,13 +99,13 @@ class OpenStore:
             task.cancel()
         await asyncio.gather(*self.tasks, return_exceptions=True)
         self.parts.audit.end()
+        faults = self.parts.account.faults
         try:
-            await self.writer.stop()
-            await self.parts.index.close()
-            faults = self.parts.account.faults
             if faults.is_index_suspect:
                 await self.parts.threads.write(save_suspicion, self.parts.store_dir, faults)
-            elif not (faults.read_only_reason or self.parts.index.has_failed):
+            await self.writer.stop()
+            await self.parts.index.close()
+            if not (faults.read_only_reason or self.parts.index.has_failed):
                 await self.parts.threads.write(mark_clean_shutdown, self.parts.store_dir)
         except sqlite3.Error as error:  # the last checkpoint: the next start does it
             self.parts.log.warning("the index could not be closed well: %s", error)
@@ -135,8 +134,11 @@ async def open_store(
     threads = Threads(options.read_threads, log, timeout_seconds)
     index = Index(store_dir.index, threads, account.faults)
     try:
-        check = await threads.write(_choose_check, store_dir, account.faults)
+        usual_check = Check.LATER if await threads.write(take_shutdown_mark, store_dir) else Check.QUICK
+        check = await threads.write(check_due, store_dir, account.faults) or usual_check
         recovered = await threads.write(recover, store_dir, disk, log, announce, check)
+        if check is not usual_check:
+            await threads.write(clear_suspicion, store_dir)
         await index.open()
         rows = await index.segments()
         await threads.write(disk.preallocate, store_dir.wal, room.wal_bytes(account.capacity_bytes))
@@ -155,8 +157,7 @@ async def open_store(
     except BaseException as error:
         with contextlib.suppress(sqlite3.Error):
             await index.close()
-        account.faults.is_index_suspect |= is_damage(error)
-        if account.faults.is_index_suspect:
+        if is_damage(error):
             await threads.write(save_suspicion, store_dir, account.faults)
         threads.stop()
         if isinstance(error, sqlite3.Error | OSError):
@@ -174,12 +175,6 @@ def _open_error(error: sqlite3.Error | OSError, store_dir: StoreDir) -> StorageE
     else:
         path, reason, remedy = store_dir.index, str(error), remedy_for(error)
     return StorageError(f"cannot open storage {path}: {reason}. No block was deleted. {remedy}.")
-
-
-def _choose_check(store_dir: StoreDir, faults: DiskHealth) -> Check:
-    """Choose how thoroughly to check the index, and remove the marks of the last shutdown. This blocks."""
-    was_clean = take_shutdown_mark(store_dir)
-    return take_suspicion(store_dir, faults) or (Check.LATER if was_clean else Check.QUICK)
 
 
 async def _fill(

@@ -20,7 +20,7 @@ from ralnode.api.disk_errors import ErrorClass, classify, is_damage
 from ralnode.api.migrations import check_version
 from ralnode_storage_sqlite import schema
 from ralnode_storage_sqlite.disk import Disk, Stamp
-from ralnode_storage_sqlite.index import LinkedFile
+from ralnode_storage_sqlite.index import LinkedFile, is_key
 from ralnode_storage_sqlite.probe import has_changed
 from ralnode_storage_sqlite.segment_scan import UNREADABLE, Progress, SegmentScan, count_links, prune_quarantine
 from ralnode_storage_sqlite.segments import segment_ids, segment_path
@@ -94,9 +94,11 @@ class Rebuild:
             return
         try:
             with contextlib.closing(schema.connect(path)) as old:
-                if schema.version(old) and schema.owner(old) in ("", self._dir.owner):
+                if not schema.columns(old):
+                    return
+                if schema.owner(old) in ("", self._dir.owner):
                     self._keep(new, old)
-                elif schema.version(old):
+                else:
                     self._is_old_broken = True
                     self._log.warning("the old index is that of another node: nothing of it is taken over")
         except sqlite3.Error as error:
@@ -113,7 +115,7 @@ class Rebuild:
                 new.execute("INSERT INTO linked_files VALUES(?, ?, ?, ?, ?)", row)
                 kept.add(-row[0])
         for row in self._old_rows(old, "SELECT key, file, offset, length FROM blocks WHERE file < 0"):
-            if row[1] in kept:
+            if row[1] in kept and is_key(row[0]) and all(type(number) is int for number in row[1:]):
                 new.execute("INSERT OR IGNORE INTO blocks(key, file, offset, length) VALUES(?, ?, ?, ?)", row)
         for row in self._old_rows(old, "SELECT name, document FROM state"):
             new.execute("INSERT OR REPLACE INTO state(name, document) VALUES(?, ?)", row)

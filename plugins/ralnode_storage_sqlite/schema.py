@@ -120,8 +120,8 @@ def generation(connection: sqlite3.Connection) -> Generation:
 
 def owner(connection: sqlite3.Connection) -> str:
     """Return the peer id of the node whose documents the index holds, or ""."""
-    rows = connection.execute("SELECT value FROM meta WHERE name = 'owner'").fetchall()
-    return str(rows[0][0]) if rows else ""
+    rows = connection.execute("SELECT * FROM meta").fetchall()  # a damaged index may have other names for the columns
+    return next((str(row[-1]) for row in rows if row[0] == "owner"), "")
 
 
 def set_owner(connection: sqlite3.Connection, text: str) -> None:
@@ -137,14 +137,14 @@ class GarbledError(sqlite3.DatabaseError):
 
 @contextmanager
 def _reading_schema() -> Iterator[None]:
-    """Raise GarbledError where Python cannot decode SQLite's complaint, because that quotes a damaged schema."""
+    """Raise GarbledError if SQLite's error message quotes bytes of a damaged schema that Python cannot decode."""
     try:
         yield
     except UnicodeDecodeError as error:
         raise GarbledError("its schema is malformed") from error
 
 
-def _columns(connection: sqlite3.Connection) -> set[tuple[str, str]]:
+def columns(connection: sqlite3.Connection) -> set[tuple[str, str]]:
     """Return the table and the name of every column."""
     with _reading_schema():
         return set(connection.execute("SELECT t.name, c.name FROM sqlite_schema t, pragma_table_info(t.name) c"))
@@ -155,15 +155,15 @@ def check_layout(connection: sqlite3.Connection) -> None:
     meta_rows = "SELECT name, typeof(value) FROM meta"
     with closing(sqlite3.connect(":memory:")) as new:
         _create(new)
-        if _columns(new) - _columns(connection) or set(new.execute(meta_rows)) - set(connection.execute(meta_rows)):
-            raise GarbledError("a column or a counter is missing")
+        if columns(new) - columns(connection) or set(new.execute(meta_rows)) - set(connection.execute(meta_rows)):
+            raise GarbledError("its layout is not the expected one")
 
 
 def version(connection: sqlite3.Connection) -> int:
     """Return the schema version, or 0 for a file without tables. Raise GarbledError if it has tables but no version."""
-    if not (columns := _columns(connection)):
+    if not (found := columns(connection)):
         return 0
-    if {("meta", "name"), ("meta", "value")} <= columns:
+    if {("meta", "name"), ("meta", "value")} <= found:
         for (number,) in connection.execute("SELECT value FROM meta WHERE name = 'schema'").fetchall():
             if str(number).isdecimal() and int(number):
                 return int(number)
