@@ -33,7 +33,7 @@ def environment() -> dict[str, str]:
     """Return the environment for a program of the host, which must not load the executable's bundled libraries."""
     environ = dict(os.environ)
     if getattr(sys, "frozen", False):
-        # If the program starts ralnode, these variables would tell PyInstaller's loader that the library path is set.
+        # A host program may start ralnode again. `_PYI_*` would tell that one's loader that the library path is set.
         environ = {name: value for name, value in environ.items() if not name.startswith("_PYI_")}
         environ.pop("LD_LIBRARY_PATH", None)
         if original := environ.pop("LD_LIBRARY_PATH_ORIG", ""):  # saved by PyInstaller's boot loader

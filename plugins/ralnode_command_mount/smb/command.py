@@ -231,7 +231,9 @@ def run_helper(
 
 @app.command("mend")
 def mend(ctx: typer.Context) -> None:
-    """Bring the shares' units and options up to date. An upgrade runs this, and then restarts them.
+    """Bring the shares' units and options up to date.
+
+    Run this after installing a module of Samba. An upgrade of ralnode runs it by itself.
 
     \b
     Example:
