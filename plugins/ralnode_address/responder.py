@@ -6,6 +6,7 @@ holder publishes a TXT record with a tag that only members can compute. An addre
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager
@@ -47,6 +48,15 @@ def lan_addresses(bound_host: str) -> tuple[str, ...]:
     return tuple(found[:_ADDRESSES_MAX])
 
 
+async def _close(opened: AsyncZeroconf) -> None:
+    """Withdraw the name and close the sockets. A cancellation waits for that, or the sockets would stay open."""
+    closing = asyncio.create_task(opened.async_close())
+    try:
+        await asyncio.shield(closing)
+    finally:
+        await asyncio.wait([closing])
+
+
 class Responder(RecordUpdateListener):
     """The mDNS endpoint for one name on one set of addresses. Use it inside `open`."""
 
@@ -78,11 +88,14 @@ class Responder(RecordUpdateListener):
         """Listen for the duration of the context, and withdraw the name at its end. Raises LocalError."""
         version = IPVersion.V6Only if ":" in self._addresses[0] else IPVersion.V4Only
         try:
-            async with AsyncZeroconf(interfaces=self._addresses, ip_version=version) as opened:
+            opened = AsyncZeroconf(interfaces=self._addresses, ip_version=version)
+            try:
                 self._zeroconf = opened.zeroconf
                 await self._zeroconf.async_wait_for_start()
                 self._zeroconf.async_add_listener(self, None)
                 yield
+            finally:
+                await _close(opened)
         except (OSError, RuntimeError, ZeroconfError) as error:  # RuntimeError: an interface has just gone
             raise LocalError(f"multicast DNS does not work ({str(error) or type(error).__name__})") from error
 
