@@ -120,8 +120,10 @@ def generation(connection: sqlite3.Connection) -> Generation:
 
 def owner(connection: sqlite3.Connection) -> str:
     """Return the peer id of the node whose documents the index holds, or ""."""
-    rows = connection.execute("SELECT * FROM meta").fetchall()  # a damaged index may have other names for the columns
-    return next((str(row[-1]) for row in rows if row[0] == "owner"), "")
+    # The query names the columns itself and decodes no other row, since either may be damaged.
+    sql = "WITH pairs(name, value) AS (SELECT * FROM meta) SELECT value FROM pairs WHERE name = 'owner'"
+    rows = connection.execute(sql).fetchall()
+    return str(rows[0][0]) if rows else ""
 
 
 def set_owner(connection: sqlite3.Connection, text: str) -> None:
