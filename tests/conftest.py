@@ -65,7 +65,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 class FailuresAtOnce:
-    """Names each failure of a parallel run when it happens, since the summary may be half an hour away."""
+    """Shows each failure of a parallel run when it happens, since the summary may be over an hour away."""
 
     def __init__(self, config: pytest.Config) -> None:
         self.config = config
@@ -74,6 +74,8 @@ class FailuresAtOnce:
         if report.failed:
             terminal = self.config.pluginmanager.get_plugin("terminalreporter")
             terminal.write_line(f"failed: {report.nodeid}")
+            if crash := getattr(report.longrepr, "reprcrash", None):
+                terminal.write_line(crash.message[:2000])
 
 
 def pytest_sessionstart(session: pytest.Session) -> None:
