@@ -82,7 +82,12 @@ class NodeProcess:
         return deadline.exit_code
 
     async def _run_nodes(self, deadline: ShutdownDeadline) -> None:
-        start = StartWatch(self.config.node.disk_timeout_seconds, partial(_report_stall, self.config))
+        node: Node | None = None
+        start = StartWatch(
+            self.config.node.disk_timeout_seconds,
+            on_stall=partial(_report_stall, self.config),
+            is_node_open=lambda: node is not None and node.is_open,
+        )
         try:
             while True:
                 node = Node(self.config, self.plugins, self.environ)

@@ -27,6 +27,7 @@ FAILED_ONCE = (
     "put/write:names.db-wal:2/ENOSPC/disk",
     "read/fstat:segments/N.car:1/EIO/once",
     "put/sync:names.db-wal:1/EIO/disk",
+    "start/rename:watched.json:1/hang/file",
 )
 
 pytestmark = pytest.mark.skipif(not shutil.which("cc"), reason="no C compiler")

@@ -61,10 +61,13 @@ class StallTimer:
 class StartWatch:
     """Calls `on_stall` once, from a thread of its own, if the process makes no progress for too long before `end`.
 
-    A node that is still starting has no status, and parts of its start run on the event loop.
+    A node that is still starting has no status, and parts of its start run on the event loop. Once `is_node_open`
+    returns true, background tasks may keep the process busy while the start hangs. From then on its activity no longer
+    counts as progress, and the remaining steps, which are short, must end within the timeout.
     """
 
-    def __init__(self, timeout_seconds: float, on_stall: Callable[[], None]) -> None:
+    def __init__(self, timeout_seconds: float, on_stall: Callable[[], None], is_node_open: Callable[[], bool]) -> None:
+        self._is_node_open = is_node_open
         self._has_ended = threading.Event()
         threading.Thread(target=self._watch, args=(timeout_seconds, on_stall), name="start watch", daemon=True).start()
 
@@ -73,7 +76,9 @@ class StartWatch:
 
     def _watch(self, timeout_seconds: float, on_stall: Callable[[], None]) -> None:
         timer = StallTimer()
-        while not self._has_ended.wait(timeout_seconds / 4):
+        while not self._has_ended.wait(timeout_seconds / 4) and not self._is_node_open():
             if timer.stalled_seconds(activity_of_process(), time.monotonic()) >= timeout_seconds:
                 on_stall()
                 return
+        if not self._has_ended.wait(timeout_seconds):
+            on_stall()
