@@ -11,6 +11,7 @@ import asyncio
 import ctypes
 import gc
 import os
+import time
 from pathlib import Path
 from typing import Any, Final
 
@@ -29,9 +30,11 @@ _ARENAS: Final = 1
 _GROWN_BYTES: Final = 8 * MIB
 """The growth since the last trim that makes another trim worthwhile."""
 _LARGE_BYTES: Final = 256 * MIB
-"""The size above which a busy process is trimmed too. Rewriting its block table leaves 40 to 60 MiB of holes in the
-heap.
+"""The size above which a busy process is trimmed as soon as it has grown. Rewriting its block table leaves 40 to 60 MiB
+of holes in the heap.
 """
+_BUSY_TRIM_SECONDS: Final = 30.0
+"""The time between the trims of a smaller process that is never idle, as when a program writes all day."""
 _LARGE_POLL_SECONDS, _SMALL_POLL_SECONDS = 0.5, 10.0
 _STATM: Final = Path("/proc/self/statm")
 
@@ -63,20 +66,35 @@ class HeapTrimmer:
         """Collect garbage and return all free memory, if the process has grown. This blocks, so call it when the node
         is idle.
         """
-        if resident_bytes() <= self._idle_bytes + _GROWN_BYTES:
+        if not self._has_grown_since_idle():
             return
-        gc.collect()
-        _call("malloc_trim", 0)
+        _collect_and_trim()
         self._idle_bytes = self._busy_bytes = resident_bytes()
 
     async def run(self) -> None:
-        """Trim a large process even while it is busy, until cancelled. A small process keeps its buffers."""
+        """Trim the process even while it is busy, until cancelled.
+
+        Garbage is collected only in a small process, where that is quick. Python's own full collections can be hours
+        apart, and a caught exception may hold whole blocks in a reference cycle.
+        """
+        trimmed_at = time.monotonic()
         while True:
             is_large = resident_bytes() > _LARGE_BYTES
             if is_large and resident_bytes() > self._busy_bytes + _GROWN_BYTES:
                 await asyncio.to_thread(_call, "malloc_trim", 0)
                 self._busy_bytes = resident_bytes()
+            elif not is_large and self._has_grown_since_idle() and time.monotonic() >= trimmed_at + _BUSY_TRIM_SECONDS:
+                await asyncio.to_thread(_collect_and_trim)
+                trimmed_at = time.monotonic()
             await asyncio.sleep(_LARGE_POLL_SECONDS if is_large else _SMALL_POLL_SECONDS)
+
+    def _has_grown_since_idle(self) -> bool:
+        return resident_bytes() > self._idle_bytes + _GROWN_BYTES
+
+
+def _collect_and_trim() -> None:
+    gc.collect()
+    _call("malloc_trim", 0)
 
 
 def resident_bytes() -> int:

@@ -61,6 +61,32 @@ print((before - resident_bytes()) // MIB)
 
 
 @needs_glibc
+def test_a_small_process_that_is_never_idle_gives_back_free_memory_and_garbage() -> None:
+    program = """
+import asyncio, gc
+from ralnode.core.process import memory
+memory._SMALL_POLL_SECONDS = memory._BUSY_TRIM_SECONDS = 0.01
+keep_buffers()
+gc.disable()
+async def main():
+    running = asyncio.create_task(HeapTrimmer().run())
+    kept = []
+    for _ in range(2):
+        cycle = [bytes(MIB) + b"x" for _ in range(60)]
+        kept += cycle[::-20]
+        cycle.append(cycle)
+        before = resident_bytes()
+        del cycle
+        async with asyncio.timeout(20):
+            while resident_bytes() > before - 30 * MIB:
+                await asyncio.sleep(0.01)
+        print("returned")
+asyncio.run(main())
+"""
+    assert outcome_of(program).split() == ["returned"] * 2
+
+
+@needs_glibc
 def test_a_process_that_has_not_grown_is_left_alone() -> None:
     program = """
 import gc
