@@ -1,12 +1,16 @@
 """The household's referee and its check of resources, on a pool made by hand: they must complain of each kind of fault."""
 
 from contextlib import suppress
+import gc
+import os
+import socket
+from contextlib import ExitStack
 from types import SimpleNamespace
 
 import pytest
 from chaos.household.doors import Reason, Refusal
 from chaos.household.referee import Referee, Request
-from chaos.household.resources import Use, growth
+from chaos.household.resources import Resources, Use, growth
 
 MB = 1_000_000
 
@@ -115,3 +119,20 @@ def test_a_process_may_warm_up_but_not_keep_growing():
 
 def test_a_single_round_shows_a_fast_leak():
     assert "descriptors went from 50 to 200" in next(growth([[Use(80, 50), Use(100, 200)]]))
+
+
+def test_a_connection_to_a_node_counts_as_a_leak_once_that_node_has_closed_it():
+    with socket.create_server(("127.0.0.1", 0)) as server, ExitStack() as stack:
+        resources = Resources(peer_ports={server.getsockname()[1]})
+        resources.watch("the test", SimpleNamespace(pid=os.getpid()))
+        gc.collect()  # so that no earlier test's descriptor is closed between the measurements
+        resources.measure(1)
+        resources.measure(2)
+        clients = [stack.enter_context(socket.create_connection(server.getsockname())) for _ in range(15)]
+        resources.measure(3)
+        assert resources.complaints() == []
+        for client in clients:
+            server.accept()[0].close()
+            assert client.recv(1) == b""
+        resources.measure(4)
+        assert "descriptors went from" in resources.complaints()[0]

@@ -2,9 +2,13 @@
 
 A process grows during the first round, in which it loads code and fills its caches, and only a bound applies to that.
 The later rounds repeat the same work, so their second half may hardly need more than their first half.
+
+Open connections between nodes are counted apart. The transport keeps idle ones for reuse, so their number swings by
+about twenty with the recent traffic. A leaked one counts as a descriptor once its peer has closed it or has restarted.
 """
 
 import re
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -12,16 +16,19 @@ from typing import NamedTuple
 class Use(NamedTuple):
     memory_mib: float
     descriptors: int
+    peer_connections: int = 0
 
 
-_WARMING_UP = Use(memory_mib=80, descriptors=30)
-"""The most that a process may gain between its first and its last moment of rest."""
-_DRIFT = Use(memory_mib=10, descriptors=4)
+_WARMING_UP = Use(memory_mib=80, descriptors=30, peer_connections=30)
+"""The most that a process may gain between its first and its last measurement."""
+_DRIFT = Use(memory_mib=10, descriptors=4, peer_connections=20)
 """The most that a process may gain between the two halves of the later rounds."""
+_ESTABLISHED = "01"
 
 
 class Resources:
-    def __init__(self):
+    def __init__(self, peer_ports):
+        self._peer_ports = peer_ports
         self._processes, self._rounds = {}, {}
 
     def watch(self, name, process):
@@ -29,22 +36,24 @@ class Resources:
         self._processes[name], self._rounds[name] = process, {}
 
     def measure(self, round_number):
-        """Measure every process. Call this when the pool is at rest."""
+        """Measure every process. Call this about once a second."""
         for name, process in self._processes.items():
             folder = Path(f"/proc/{process.pid}")
             kib = re.findall(r"(?:RssAnon|VmSwap):\s*(\d+)", (folder / "status").read_text())
-            use = Use(sum(map(int, kib)) / 1024, len(list((folder / "fd").iterdir())))
+            opened = list(_open_files(folder))
+            peer_count = len(set(opened) & set(_connections(folder, self._peer_ports)))
+            use = Use(sum(map(int, kib)) / 1024, len(opened) - peer_count, peer_count)
             self._rounds[name].setdefault(round_number, []).append(use)
 
     def complaints(self):
         return [f"{name} does not level off: {each}" for name in self._rounds for each in growth(self._listed(name))]
 
     def figures(self):
-        """Return a line for each process, with its use at first and at the end of each round."""
+        """Return a line for each process, with its use at first and its baseline in each round."""
         lines = []
         for name in self._rounds:
             rounds = self._listed(name)
-            uses = [each[0] for each in rounds[:1]] + [each[-1] for each in rounds]
+            uses = [each[0] for each in rounds[:1]] + [_baseline(each) for each in rounds]
             memory = " ".join(f"{use.memory_mib:.0f}" for use in uses)
             lines.append(f"{name}: {memory} MiB; {' '.join(str(use.descriptors) for use in uses)} descriptors")
         return lines
@@ -53,18 +62,33 @@ class Resources:
         return list(self._rounds[name].values())
 
 
-def growth(rounds):
-    """Describe what has grown too much. `rounds` has a list of the measured `Use`s for each round.
+def _open_files(folder):
+    for link in (folder / "fd").iterdir():
+        with suppress(FileNotFoundError):
+            yield str(link.readlink())
 
-    The lower quartiles are compared. A leak raises them, while garbage that awaits its collection does not.
-    """
+
+def _connections(folder, ports):
+    """Yield the established TCP connections from or to these ports, named as in a process's folder `fd`."""
+    for fields in map(str.split, (folder / "net/tcp").read_text().splitlines()[1:]):
+        ends, state, inode = fields[1:3], fields[3], fields[9]
+        if state == _ESTABLISHED and any(int(end.partition(":")[2], 16) in ports for end in ends):
+            yield f"socket:[{inode}]"
+
+
+def _baseline(uses):
+    """Return the tenth percentile of each resource. A leak raises it, while buffers and uncollected garbage do not."""
+    return Use(*(sorted(values)[len(values) // 10] for values in zip(*uses, strict=True)))
+
+
+def growth(rounds):
+    """Describe what has grown too much. `rounds` has a list of the measured `Use`s for each round."""
     half = (len(rounds) - 1) // 2
-    comparisons = [(rounds[0][:1], rounds[-1][-1:], _WARMING_UP)]
+    comparisons = [(rounds[0][0], rounds[-1][-1], _WARMING_UP)]
     if half:
         earlier, later = ([use for each in part for use in each] for part in (rounds[1 : 1 + half], rounds[-half:]))
-        comparisons.append((earlier, later, _DRIFT))
-    for earlier, later, allowed in comparisons:
-        for index, field in enumerate(Use._fields):
-            before, after = (sorted(use[index] for use in uses)[len(uses) // 4] for uses in (earlier, later))
-            if after > before + allowed[index]:
-                yield f"{field} went from {before:.0f} to {after:.0f}, and may gain {allowed[index]}"
+        comparisons.append((_baseline(earlier), _baseline(later), _DRIFT))
+    for comparison in comparisons:
+        for field, before, after, allowed in zip(Use._fields, *comparison, strict=True):
+            if after > before + allowed:
+                yield f"{field} went from {before:.0f} to {after:.0f}, and may gain {allowed}"

@@ -44,7 +44,8 @@ class Household(Trial):
         super().__init__(folder, seed, layout)
         self.seed, self.dice = seed, Random(f"{seed}/story")
         self.attic, self.nas, self.pi, self.laptop = self.nodes
-        self.referee, self._resources = Referee(self, time.monotonic), Resources()
+        self.referee = Referee(self, time.monotonic)
+        self._resources = Resources(peer_ports={node.peer_ports["tcp"] for node in self.nodes})
         self._mounts = [Mount(self.attic), Mount(self.laptop)]
         self._history = History(self.nodes, lambda path: any(is_within(path, each) for each in _KEPT_FOLDERS))
         self._is_killed = False
@@ -202,7 +203,6 @@ class Household(Trial):
         for program in self.programs:
             program.note_settled()
         self._conclude_unanswered()
-        self._resources.measure(self.round_number)
         self.auditor.counts["times that the pool has settled"] += 1
         self.album_number += 1
         self.is_resting = False
@@ -250,9 +250,8 @@ class Household(Trial):
         for member in self.members.values():
             if member.habits:
                 threading.Thread(target=self._employ, args=(member,), daemon=True).start()
-        self.round_number = 1
         self.settle()
-        self.round_number = 0
+        self._resources.measure(round_number=1)
 
     def finish(self):
         """Read every file through some node, and judge the use of memory and descriptors."""
@@ -306,6 +305,8 @@ class Household(Trial):
         for mount in self._mounts:
             if mount.process and mount.process.poll() is not None:
                 raise Complaint(f"the mount on {mount.node.name} has exited: {mount.read_log()[-600:]!r}")
+        if self.round_number:
+            self._resources.measure(self.round_number)
 
     def _is_idle(self):
         return self.referee.is_idle and not any(member.turn.locked() for member in self.members.values())
