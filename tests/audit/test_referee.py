@@ -1,10 +1,9 @@
 """The household's referee and its check of resources, on a pool made by hand: they must complain of each kind of fault."""
 
-from contextlib import suppress
 import gc
 import os
 import socket
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from types import SimpleNamespace
 
 import pytest
