@@ -14,6 +14,7 @@ from ralnode.engine.blockmap.block_lists import Leaves
 from ralnode.engine.blockmap.block_rows import ABSENT, CACHED, LINKED
 from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.events import CopyLinked, Effect, FetchBlocks, FetchEnded, KeepBlocks
+from ralnode.engine.health.replica_reports import ReplicaReports
 from ralnode.engine.replication.fetch_scheduler import PEERS_ASKED_MAX, FetchScheduler
 from ralnode.engine.replication.have import HaveRequest, HaveResponse
 
@@ -306,3 +307,20 @@ def test_a_block_that_was_not_sent_does_not_wait_long_while_others_arrive() -> N
         assert not setting.schedule(now)
         assert setting.fetcher.wake_at(now) <= now + 6
         now = setting.fetcher.wake_at(now)
+
+
+def test_blocks_of_the_trash_are_reported_as_missing_until_every_peer_has_denied_having_them() -> None:
+    setting = Scenario({ANN: ()})
+    fetcher, reports = setting.fetcher, ReplicaReports(setting.table, lambda numbers: np.ones(len(numbers), bool))
+
+    def missing_and_lost_counts():
+        report = reports.mine(b"plan", fetcher.nowhere, unconfirmed=fetcher.unconfirmed)
+        return report.missing_count, report.nowhere_count
+
+    ((_, request),) = fetcher.schedule([peer(ANN)], [ME, ANN], (), 0.0)[1]
+    fetcher.unanswered(ANN, request)
+    setting.schedule()
+    assert len(fetcher.nowhere) == 100
+    assert missing_and_lost_counts() == (100, 0)
+    setting.schedule(60.0)
+    assert missing_and_lost_counts() == (0, 0)

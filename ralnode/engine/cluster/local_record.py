@@ -79,7 +79,9 @@ class LocalRecord:
             room_bytes=self.former.room_bytes if self.former else state.space_offer.offered_bytes,
             copy_bytes=max(state.table.figures().copy_bytes, self.former.copy_bytes if self.former else 0),
             cache_bytes=state.usage.cache_bytes,
-            report=self._reports.mine(state.planning.digest, state.fetcher.nowhere, state.interiors.nowhere()),
+            report=self._reports.mine(
+                state.planning.digest, state.fetcher.nowhere, state.interiors.nowhere(), state.fetcher.unconfirmed
+            ),
             activity=self._activity(),
             unreachable=self.unreachable(),
             disk_total_bytes=state.usage.disk_total_bytes,

@@ -16,7 +16,7 @@ import numpy as np
 from ralnode.api import Keys, NodeId, NodeInfo, Report, Root
 from ralnode.api.problems import DISK_KINDS
 from ralnode.engine.blockmap.block_table import BlockTable
-from ralnode.engine.blockmap.key_sets import NO_KEYS, Flags, distinct
+from ralnode.engine.blockmap.key_sets import NO_KEYS, Flags, distinct, within
 from ralnode.engine.blockmap.root_numbers import NO_NUMBERS, Numbers
 from ralnode.engine.placement.plan_totals import add_sums
 
@@ -78,12 +78,15 @@ class ReplicaReports:
         self._are_trash = are_trash
         self._table = table
 
-    def mine(self, digest: bytes, nowhere: Keys = NO_KEYS, unreadable: Numbers = NO_NUMBERS) -> Report:
+    def mine(
+        self, digest: bytes, nowhere: Keys = NO_KEYS, unreadable: Numbers = NO_NUMBERS, unconfirmed: Keys = NO_KEYS
+    ) -> Report:
         """Build this node's report on the plan with this `digest`.
 
         `nowhere` are the keys of missing blocks that no reachable node has. `unreadable` are the numbers of contents
         whose interior nodes no reachable node has. Lost blocks that only the trash needs are left out, since no file
-        waits for them.
+        waits for them. They stay missing if they are `unconfirmed`, which means that a peer who may have them has not
+        answered.
         """
         table, figures = self._table, self._table.figures()
         files = unreadable[~self._are_trash(unreadable)][:FILES_MAX].tolist() if len(unreadable) else []
@@ -91,9 +94,10 @@ class ReplicaReports:
         for rows in table.lookup_in_parts(nowhere if figures.missing_count else NO_KEYS):
             lost = rows[rows.are_missing]
             are_trash = table.only_of(lost, self._are_trash)
-            trash.append(lost.keys[are_trash])
-            trash_bytes += lost[are_trash].size_bytes
-            nowhere_count += len(lost) - len(trash[-1])
+            given_up = lost[are_trash & ~within(lost.keys, unconfirmed)]
+            trash.append(given_up.keys)
+            trash_bytes += given_up.size_bytes
+            nowhere_count += int(np.count_nonzero(~are_trash))
             files = _first([*files, *distinct(lost.files[~are_trash])[:FILES_MAX].tolist()])
         nowhere_files, left_out = len(files), np.concatenate(trash)
         if figures.missing_count > len(left_out):

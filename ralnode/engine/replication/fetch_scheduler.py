@@ -73,6 +73,8 @@ class _Window:
     there: dict[NodeId, Flags] = field(default_factory=dict)
     """The flags of the blocks that each peer can send."""
     waiting: set[NodeId] = field(default_factory=set)
+    failed: set[NodeId] = field(default_factory=set)
+    """The peers to which a request has failed."""
 
     @property
     def keys(self) -> Keys:
@@ -93,6 +95,8 @@ class FetchScheduler:
         """The reason why planned blocks cannot be fetched for lack of space, with a remedy, or ""."""
         self.nowhere: Keys = np.empty(0, np.uint64)
         """The missing blocks that no reachable node has."""
+        self.unconfirmed: Keys = NO_KEYS
+        """The blocks whose latest search found nothing while a live peer gave no answer. That peer may have them."""
         self._not_now: Keys = self.nowhere
         """The missing blocks that are postponed until `_retry_at`, because no peer has them, or only peers in
         backoff.
@@ -158,6 +162,7 @@ class FetchScheduler:
     def unanswered(self, peer: NodeId, request: HaveRequest) -> None:
         if self._window is not None and request is self._window.request:
             self._window.waiting.discard(peer)
+            self._window.failed.add(peer)
 
     def kept(self) -> None:
         """Note that a `KeepBlocks` has ended."""
@@ -400,7 +405,10 @@ class FetchScheduler:
 
     def _give_up_for_now(self, window: _Window, claimed: Flags, now_seconds: float) -> None:
         """Postpone the open blocks of this window, so that other blocks do not wait for them."""
-        self.nowhere = extended(self.nowhere, window.keys[window.open & ~claimed])
+        not_found = window.keys[window.open & ~claimed]
+        self.nowhere = extended(self.nowhere, not_found)
+        earlier = self.unconfirmed[within(self.unconfirmed, self.nowhere) & ~within(self.unconfirmed, window.keys)]
+        self.unconfirmed = extended(earlier, not_found) if window.failed - window.there.keys() else earlier
         self._postpone(window.keys[window.open], now_seconds)
         ends = (
             [backoff.until for peer, backoff in self._backoffs.items() if peer in window.there] if claimed.any() else []
