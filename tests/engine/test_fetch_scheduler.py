@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from dataclasses import replace
 from random import Random
 
 import numpy as np
@@ -309,12 +310,12 @@ def test_a_block_that_was_not_sent_does_not_wait_long_while_others_arrive() -> N
         now = setting.fetcher.wake_at(now)
 
 
-def test_blocks_of_the_trash_are_reported_as_missing_until_every_peer_has_denied_having_them() -> None:
+def test_blocks_of_the_trash_are_reported_as_missing_until_each_asked_peer_has_denied_having_them() -> None:
     setting = Scenario({ANN: ()})
     fetcher, reports = setting.fetcher, ReplicaReports(setting.table, lambda numbers: np.ones(len(numbers), bool))
 
     def missing_and_lost_counts():
-        report = reports.mine(b"plan", fetcher.nowhere, unconfirmed=fetcher.unconfirmed)
+        report = reports.mine(b"plan", fetcher.nowhere, maybe_elsewhere=fetcher.maybe_elsewhere)
         return report.missing_count, report.nowhere_count
 
     ((_, request),) = fetcher.schedule([peer(ANN)], [ME, ANN], (), 0.0)[1]
@@ -322,5 +323,11 @@ def test_blocks_of_the_trash_are_reported_as_missing_until_every_peer_has_denied
     setting.schedule()
     assert len(fetcher.nowhere) == 100
     assert missing_and_lost_counts() == (100, 0)
+    fetcher.schedule([], [ME], (), 0.0)
+    assert missing_and_lost_counts() == (0, 0), "no peer is left that could answer"
+    ((_, request),) = fetcher.schedule([peer(ANN)], [ME, ANN], (), 60.0)[1]
+    fetcher.answered(ANN, request, replace(setting.answer(ANN, request), is_behind=True))
     setting.schedule(60.0)
+    assert missing_and_lost_counts() == (100, 0), "the peer is still checking its store"
+    setting.schedule(120.0)
     assert missing_and_lost_counts() == (0, 0)

@@ -80,7 +80,7 @@ class LocalRecord:
             copy_bytes=max(state.table.figures().copy_bytes, self.former.copy_bytes if self.former else 0),
             cache_bytes=state.usage.cache_bytes,
             report=self._reports.mine(
-                state.planning.digest, state.fetcher.nowhere, state.interiors.nowhere(), state.fetcher.unconfirmed
+                state.planning.digest, state.fetcher.nowhere, state.interiors.nowhere(), state.fetcher.maybe_elsewhere
             ),
             activity=self._activity(),
             unreachable=self.unreachable(),

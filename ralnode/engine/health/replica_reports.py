@@ -79,14 +79,14 @@ class ReplicaReports:
         self._table = table
 
     def mine(
-        self, digest: bytes, nowhere: Keys = NO_KEYS, unreadable: Numbers = NO_NUMBERS, unconfirmed: Keys = NO_KEYS
+        self, digest: bytes, nowhere: Keys = NO_KEYS, unreadable: Numbers = NO_NUMBERS, maybe_elsewhere: Keys = NO_KEYS
     ) -> Report:
         """Build this node's report on the plan with this `digest`.
 
         `nowhere` are the keys of missing blocks that no reachable node has. `unreadable` are the numbers of contents
         whose interior nodes no reachable node has. Lost blocks that only the trash needs are left out, since no file
-        waits for them. They stay missing if they are `unconfirmed`, which means that a peer who may have them has not
-        answered.
+        waits for them. Such a block still counts as missing while it is in `maybe_elsewhere`, because a peer that may
+        have it has not answered.
         """
         table, figures = self._table, self._table.figures()
         files = unreadable[~self._are_trash(unreadable)][:FILES_MAX].tolist() if len(unreadable) else []
@@ -94,7 +94,7 @@ class ReplicaReports:
         for rows in table.lookup_in_parts(nowhere if figures.missing_count else NO_KEYS):
             lost = rows[rows.are_missing]
             are_trash = table.only_of(lost, self._are_trash)
-            given_up = lost[are_trash & ~within(lost.keys, unconfirmed)]
+            given_up = lost[are_trash & ~within(lost.keys, maybe_elsewhere)]
             trash.append(given_up.keys)
             trash_bytes += given_up.size_bytes
             nowhere_count += int(np.count_nonzero(~are_trash))

@@ -73,8 +73,8 @@ class _Window:
     there: dict[NodeId, Flags] = field(default_factory=dict)
     """The flags of the blocks that each peer can send."""
     waiting: set[NodeId] = field(default_factory=set)
-    failed: set[NodeId] = field(default_factory=set)
-    """The peers to which a request has failed."""
+    unsure: set[NodeId] = field(default_factory=set)
+    """The asked peers that have not answered, or that were still checking their store when they did."""
 
     @property
     def keys(self) -> Keys:
@@ -95,8 +95,8 @@ class FetchScheduler:
         """The reason why planned blocks cannot be fetched for lack of space, with a remedy, or ""."""
         self.nowhere: Keys = np.empty(0, np.uint64)
         """The missing blocks that no reachable node has."""
-        self.unconfirmed: Keys = NO_KEYS
-        """The blocks whose latest search found nothing while a live peer gave no answer. That peer may have them."""
+        self.maybe_elsewhere: Keys = NO_KEYS
+        """The blocks of `nowhere` about which a live peer gave no final answer in the latest search."""
         self._not_now: Keys = self.nowhere
         """The missing blocks that are postponed until `_retry_at`, because no peer has them, or only peers in
         backoff.
@@ -158,11 +158,12 @@ class FetchScheduler:
             window.waiting.discard(peer)
             window.there[peer] = answer.there
             window.copies += answer.copies
+            if not answer.is_behind:
+                window.unsure.discard(peer)
 
     def unanswered(self, peer: NodeId, request: HaveRequest) -> None:
         if self._window is not None and request is self._window.request:
             self._window.waiting.discard(peer)
-            self._window.failed.add(peer)
 
     def kept(self) -> None:
         """Note that a `KeepBlocks` has ended."""
@@ -276,6 +277,8 @@ class FetchScheduler:
         """Return new tasks, and the have requests to send. `nodes` are those of the plan, in its order. `likely` are
         the nodes that added files lately, and so have their blocks.
         """
+        if not live:
+            self.maybe_elsewhere = NO_KEYS
         if now_seconds >= self._retry_at:
             self._is_new, self._not_now, self._retry_at = True, self._not_now[:0], float("inf")
         if self._refusal and now_seconds >= self._refused_until:
@@ -373,7 +376,7 @@ class FetchScheduler:
 
     def _ask(self, window: _Window, peers: Sequence[Peer], now_seconds: float) -> list[tuple[Peer, HaveRequest]]:
         window.asked_at, window.waiting = now_seconds, {peer.id for peer in peers if peer.id is not None}
-        window.request = HaveRequest(window.keys)
+        window.request, window.unsure = HaveRequest(window.keys), set(window.waiting)
         window.copies[:] = 0
         return [(peer, window.request) for peer in peers]
 
@@ -407,8 +410,9 @@ class FetchScheduler:
         """Postpone the open blocks of this window, so that other blocks do not wait for them."""
         not_found = window.keys[window.open & ~claimed]
         self.nowhere = extended(self.nowhere, not_found)
-        earlier = self.unconfirmed[within(self.unconfirmed, self.nowhere) & ~within(self.unconfirmed, window.keys)]
-        self.unconfirmed = extended(earlier, not_found) if window.failed - window.there.keys() else earlier
+        marked = self.maybe_elsewhere
+        of_other_windows = marked[within(marked, self.nowhere) & ~within(marked, window.keys)]
+        self.maybe_elsewhere = extended(of_other_windows, not_found) if window.unsure else of_other_windows
         self._postpone(window.keys[window.open], now_seconds)
         ends = (
             [backoff.until for peer, backoff in self._backoffs.items() if peer in window.there] if claimed.any() else []

@@ -54,9 +54,11 @@ class Replicator:
         if state.planning.active_plan is not None and not state.indexer.is_checking:
             since = now.unix_ms - _RECENT_AUTHOR_MS
             state.recent_authors = {node: at for node, at in state.recent_authors.items() if at > since}
-            was_full = bool(state.fetcher.full_reason)
+            was_full, doubtful_count = bool(state.fetcher.full_reason), len(state.fetcher.maybe_elsewhere)
             fetched, asked = state.fetcher.schedule(live, holders, state.recent_authors, now.seconds)
             effects += [*fetched, *self._send_have_requests(asked)]
+            if len(state.fetcher.maybe_elsewhere) != doubtful_count:
+                state.record_schedule.record_soon(now)
             if state.fetcher.full_reason and not was_full and state.fetcher.is_disk_short:
                 state.log.add(now, "warning", f"this node takes no more copies for now: {state.fetcher.full_reason}")
             self._log_unavailable_blocks(now)
