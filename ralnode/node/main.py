@@ -166,8 +166,8 @@ class ShutdownDeadline:
 
 def _report_stall(config: Config) -> None:
     logs.logger("node").error(
-        "the start has made no progress for %.0f s, probably because the disk of %s does not answer. Check that disk "
-        "(dmesg) and its cable. The start goes on when it answers",
+        "the start has been held up for %.0f s, probably because the disk of %s or of a watched folder does not answer. "
+        "Check the disks (dmesg) and their cables. The start goes on when they answer",
         config.node.disk_timeout_seconds,
         config.node.data_dir,
     )

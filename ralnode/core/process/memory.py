@@ -74,8 +74,8 @@ class HeapTrimmer:
     async def run(self) -> None:
         """Trim the process even while it is busy, until cancelled.
 
-        Garbage is collected only in a small process, where that is quick. Python's own full collections can be hours
-        apart, and a caught exception may hold whole blocks in a reference cycle.
+        Only a small process also collects its garbage here, since that is quick. Python's own full collections can be
+        hours apart, and a caught exception may hold whole blocks in a reference cycle.
         """
         trimmed_at = time.monotonic()
         while True:
