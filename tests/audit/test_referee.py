@@ -118,6 +118,7 @@ def test_a_process_may_warm_up_but_not_keep_growing():
 
 def test_a_single_round_shows_a_fast_leak():
     assert "descriptors went from 50 to 200" in next(growth([[Use(80, 50), Use(100, 200)]]))
+    assert "peer_connections went from 9 to 60" in next(growth([[Use(80, 50, 9), Use(80, 50, 60)]]))
 
 
 def test_a_connection_to_a_node_counts_as_a_leak_once_that_node_has_closed_it():

@@ -15,8 +15,8 @@ Beside the audit's checks, the test requires the following:
 - After the last fault every status turns healthy, each node keeps its share and no more, and erased files have left the
   disks.
 - One node and both mounts run throughout the test. The rounds after the first are split into two halves. Each process
-  may use at most 10 MiB and 4 descriptors more in the second half than in the first, apart from its open connections
-  to other nodes. A run of fewer than three rounds shows only fast leaks.
+  may use at most 10 MiB and 4 descriptors more in the second half than in the first. Connections to other nodes are
+  counted separately, and may grow by 20. A run of fewer than three rounds shows only fast leaks.
 
 | `RALNODE_HOUSEHOLD_…` | | default |
 |---|---|---|

@@ -3,7 +3,7 @@
 A process grows during the first round, in which it loads code and fills its caches, and only a bound applies to that.
 The later rounds repeat the same work, so their second half may hardly need more than their first half.
 
-Open connections between nodes are counted apart. The transport keeps idle ones for reuse, so their number swings by
+Open connections between nodes are counted separately. The transport keeps idle ones for reuse, so their number swings by
 about twenty with the recent traffic. A leaked one counts as a descriptor once its peer has closed it or has restarted.
 """
 
@@ -69,7 +69,7 @@ def _open_files(folder):
 
 
 def _connections(folder, ports):
-    """Yield the established TCP connections from or to these ports, named as in a process's folder `fd`."""
+    """Yield the established TCP connections from or to these ports, as `socket:[inode]` like the links in /proc."""
     for fields in map(str.split, (folder / "net/tcp").read_text().splitlines()[1:]):
         ends, state, inode = fields[1:3], fields[3], fields[9]
         if state == _ESTABLISHED and any(int(end.partition(":")[2], 16) in ports for end in ends):

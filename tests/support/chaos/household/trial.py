@@ -257,6 +257,7 @@ class Household(Trial):
         """Read every file through some node, and judge the use of memory and descriptors."""
         self.settle()
         self.is_resting = True
+        grown = self._resources.complaints()  # now, so that the last measurement is one at rest
 
         def read_all(owner):
             for change in self.live_files(*{each.path.partition("/")[0] for each in self.ledger.changes()}):
@@ -265,7 +266,7 @@ class Household(Trial):
 
         self._until(self._is_idle, "requests are not answered")
         self.act("owner", read_all)
-        self.complaints += self._resources.complaints()
+        self.complaints += grown
         self.complaints += [f"{mount.log} has a traceback" for mount in self._mounts if "Traceback" in mount.read_log()]
         self.complaints += [f"{node.log} has a traceback" for node in self.nodes if "Traceback" in node.read_log()]
         if self.smb and "Traceback" in self.smb.read_logs():
