@@ -136,3 +136,13 @@ def test_a_connection_to_a_node_counts_as_a_leak_once_that_node_has_closed_it():
             assert client.recv(1) == b""
         resources.measure(4)
         assert "descriptors went from" in resources.complaints()[0]
+
+
+def test_df_must_count_the_room_of_its_own_machine_only_while_another_stays_off():
+    scene = Scene(film_bytes=60 * MB, off=["pi"])
+    assert "this machine alone has room" in scene.ask(Reason.ROOM, node="attic", verb="df")
+    scene.complaints.clear()
+    for node in scene.nodes:
+        node.is_running = True
+    scene.watch(1)
+    assert scene.ask(Reason.ROOM, node="attic", verb="df") == ""

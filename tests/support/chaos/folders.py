@@ -20,7 +20,7 @@ _VERSIONS = (
     "SELECT w.writer, r.number, r.parent || '/' || r.name, r.born, r.ended, r.until FROM rows r "
     "JOIN writers w ON w.id = r.writer WHERE r.root != x'' AND r.parent || r.name NOT GLOB '.ralnode *'"
 )
-_SIZES = "SELECT parent || '/' || name, root, size FROM rows WHERE parent || name NOT GLOB '.ralnode *'"
+_SIZES = "SELECT ltrim(parent || '/' || name, '/'), root, size FROM rows WHERE parent || name NOT GLOB '.ralnode *'"
 _TICK_SECONDS = 0.05
 _LOG_HEADER_BYTES = 32
 _COPY_ATTEMPTS = 10

@@ -232,7 +232,9 @@ class Recorder(Program):
     def __init__(self, trial, mount):
         super().__init__(trial, "recorder", mount, "recordings", {Recorder.record: 1})
         self._name_count = 1
-        """The most rows that the folder can have. A clip leaves one for each commit, and has at most two."""
+        """The most rows that the folder can have. A clip leaves at most two of its own, and its creation and its
+        deletion each give the folder a new date.
+        """
 
     def set_up(self):
         for _ in range(3):
@@ -252,7 +254,7 @@ class Recorder(Program):
         self._name_count = sum(is_within(path, self.folder) for path, _, _ in self.node.disk.sizes())
 
     def _record(self, piece_count):
-        self._name_count += 2
+        self._name_count += 4
         return self._append_and_close(f"{self.folder}/clip{next(self.numbers)}", [self._PIECE_BYTES] * piece_count)
 
     def _lacks_room(self):

@@ -243,12 +243,12 @@ class Referee:
         def fits(names):
             return sum(min(rooms[name], size_bytes) for name in names) >= copies * size_bytes
 
-        needs_all_copies = self._chosen_copies(request) or (request.verb == "df" and not off & rooms.keys())
+        always_off = rooms.keys() & frozenset.intersection(*(each.off for each in looks))
+        needs_all_copies = self._chosen_copies(request) or (request.verb == "df" and not always_off)
         if rooms.get(request.node.name, 0) >= size_bytes and not needs_all_copies:
             return f"this machine alone has room for all {size_bytes:,} bytes of the pool"
         if fits(rooms.keys() - off):
             return f"the running machines have room for {copies} copies of all {size_bytes:,} bytes of the pool"
-        always_off = rooms.keys() & frozenset.intersection(*(each.off for each in looks))
         is_named = any(re.search(rf"\b{name}\b", request.refusal.text) for name in off & rooms.keys())
         if always_off and fits(rooms) and request.is_told_all and not is_named:
             return f"the remedy is to switch on {' or '.join(sorted(always_off))}, and the refusal does not say so"
