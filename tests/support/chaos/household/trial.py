@@ -22,6 +22,7 @@ from chaos.household.resources import Resources
 from chaos.household.story import PHASES
 from chaos.ledger import ABSENT, is_within
 from chaos.trial import Trial
+from ralnode.api import NotFoundError
 
 _VAULT_COPIES = 3
 _KEPT_FOLDERS = ("photos", "home/teen")
@@ -252,6 +253,14 @@ class Household(Trial):
                 threading.Thread(target=self._employ, args=(member,), daemon=True).start()
         self.settle()
         self._resources.measure(round_number=1)
+        self._read_a_missing_file()
+
+    def _read_a_missing_file(self):
+        """Make the node import `multiformats` while it warms up, instead of in whichever round first asks for a
+        missing file. The node tries such a path as a CID, and the import takes about 3 MiB.
+        """
+        with suppress(NotFoundError):
+            list(self.attic.client.frames("/v1/read", {"ref": "missing"}))
 
     def finish(self):
         """Read every file through some node, and judge the use of memory and descriptors."""
