@@ -48,7 +48,8 @@ def _check_files(status: ClusterStatus) -> Iterator[Finding]:
     if health not in _REMEDIES:
         return
     fault = "some cannot be read" if health is Health.UNAVAILABLE else "some have too few copies"
-    found = f"{fault}; see `ralnode status`" if status.health_without_problems else status.sentence
+    is_problem_reported = status.health_without_problems is not None
+    found = f"{fault}; see `ralnode status`" if is_problem_reported else status.sentence
     blames_planner = health is Health.NO_ROOM and status.is_planner_at_fault
     remedy = "choose another planner: ralnode plan use NAME" if blames_planner else _REMEDIES[health]
     yield warning("files", found, remedy)

@@ -37,7 +37,7 @@ from ralnode_storage_sqlite.segments import SegmentWriter
 from ralnode_storage_sqlite.small_reader import SmallReader
 from ralnode_storage_sqlite.space_account import SpaceAccount
 from ralnode_storage_sqlite.store_dir import StoreDir
-from ralnode_storage_sqlite.suspicion import check_due, clear_suspicion, save_suspicion
+from ralnode_storage_sqlite.suspicion import clear_suspicion, required_check, save_suspicion
 from ralnode_storage_sqlite.table import SegmentTable
 from ralnode_storage_sqlite.threads import Threads
 from ralnode_storage_sqlite.verified import VerifiedPlaces
@@ -135,7 +135,7 @@ async def open_store(
     index = Index(store_dir.index, threads, account.faults)
     try:
         usual_check = Check.LATER if await threads.write(take_shutdown_mark, store_dir) else Check.QUICK
-        check = await threads.write(check_due, store_dir, account.faults) or usual_check
+        check = await threads.write(required_check, store_dir, account.faults) or usual_check
         recovered = await threads.write(recover, store_dir, disk, log, announce, check)
         if check is not usual_check:
             await threads.write(clear_suspicion, store_dir)

@@ -15,14 +15,14 @@ from ralnode_storage_sqlite.store_dir import StoreDir
 
 
 def save_suspicion(store_dir: StoreDir, faults: DiskHealth) -> None:
-    """Write the mark for a suspect index, unless its disk is not mounted."""
+    """Write the mark for a suspect index. Do nothing if the index file is missing, as on an unmounted disk."""
     with suppress(OSError):
         if store_dir.index.exists():
             with store_dir.suspicion_mark.open("a") as mark:
                 mark.write("inconsistent\n" if faults.is_index_inconsistent else "")
 
 
-def check_due(store_dir: StoreDir, faults: DiskHealth) -> Check | None:
+def required_check(store_dir: StoreDir, faults: DiskHealth) -> Check | None:
     """Return the check that `faults` or the mark calls for, or None if the index is not suspect."""
     if faults.is_index_suspect:
         return Check.KNOWN_CORRUPT if faults.is_index_inconsistent else Check.THOROUGH

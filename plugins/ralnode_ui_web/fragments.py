@@ -64,7 +64,8 @@ def fragments_of(templates: Environment, page: Page, view: View) -> Fragments:
         entries = (each for each in page.status.entries if view.entry in ("", each.name))
         facts = [(each.name, each.size_bytes, each.file_count, each.changed_unix_ms, each.health) for each in entries]
         found["mark"] = escape(short_hash(repr(facts)))
-        has_problem = page.status.health_without_problems or page.status.health is Health.AT_RISK
+        is_problem_reported = page.status.health_without_problems is not None
+        has_problem = is_problem_reported or page.status.health is Health.AT_RISK
         if not page.status.entries and not has_problem:  # hidden within the fragment, so that an update can show it
             found["truth"] = Markup("<div hidden>{}</div>").format(found["truth"])
     return found

@@ -169,12 +169,12 @@ class NodeStatus:
             return f"{self.name} is away, and {problem.summary}{detail}."
         return f"{self.name} is offline, and last reported: {problem.summary}{detail}."
 
-    def warnings_below(self, sentence: str) -> list[str]:
-        """Return the lines to show below the pool's headline. They add what `sentence` leaves out of each problem."""
+    def warnings_below(self, pool_headline: str) -> list[str]:
+        """Return this node's warnings, without the summaries and details that the pool's headline already shows."""
         untold = []
         for problem in self._problems_needing_help:
             headline, detail = self.headline(problem), problem.text and f" ({problem.text})"
-            if headline not in sentence:
+            if headline not in pool_headline:
                 untold.append(problem.summary + detail)
             elif detail not in headline:
                 untold.append(problem.text)
