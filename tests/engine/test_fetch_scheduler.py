@@ -12,7 +12,7 @@ from tables import take_plan
 
 from ralnode.api import Address, NodeId, Peer, Plan, Source, Usage, limits
 from ralnode.engine.blockmap.block_lists import Leaves
-from ralnode.engine.blockmap.block_rows import ABSENT, CACHED, LINKED
+from ralnode.engine.blockmap.block_rows import ABSENT, CACHED, COPY, LINKED
 from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.events import CopyLinked, Effect, FetchBlocks, FetchEnded, KeepBlocks
 from ralnode.engine.health.replica_reports import ReplicaReports
@@ -271,6 +271,16 @@ def test_what_is_full_is_named(used_mib: int, disk_free_bytes: int, reason: str)
     setting.use(1000, used_mib, disk_free_bytes)
     assert not setting.schedule()
     assert reason in setting.fetcher.full_reason
+
+
+@pytest.mark.parametrize("has_room_for_all", [True, False])
+def test_surplus_replicas_excuse_a_shortage_only_if_the_pool_has_room_for_all(has_room_for_all: bool) -> None:
+    setting = Scenario({ANN: ALL}, wanted=range(50))
+    setting.table.set_held(_keys(range(50, 100)), COPY)
+    setting.use(50, 50)
+    for _ in range(2):  # the first call finds the shortage
+        setting.fetcher.schedule([peer(ANN)], [ME, ANN], (), 0.0, has_room_for_all=has_room_for_all)
+    assert bool(setting.fetcher.full_reason) is not has_room_for_all
 
 
 def test_a_failing_peer_is_left_alone_for_longer_each_time_and_one_that_lies_for_minutes() -> None:

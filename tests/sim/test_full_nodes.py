@@ -98,3 +98,22 @@ def test_steady_writes_do_not_hide_that_copies_lack_room_until_a_machine_is_swit
             sentences |= {status.sentence} if status.health is Health.NO_ROOM else set()
     assert sentences
     assert all("Switch on nas" in sentence for sentence in sentences)
+
+
+def test_a_full_node_whose_surplus_has_nowhere_to_go_is_not_said_to_be_copying(parts):
+    c = cluster(1, [NodeSpec(256 * MIB), NodeSpec(32 * MIB)], parts)
+    c.run(15)
+    for _ in range(2):  # the second file changes the share of n1, which cannot release the only second copies
+        c.add_source("n0", 60)
+        c.run(30)
+    c.crash("n1")
+    c.restart("n1")
+    c.run(30)
+    figures = c["n1"].engine.table.figures()
+    assert figures.has_surplus and figures.missing_bytes
+    seen = set()
+    for _ in range(10):
+        assert c.add_source("n0", 1)
+        c.run(5)
+        seen.add((c["n1"].engine.me.activity, c["n0"].engine.status(c["n0"].now).health))
+    assert seen == {("full", Health.NO_ROOM)}

@@ -21,7 +21,6 @@ from ralnode.engine.health.laptop_status import with_laptops
 from ralnode.engine.health.planner_advice import OBSTACLES, planner_advice
 from ralnode.engine.health.pool_status import HealthAssessor, HealthInputs, NodeInputs
 from ralnode.engine.health.problem_status import with_problems
-from ralnode.engine.placement.space_offer import fillable_rooms, unplaceable_bytes
 from ralnode.engine.replication.replicator import Replicator
 from ralnode.engine.state import EngineState
 
@@ -61,6 +60,7 @@ class StatusBuilder:
         infos = [state.clocks.with_problem(info, now) for info in infos]
         is_urgent, twins = state.planning.is_urgent(), self._on_one_kernel()
         disagreeing_since, copies = self._cluster.disagreeing_since, self._record.copies()
+        plan = state.planning.active_plan
         inputs = HealthInputs(
             me=state.me.id,
             group=state.options.group,
@@ -71,7 +71,7 @@ class StatusBuilder:
             holders=state.planning.holders,
             digest=state.planning.digest,
             copies=copies,
-            is_planner_at_fault=copies.is_misplanned and self._could_all_be_placed(),
+            is_planner_at_fault=copies.is_misplanned and plan is not None and plan.has_room_for_all,
             usage=state.usage,
             events=list(state.log.lines),
             node_text=state.options.node_text,
@@ -124,11 +124,6 @@ class StatusBuilder:
             if names := sorted(state.name(node) for node, found in obstacles.items() if found == obstacle):
                 advice = planner_advice(obstacle, state.node_records.planner_choice.name, listed(names, "and"))
                 yield f"{advice[0].upper()}{advice[1:]}."
-
-    def _could_all_be_placed(self) -> bool:
-        """Tell whether the nodes of the plan have room for all replicas, whatever the planner has made of it."""
-        plan = self._state.planning.active_plan
-        return plan is not None and not unplaceable_bytes(fillable_rooms(plan.view.nodes), plan.demand)
 
     def _on_one_kernel(self) -> Sequence[NodeInfo]:
         """Return the live nodes that share a computer but count as separate machines."""

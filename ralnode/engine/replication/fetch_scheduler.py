@@ -272,10 +272,19 @@ class FetchScheduler:
     # --- decisions --------------------------------------------------------------------------------------------------
 
     def schedule(
-        self, live: Sequence[Peer], nodes: Sequence[NodeId], likely: Collection[NodeId], now_seconds: float
+        self,
+        live: Sequence[Peer],
+        nodes: Sequence[NodeId],
+        likely: Collection[NodeId],
+        now_seconds: float,
+        *,
+        has_room_for_all: bool = True,
     ) -> tuple[list[Effect], list[tuple[Peer, HaveRequest]]]:
         """Return new tasks, and the have requests to send. `nodes` are those of the plan, in its order. `likely` are
         the nodes that added files lately, and so have their blocks.
+
+        `has_room_for_all` says whether the plan's nodes can hold every replica. Only then will this node gain room by
+        releasing its surplus replicas. Otherwise they may be the only further copies of their blocks, and must stay.
         """
         if not live:
             self.maybe_elsewhere = NO_KEYS
@@ -283,7 +292,7 @@ class FetchScheduler:
             self._is_new, self._not_now, self._retry_at = True, self._not_now[:0], float("inf")
         if self._refusal and now_seconds >= self._refused_until:
             self._refusal, self._is_new = "", True
-        is_short = self._shortage and not self._table.figures().has_surplus
+        is_short = self._shortage and not (has_room_for_all and self._table.figures().has_surplus)
         self.full_reason = self._refusal or (self._shortage if is_short else "")
         if self._refusal or self._usage.read_only_reason:
             return [], []

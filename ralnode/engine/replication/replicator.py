@@ -51,11 +51,13 @@ class Replicator:
         live, holders = state.membership.live_peers(), state.planning.holders
         by_id = {peer.id: peer for peer in live if peer.id is not None}
         effects: list[Effect] = list(state.interiors.schedule(state.content_set.at, by_id, now.seconds))
-        if state.planning.active_plan is not None and not state.indexer.is_checking:
+        if (plan := state.planning.active_plan) is not None and not state.indexer.is_checking:
             since = now.unix_ms - _RECENT_AUTHOR_MS
             state.recent_authors = {node: at for node, at in state.recent_authors.items() if at > since}
             was_full, doubtful_count = bool(state.fetcher.full_reason), len(state.fetcher.maybe_elsewhere)
-            fetched, asked = state.fetcher.schedule(live, holders, state.recent_authors, now.seconds)
+            fetched, asked = state.fetcher.schedule(
+                live, holders, state.recent_authors, now.seconds, has_room_for_all=plan.has_room_for_all
+            )
             effects += [*fetched, *self._send_have_requests(asked)]
             if len(state.fetcher.maybe_elsewhere) != doubtful_count:
                 state.record_schedule.record_soon(now)
