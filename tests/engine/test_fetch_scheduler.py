@@ -274,7 +274,7 @@ def test_what_is_full_is_named(used_mib: int, disk_free_bytes: int, reason: str)
 
 
 @pytest.mark.parametrize("has_room_for_all", [True, False])
-def test_surplus_replicas_excuse_a_shortage_only_if_the_pool_has_room_for_all(has_room_for_all: bool) -> None:
+def test_a_node_with_surplus_is_full_only_if_the_pool_lacks_room(has_room_for_all: bool) -> None:
     setting = Scenario({ANN: ALL}, wanted=range(50))
     setting.table.set_held(_keys(range(50, 100)), COPY)
     setting.use(50, 50)

@@ -283,8 +283,8 @@ class FetchScheduler:
         """Return new tasks, and the have requests to send. `nodes` are those of the plan, in its order. `likely` are
         the nodes that added files lately, and so have their blocks.
 
-        `has_room_for_all` says whether the plan's nodes can hold every replica. Only then will this node gain room by
-        releasing its surplus replicas. Otherwise they may be the only further copies of their blocks, and must stay.
+        `has_room_for_all` says whether the plan's nodes can hold every replica. If they cannot, this node's
+        surplus replicas may have nowhere to go, so it counts as full although it has some.
         """
         if not live:
             self.maybe_elsewhere = NO_KEYS
@@ -292,8 +292,8 @@ class FetchScheduler:
             self._is_new, self._not_now, self._retry_at = True, self._not_now[:0], float("inf")
         if self._refusal and now_seconds >= self._refused_until:
             self._refusal, self._is_new = "", True
-        is_short = self._shortage and not (has_room_for_all and self._table.figures().has_surplus)
-        self.full_reason = self._refusal or (self._shortage if is_short else "")
+        will_gain_room = self._shortage and has_room_for_all and self._table.figures().has_surplus
+        self.full_reason = self._refusal or ("" if will_gain_room else self._shortage)
         if self._refusal or self._usage.read_only_reason:
             return [], []
         effects: list[Effect] = []
