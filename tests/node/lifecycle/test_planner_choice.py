@@ -147,7 +147,7 @@ async def test_a_planner_is_swapped_in_and_out_and_the_pool_stays_safe_although_
     async with always_safe(*nodes):
         with monkeypatch.context() as patch:  # c shall see what the others lack before it has a plan of its own
             for node in (a, b):
-                patch.setattr(node.engine._state.fetcher, "schedule", lambda *_: ([], []))
+                patch.setattr(node.engine._state.fetcher, "schedule", lambda *_, **__: ([], []))
             assert (await use(a, "mirror"))["is_changed"]
             await until(lambda: c.engine.copies().missing_bytes)
         lab.released.set()
@@ -342,7 +342,7 @@ async def test_a_swap_does_not_pass_a_lost_copy_off_as_a_move(lab, monkeypatch):
     lab.mirror.plan = lambda view: Plan(everything(view).mine * (view.me != damaged.identity.id))
     with monkeypatch.context() as patch:
         for node in nodes:
-            patch.setattr(node.engine._state.fetcher, "schedule", lambda *_: ([], []))
+            patch.setattr(node.engine._state.fetcher, "schedule", lambda *_, **__: ([], []))
         rot(damaged.data.path, b"\3" * 50_000)
         await damaged.api.command("verify", {})
         await until(lambda: all(node.status().health is Health.REPAIRING for node in nodes))
