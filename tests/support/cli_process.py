@@ -13,8 +13,7 @@ from typing import Any, ClassVar
 import cli_fork
 import pytest
 from spawned_node import FROZEN, LOOPBACK, SOURCE, SpawnedNode, clean_environment, end_all
-
-SECONDS_MAX = 120
+from waits import LIMIT_SECONDS
 
 
 @dataclass
@@ -57,10 +56,10 @@ class Cli:
     def __call__(self, *arguments: str | Path, stdin: str | None = None) -> Result:
         if self.may_fork and self.program in PROGRAMS.values() and cli_fork.can_run(self.env):
             surroundings = {"cwd": self.home, "env": self.environment(), "stdin": stdin or ""}
-            return Result(*cli_fork.run([*map(str, arguments)], **surroundings, timeout_seconds=SECONDS_MAX))
+            return Result(*cli_fork.run([*map(str, arguments)], **surroundings, timeout_seconds=LIMIT_SECONDS))
         done = subprocess.run(
             [*self.program, *map(str, arguments)], cwd=self.home, env=self.environment(), text=True, input=stdin or "",
-            capture_output=True, timeout=SECONDS_MAX, check=False,
+            capture_output=True, timeout=LIMIT_SECONDS, check=False,
         )  # fmt: skip
         return Result(done.returncode, done.stdout, done.stderr)
 

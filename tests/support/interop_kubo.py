@@ -13,7 +13,7 @@ from typing import Any
 
 from interop_recipes import filled, recipe
 from interop_tools import run
-from waits import free_port, wait_for
+from waits import LIMIT_SECONDS, free_port, wait_for
 
 
 class Kubo:
@@ -53,10 +53,10 @@ class Kubo:
         }
         return settings if routers else {**settings, "Routing": {"Type": "none"}}
 
-    def __call__(self, *arguments: str | Path, seconds: float = 120, **options: Any) -> str:
+    def __call__(self, *arguments: str | Path, seconds: float = LIMIT_SECONDS, **options: Any) -> str:
         return self.bytes(*arguments, seconds=seconds, **options).decode()
 
-    def bytes(self, *arguments: str | Path, seconds: float = 120, **options: Any) -> bytes:
+    def bytes(self, *arguments: str | Path, seconds: float = LIMIT_SECONDS, **options: Any) -> bytes:
         out: bytes = run([self._program, *arguments], seconds=seconds, env=self._environment(), **options).stdout
         return out
 

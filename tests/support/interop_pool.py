@@ -13,7 +13,7 @@ from typing import Any
 from interop_content import FILM_BYTES, Content
 from interop_tools import run
 from spawned_node import SOURCE, Ports, SpawnedNode, end_all
-from waits import free_port, wait_for
+from waits import LIMIT_SECONDS, free_port, wait_for
 
 from ralnode.api import RalnodeError
 from ralnode.cli.client import NodeClient
@@ -102,7 +102,9 @@ class Pool:
             )  # fmt: skip
             node.launch()
         try:
-            self._wait(lambda: len(self.status()["nodes"]) == len(NAMES) + 1, 120, "the nodes find each other")
+            self._wait(
+                lambda: len(self.status()["nodes"]) == len(NAMES) + 1, LIMIT_SECONDS, "the nodes find each other"
+            )
             for path in content.folder.iterdir():  # its own are links: nothing is there twice
                 (shutil.copytree if path.is_dir() else shutil.copy)(path, shelf / path.name)
             count = len(list(shelf.iterdir()))

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from waits import LIMIT_SECONDS
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
 TOOLS = Path(os.environ.get("RALNODE_INTEROP") or CACHE / "ralnode-check")
@@ -26,7 +27,7 @@ def tool(name: str, remedy: str = "`sh packaging/interop` fetches it") -> Path:
 
 
 def run(
-    arguments: Sequence[str | Path], *, seconds: float = 120, code: int = 0, **options: Any
+    arguments: Sequence[str | Path], *, seconds: float = LIMIT_SECONDS, code: int = 0, **options: Any
 ) -> subprocess.CompletedProcess[Any]:
     """A program that must end with this code."""
     done = subprocess.run(

@@ -15,9 +15,10 @@ from typing import Any
 
 from ralnode.api import RalnodeError
 
-LIMIT_SECONDS = 120
+LIMIT_SECONDS = 240
 """The limit of every wait for success, including time-outs of sockets, threads and processes. It only turns a hang into
-a failure, so it is long enough for a very busy machine."""
+a failure, so it is long enough for a very busy machine. On two slow cores, four nodes can take two minutes to start
+while the other workers start theirs."""
 NEVER_SECONDS = 3600
 """The value for a time-out of the product that must not expire during a test. It outlasts every wait."""
 
