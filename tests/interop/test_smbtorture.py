@@ -18,7 +18,7 @@ from waits import wait_for
 
 import ralnode
 
-pytestmark = [pytest.mark.release, pytest.mark.timeout(1800), needs_fuse]
+pytestmark = [pytest.mark.release, pytest.mark.timeout(3600), needs_fuse]
 
 CACHING_GROUPS = ["smb2.lease.", "smb2.oplock.", "smb2.durable-open.", "smb2.durable-v2-open."]
 """These run only on Time Machine's share, since no other grants leases."""

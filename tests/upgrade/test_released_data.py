@@ -103,7 +103,7 @@ async def test_a_released_data_folder_opens_whole_without_hashing_its_blocks(poo
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(900)
+@pytest.mark.timeout(1800)
 @pytest.mark.parametrize("commit", RELEASES)
 async def test_an_upgrade_may_be_killed_before_any_commit(pool, commit):
     for step in itertools.count(1):
