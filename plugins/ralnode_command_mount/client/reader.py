@@ -62,7 +62,9 @@ class ContentReader:
         pieces: list[bytes | memoryview] = []
         for index, fetching in zip(range(first, last + 1), fetches, strict=False):
             start = index * LEAF_BYTES
-            pieces.append((await asyncio.shield(fetching))[max(0, offset - start) : end - start])
+            if not fetching.done():  # `asyncio.shield` would log a traceback if the fetch failed after an interrupt
+                await asyncio.wait([fetching])
+            pieces.append(fetching.result()[max(0, offset - start) : end - start])
         return pieces
 
     async def fetch(self, root: bytes, offset: int, size_bytes: int, draft: int = 0) -> memoryview:

@@ -13,6 +13,7 @@ import traceback
 from collections.abc import Mapping
 from typing import Final, TextIO
 
+from ralnode.api.errors import RalnodeError
 from ralnode.api.limits import FORBIDDEN_IN_NAMES
 
 ROOT: Final = "ralnode"
@@ -59,12 +60,23 @@ def _logger_prefix(record: logging.LogRecord) -> str:
     return "" if record.name in (_NODE, ROOT, "root") else f"{record.name.removeprefix(f'{ROOT}.')}: "
 
 
+def _is_worth_logging(record: logging.LogRecord) -> bool:
+    """Leave out asyncio's report of an ordinary failure in shielded work whose caller was cancelled.
+
+    From Python 3.14 on, such a report comes with a traceback, even for a request that failed because its caller gave it
+    up. Any other exception may be a bug, and is logged.
+    """
+    failure = record.exc_info[1] if record.exc_info else None
+    return not (isinstance(failure, RalnodeError) and "exception in shielded future" in record.getMessage())
+
+
 def set_up(level: str, environ: Mapping[str, str], stream: TextIO | None = None) -> None:
     """Log to `stream` or stderr: ralnode's records from `level` up, and libraries' from warning up. Replace any earlier
     setup.
     """
     out = stream or sys.stderr
     handler = logging.StreamHandler(out)
+    handler.addFilter(_is_worth_logging)
     in_journal = is_journal(environ, out)
     handler.setFormatter(JournalFormatter() if in_journal else PlainFormatter())
     logging.basicConfig(level=logging.WARNING, handlers=[handler], force=True)

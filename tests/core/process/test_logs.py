@@ -1,5 +1,6 @@
 """Lines for the journal and for people."""
 
+import asyncio
 import io
 import logging
 import os
@@ -10,6 +11,7 @@ from typing import TextIO
 
 import pytest
 
+from ralnode.api import UnavailableError
 from ralnode.core.process import logs
 
 
@@ -89,3 +91,33 @@ def test_a_line_feed_in_a_name_begins_no_line_while_a_traceback_keeps_its_lines(
     found = [line.removeprefix("<3>") for line in formatter.format(record).splitlines()]
     assert found[0].endswith("cannot store a\\nFORGED") and found[-1] == "ValueError: a\\nFORGED"
     assert "Traceback (most recent call last):" in found and not any(line.startswith("FORGED") for line in found)
+
+
+async def _report_as_python_3_14(failure):
+    """Make the report that `asyncio.shield` makes by itself from Python 3.14 on."""
+    message = f"{type(failure).__name__} exception in shielded future"
+    asyncio.get_running_loop().call_exception_handler({"message": message, "exception": failure})
+
+
+async def _abandon_shielded_work(failure):
+    work = asyncio.get_running_loop().create_future()
+    asyncio.shield(work).cancel()
+    await asyncio.sleep(0)
+    work.set_exception(failure)
+    await asyncio.sleep(0)
+    assert work.exception() is failure
+
+
+@pytest.mark.parametrize("provoke", [_report_as_python_3_14, _abandon_shielded_work])
+async def test_an_ordinary_failure_of_work_whose_caller_has_gone_leaves_no_traceback(provoke):
+    out = io.StringIO()
+    logs.set_up("info", {}, out)
+    await provoke(UnavailableError("the request was cancelled"))
+    assert out.getvalue() == ""
+
+
+async def test_a_bug_in_work_whose_caller_has_gone_is_logged():
+    out = io.StringIO()
+    logs.set_up("info", {}, out)
+    await _report_as_python_3_14(KeyError("a bug"))
+    assert "KeyError: 'a bug'" in out.getvalue()
