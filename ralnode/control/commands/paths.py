@@ -7,10 +7,12 @@ registry.py parses the requests and turns the answers into JSON.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import replace
 from functools import wraps
-from typing import Any
+from typing import Any, Final
 
 from ralnode.api import tree_answers
 from ralnode.api.damaged import DamagedPage
@@ -22,6 +24,9 @@ from ralnode.control.protocol import adds, listings, parameters
 from ralnode.control.protocol.uploads import UploadsParams
 from ralnode.dag import cid
 from ralnode.files.tree.node_tree import NodeTree
+
+_CATCH_UP_SECONDS: Final = 2.0
+"""How long a count of copies waits for the peers to merge this node's latest changes. A peer's copies count only then."""
 
 
 def tree_command(name: str) -> Callable[[Callable[[NodeTree, Any], Awaitable[Any]]], object]:
@@ -48,7 +53,11 @@ async def copies(node: ControlAccess, params: parameters.PathParams) -> adds.Cop
     """Ask all machines whether each file at a path has the copies that its own policy wants."""
     path = (await node.namespace.stat(params.path)).path
     wanted = await node.writes.destinations.wanted_copies(path)
-    least, is_complete = await node.writes.copies.count(wanted, node.engine.version_vector())
+    version_vector = dict(node.engine.version_vector())
+    with suppress(TimeoutError):
+        async with asyncio.timeout(_CATCH_UP_SECONDS):
+            await node.writes.sync.acks.wait({})  # with no contents, it waits only for the rows
+    least, is_complete = await node.writes.copies.count(wanted, version_vector)
     return adds.CopiesAnswer(path, least, max(wanted.values(), default=0), is_complete)
 
 

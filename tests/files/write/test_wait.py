@@ -3,7 +3,12 @@
 import os
 
 import pytest
+from home_nodes import Home, know_each_other
 from releases import Pool, write_tree
+from waits import NEVER_SECONDS, until
+
+from ralnode.blocks import finder
+from ralnode.control.commands import paths
 
 
 @pytest.mark.slow
@@ -45,3 +50,24 @@ def test_wait_gives_up_on_a_folder_that_holds_a_lost_file():
         bob.kill()
         failed = ann.attempt("add", ann.folder / "in/videos", "--wait")
         assert (failed.returncode, b"1 file cannot be opened" in failed.stderr) == (69, True), failed
+
+
+@pytest.mark.slow
+async def test_the_count_of_copies_does_not_drop_when_something_else_changes(tmp_path, monkeypatch):
+    monkeypatch.setattr(finder, "_HAVE_SECONDS_MAX", NEVER_SECONDS)
+    monkeypatch.setattr(paths, "_CATCH_UP_SECONDS", NEVER_SECONDS)
+
+    async def photo():
+        yield b"photo"
+
+    async def count_copies():
+        return (await ann.api.command("copies", {"path": "photos/old"}))["copies"]
+
+    home = Home(tmp_path)
+    async with home.node("ann", **{"node.host": "ann"}) as ann, home.node("bob", **{"node.host": "bob"}) as bob:
+        await until(lambda: know_each_other(ann, bob))
+        await ann.tree.put("photos/old", [await ann.tree.stage(photo(), path="photos/old")])
+        await until(count_copies, equals=2)
+        for number in range(10):
+            await ann.policies.set(f"folder{number}", {"priority": 1}, makes_folder=True)
+            assert await count_copies() == 2
