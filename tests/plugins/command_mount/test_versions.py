@@ -212,9 +212,11 @@ def test_a_sync_folder_answers_once_the_other_machine_has_the_change(home, name,
     (home.here / name / "new").rename(home.here / name / "file")
     with opened(home.here / name / "file") as file:
         write_synced(file, 7, b"edit")
-        assert contents(home.there / name) == {"file": patched(old, 7, b"edit")}
-        # A node counts 0 until it has listed the leaves of a new file. Its first real count must be complete.
-        assert wait_for(lambda: home.there.node.ask("copies", path=f"{name}/file")["copies"]) == 2
+        new = patched(old, 7, b"edit")
+        # The other machine's disk is checked first, since its mount could read the blocks from this machine.
+        stored = b"".join(each.read_bytes() for each in (home.there.node.data / "segments").glob("*.car"))
+        assert all(new[start : start + MIB] in stored for start in range(0, len(new), MIB))
+        assert contents(home.there / name) == {"file": new}
 
 
 @pytest.mark.needs_plugin("import")
