@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
-from functools import wraps
+from functools import partial, wraps
 from typing import Any, Final
 
 from ralnode.api import tree_answers
@@ -24,9 +24,12 @@ from ralnode.control.protocol import adds, listings, parameters
 from ralnode.control.protocol.uploads import UploadsParams
 from ralnode.dag import cid
 from ralnode.files.tree.node_tree import NodeTree
+from ralnode.files.write.sync import wait_until_known
 
 _CATCH_UP_SECONDS: Final = 2.0
-"""How long a count of copies waits for the peers to merge this node's latest changes. A peer's copies count only then."""
+"""How long a count of copies waits for the peers to merge this node's latest changes. A peer's copies count only
+after it has merged them.
+"""
 
 
 def tree_command(name: str) -> Callable[[Callable[[NodeTree, Any], Awaitable[Any]]], object]:
@@ -53,10 +56,10 @@ async def copies(node: ControlAccess, params: parameters.PathParams) -> adds.Cop
     """Ask all machines whether each file at a path has the copies that its own policy wants."""
     path = (await node.namespace.stat(params.path)).path
     wanted = await node.writes.destinations.wanted_copies(path)
-    version_vector = dict(node.engine.version_vector())
+    version_vector = dict(node.engine.version_vector())  # a copy, so that later writes cannot make a peer look behind
     with suppress(TimeoutError):
         async with asyncio.timeout(_CATCH_UP_SECONDS):
-            await node.writes.sync.acks.wait({})  # with no contents, it waits only for the rows
+            await wait_until_known(path, partial(node.writes.copies.have_all_merged, version_vector))
     least, is_complete = await node.writes.copies.count(wanted, version_vector)
     return adds.CopiesAnswer(path, least, max(wanted.values(), default=0), is_complete)
 

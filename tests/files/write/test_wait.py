@@ -53,7 +53,7 @@ def test_wait_gives_up_on_a_folder_that_holds_a_lost_file():
 
 
 @pytest.mark.slow
-async def test_the_count_of_copies_does_not_drop_when_something_else_changes(tmp_path, monkeypatch):
+async def test_the_count_of_copies_waits_for_a_peer_that_is_behind_but_not_for_ever(tmp_path, monkeypatch):
     monkeypatch.setattr(finder, "_HAVE_SECONDS_MAX", NEVER_SECONDS)
     monkeypatch.setattr(paths, "_CATCH_UP_SECONDS", NEVER_SECONDS)
 
@@ -71,3 +71,7 @@ async def test_the_count_of_copies_does_not_drop_when_something_else_changes(tmp
         for number in range(10):
             await ann.policies.set(f"folder{number}", {"priority": 1}, makes_folder=True)
             assert await count_copies() == 2
+
+        monkeypatch.setattr(paths, "_CATCH_UP_SECONDS", 0.1)
+        monkeypatch.setattr(type(ann.engine), "version_vector", lambda _: {b"a writer that bob never hears of": 1})
+        assert await count_copies() == 1
