@@ -78,8 +78,8 @@ def test_a_node_on_a_full_disk_stays_up_restarts_and_deletes(kind: str, disks: D
     node = node_on(place)
     assert add(node, "kept").code == add(node, "large", 30 * MIB).code == 0
     fill(place)
-    # Some space comes back in the background: XFS frees what it has allocated ahead, and the idle store shrinks its WAL
-    # by 30 MiB, because the capacity was lowered to fit the disk.
+    # The file must be larger than the space that comes back in the background. XFS frees what it has allocated ahead,
+    # and the idle store shrinks its WAL by 30 MiB, because the capacity was lowered to fit the disk.
     assert add(node, "refused", 50 * MIB).code == 74
     status, text = pin(node, place)
     assert status == 202 or "Make room" in text  # XFS has allocated ahead

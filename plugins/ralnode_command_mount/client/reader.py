@@ -62,7 +62,9 @@ class ContentReader:
         pieces: list[bytes | memoryview] = []
         for index, fetching in zip(range(first, last + 1), fetches, strict=False):
             start = index * LEAF_BYTES
-            if not fetching.done():  # `asyncio.shield` would log a traceback if the fetch failed after an interrupt
+            if not fetching.done():
+                # `asyncio.wait` lets the shared fetch outlive an interrupted read. So would `asyncio.shield`, but from
+                # Python 3.14 on it logs a traceback if the fetch fails later.
                 await asyncio.wait([fetching])
             pieces.append(fetching.result()[max(0, offset - start) : end - start])
         return pieces

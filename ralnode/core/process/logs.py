@@ -61,10 +61,10 @@ def _logger_prefix(record: logging.LogRecord) -> str:
 
 
 def _is_worth_logging(record: logging.LogRecord) -> bool:
-    """Leave out asyncio's report of an ordinary failure in shielded work whose caller was cancelled.
+    """Return False for asyncio's report that shielded work raised a RalnodeError after its caller was cancelled.
 
-    From Python 3.14 on, such a report comes with a traceback, even for a request that failed because its caller gave it
-    up. Any other exception may be a bug, and is logged.
+    From Python 3.14 on, such a report comes with a traceback, even for a request that failed only because it was
+    cancelled. Any other exception may be a bug, and is logged.
     """
     failure = record.exc_info[1] if record.exc_info else None
     return not (isinstance(failure, RalnodeError) and "exception in shielded future" in record.getMessage())

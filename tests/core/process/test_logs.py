@@ -93,8 +93,8 @@ def test_a_line_feed_in_a_name_begins_no_line_while_a_traceback_keeps_its_lines(
     assert "Traceback (most recent call last):" in found and not any(line.startswith("FORGED") for line in found)
 
 
-async def _report_as_python_3_14(failure):
-    """Make the report that `asyncio.shield` makes by itself from Python 3.14 on."""
+async def _imitate_shield_report(failure):
+    """Imitate the report that `asyncio.shield` logs from Python 3.14 on."""
     message = f"{type(failure).__name__} exception in shielded future"
     asyncio.get_running_loop().call_exception_handler({"message": message, "exception": failure})
 
@@ -108,7 +108,7 @@ async def _abandon_shielded_work(failure):
     assert work.exception() is failure
 
 
-@pytest.mark.parametrize("provoke", [_report_as_python_3_14, _abandon_shielded_work])
+@pytest.mark.parametrize("provoke", [_imitate_shield_report, _abandon_shielded_work])
 async def test_an_ordinary_failure_of_work_whose_caller_has_gone_leaves_no_traceback(provoke):
     out = io.StringIO()
     logs.set_up("info", {}, out)
@@ -119,5 +119,5 @@ async def test_an_ordinary_failure_of_work_whose_caller_has_gone_leaves_no_trace
 async def test_a_bug_in_work_whose_caller_has_gone_is_logged():
     out = io.StringIO()
     logs.set_up("info", {}, out)
-    await _report_as_python_3_14(KeyError("a bug"))
+    await _imitate_shield_report(KeyError("a bug"))
     assert "KeyError: 'a bug'" in out.getvalue()

@@ -213,7 +213,7 @@ def test_a_sync_folder_answers_once_the_other_machine_has_the_change(home, name,
     with opened(home.here / name / "file") as file:
         write_synced(file, 7, b"edit")
         new = patched(old, 7, b"edit")
-        # The other machine's disk is checked first, since its mount could read the blocks from this machine.
+        # Check the other machine's disk first, because a read through its mount would fetch any missing blocks.
         stored = b"".join(each.read_bytes() for each in (home.there.node.data / "segments").glob("*.car"))
         assert all(new[start : start + MIB] in stored for start in range(0, len(new), MIB))
         assert contents(home.there / name) == {"file": new}
