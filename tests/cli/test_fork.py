@@ -3,6 +3,7 @@
 import cli_fork
 import cli_process
 import pytest
+from waits import LIMIT_SECONDS
 
 
 @pytest.mark.slow
@@ -14,6 +15,6 @@ def test_a_fork_gives_the_output_and_exit_code_of_a_process(line, code, tmp_path
     cli = cli_process.Cli(cli_process.SOURCE, tmp_path, tmp_path / "socket")
     cli.may_fork = False
     expected = cli(*line, stdin="no code\n")
-    forked = cli_fork.run(line, cwd=tmp_path, env=cli.environment(), stdin="no code\n", timeout_seconds=120)
+    forked = cli_fork.run(line, cwd=tmp_path, env=cli.environment(), stdin="no code\n", timeout_seconds=LIMIT_SECONDS)
     assert cli_process.Result(*forked) == expected
     assert expected.code == code

@@ -21,7 +21,6 @@ def start_three(pool, setting):
     return pool.members
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.parametrize(
     "setting", [pytest.param(PATIENT, id="patient"), pytest.param("", id="default", marks=pytest.mark.release)]
 )

@@ -9,6 +9,7 @@ from urllib.request import ProxyHandler, build_opener
 import pytest
 from photos import encoded, quarters
 from releases import Pool
+from waits import LIMIT_SECONDS
 
 from ralnode import __version__
 
@@ -61,7 +62,7 @@ def test_the_program_in_the_arm64_package_loads_its_decoder_but_does_not_use_it_
     assert "for aarch64" in (pi.folder / "root/usr/share/doc/ralnode/NOTICES.txt").read_text()
     start_emulated(pi, pi.folder / "root/usr/bin/ralnode").add("a.jpg", encoded(quarters()))
     url = f"http://127.0.0.1:{pi.ports.page}/small/a.jpg"
-    with build_opener(ProxyHandler({})).open(url, timeout=120) as answer:
+    with build_opener(ProxyHandler({})).open(url, timeout=LIMIT_SECONDS) as answer:
         assert answer.url.endswith("/static/picture.svg")
     # qemu-user refuses every seccomp filter. The decoder tries to install one after it has loaded Pillow.
     assert "a seccomp filter cannot be installed" in pi.read_log()

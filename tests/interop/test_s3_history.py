@@ -20,7 +20,7 @@ from interop_tools import run, tool
 from releases import FORMAT_2, Machine, Pool, release, write_tree
 from waits import wait_for
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.slow
 MB = 1_000_000
 
 

@@ -12,7 +12,7 @@ import pytest
 from lan_nodes import LanNodes, Recipe
 from releases import V0_3, release
 from spawned_node import CURRENT
-from waits import wait_for
+from waits import LIMIT_SECONDS, wait_for
 
 pytestmark = pytest.mark.slow
 
@@ -49,7 +49,7 @@ class House:
             latest = file.read_text().splitlines()[old_count:][-3:]
             return next((each for each in addresses if latest == [each] * 3), None)
 
-        return wait_for(agreed, 120, f"an answer from {addresses}", explain=lambda: file.read_text()[-500:])
+        return wait_for(agreed, LIMIT_SECONDS, f"an answer from {addresses}", explain=lambda: file.read_text()[-500:])
 
     def await_holder(self, *nodes):
         by_address = {node.address: node for node in nodes}

@@ -34,7 +34,7 @@ database.close()
 def run(script, folder, **variables):
     environment = {"PATH": os.environ["PATH"], "HOME": str(folder), "GIT_CONFIG_NOSYSTEM": "1", **GIT, **variables}
     done = subprocess.run(
-        ["sh", "-ec", script], cwd=folder, env=environment, capture_output=True, text=True, timeout=4 * LIMIT_SECONDS
+        ["sh", "-ec", script], cwd=folder, env=environment, capture_output=True, text=True, timeout=2 * LIMIT_SECONDS
     )
     assert (done.returncode, done.stderr) == (0, "")
     return done.stdout
