@@ -29,8 +29,8 @@ TESTING = re.compile(r"\w+_(contract|under_test)|memory_\w+|planner_(views|measu
 ROLES = {
     "BlockClient", "BlockSource", "CallingTransport", "CopyingTransport", "Discovery", "Door", "ExplainingPlanner",
     "Gateway", "GaugingGossip", "Gossip", "Listening", "ListingStorage", "ListsHeld", "ManagedUi", "MetricService",
-    "Planner", "ProblemService", "RecoveringStorage", "Reservation", "ScalingPlanner", "Service", "Storage",
-    "Transport", "Ui", "UnlinkingStorage",
+    "OverdraftStorage", "Planner", "ProblemService", "RecoveringStorage", "Reservation", "ScalingPlanner", "Service",
+    "Storage", "Transport", "Ui", "UnlinkingStorage",
 }  # fmt: skip
 _OPERATORS = {
     f"__{name}__" for name in ("len", "iter", "getitem", "contains", "call", "enter", "aenter", "or", "and", "sub")
