@@ -20,6 +20,7 @@ from ralnode.identity.join_code import JoinCode
 ROOT = Path(__file__).parents[2]
 FORMAT_1, FORMAT_2, V0_2, V0_3 = RELEASES = ("5bd0c8b", "636bb0d", "cbab1f56", "6f10d071")
 """The first two were both called 0.1.0, and differ in their data format. The others are 0.2.0 and 0.3.0."""
+V0_4 = "0b3fcf2d"
 
 
 def release(commit):
