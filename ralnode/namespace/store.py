@@ -30,9 +30,9 @@ from ralnode.namespace.integrity.verification import damage_in
 from ralnode.namespace.model import content_refs
 from ralnode.namespace.model.access_keys import keys_in
 from ralnode.namespace.model.encodings import HIDDEN, KEYS, USERS
+from ralnode.namespace.model.folder_quotas import QuotaExcessError
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.quota import NamespaceQuota, has_more_rows_than, too_many_rows
-from ralnode.namespace.model.retention import QuotaExcessError
 from ralnode.namespace.model.rows import AHEAD_MS_MAX, DAY_MS, NEVER, Kind, Writer, node_of
 from ralnode.namespace.model.table import FILE, WAL_BYTES_KEPT, Table
 from ralnode.namespace.model.users import users_in

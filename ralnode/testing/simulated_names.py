@@ -13,7 +13,7 @@ from typing import TypeVar
 
 from ralnode.api import PeerError, RefusedError
 from ralnode.engine import events as ev
-from ralnode.namespace.model.trash_expiry import TrashExpiry
+from ralnode.namespace.retention.expiry import TrashExpiry
 from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.testing.world import Machine, Shell

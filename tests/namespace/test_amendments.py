@@ -11,9 +11,9 @@ from name_tables import Tables, content
 from ralnode.api import Facts
 from ralnode.namespace.integrity import repair_state
 from ralnode.namespace.integrity.checksums import digest_of
-from ralnode.namespace.model import retention
 from ralnode.namespace.model.amendments import origins_of
 from ralnode.namespace.model.rows import AMENDMENT, DAY_MS, Content, Kind, decode_facts, encode_facts
+from ralnode.namespace.retention.holds import find_holds
 from ralnode.namespace.write.add_wins import note_added
 from ralnode.namespace.write.restore import restore_deleted
 
@@ -87,7 +87,7 @@ def test_the_old_content_is_held_until_the_edit_has_its_copies(pool):
     chmod(laptop)
     home.pull(laptop)
     assert "d/f" in home.told.notes[0]
-    (hold,) = retention.holds(home.table)
+    (hold,) = find_holds(home.table)
     assert not hold.released_by({OLD.root})
     assert [row.content for row in hold.released_by({EDIT.root})] == [OLD]
 

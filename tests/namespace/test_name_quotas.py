@@ -8,7 +8,7 @@ from name_tables import Tables, content
 from ralnode.api.policy import QuotaError
 from ralnode.api.quantities import format_size
 from ralnode.namespace.integrity.verification import check_all
-from ralnode.namespace.model import retention
+from ralnode.namespace.model import folder_quotas
 from ralnode.namespace.model.name_sizes import NAME_ALLOWANCE_BYTES, name_bytes
 from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.write.former_names import drop_former, former_bytes, paths_worth_pruning
@@ -57,7 +57,7 @@ FLOODS = {
 @pytest.mark.parametrize("kind", FLOODS)
 def test_every_way_to_make_names_ends_at_the_quota_and_deleting_still_works(node, kind):
     flood(lambda number: FLOODS[kind](node, number))
-    assert QUOTA - 1000 < retention.usage(node.table, "b").used_bytes < QUOTA + 1000
+    assert QUOTA - 1000 < folder_quotas.usage(node.table, "b").used_bytes < QUOTA + 1000
     node.delete("b")
     assert not node.table.exists("b")
 
@@ -67,7 +67,7 @@ def test_the_table_and_python_agree_on_the_size_of_names(node):
         node.put(f"b/\xe4{number}", EMPTY)
     rows = [row for row in node.table.rows("1") if row.path.startswith("b")]
     expected = sum(name_bytes(row.path, row.facts) for row in rows) - NAME_ALLOWANCE_BYTES
-    assert retention.usage(node.table, "b") == (100 + expected, 0, expected)
+    assert folder_quotas.usage(node.table, "b") == (100 + expected, 0, expected)
 
 
 def test_a_move_is_refused_before_it_changes_anything(node):
@@ -118,7 +118,7 @@ def test_dropped_names_leave_every_machine_and_other_trash_stays(pool, node):
     pool.nodes[1].pull(node)
     pool.nodes[2].pull(pool.nodes[1])
     for each in pool.nodes:
-        assert retention.usage(each.table, "b") == (0, 0, 0) and former_bytes(each.table, "b") == 0
+        assert folder_quotas.usage(each.table, "b") == (0, 0, 0) and former_bytes(each.table, "b") == 0
         assert [row.path for row in each.rows().values()] == ["other/file"]
         assert each.names.agrees_with(node.names.delta_for({}))
         check_all(each.table.db)
@@ -137,7 +137,7 @@ def test_a_machine_that_missed_the_erasure_loses_no_file_and_shows_none(pool, no
 @pytest.mark.parametrize("change_count", [1, 2])
 def test_a_refusal_in_the_middle_of_a_change_names_what_the_folder_uses_without_that_change(node, change_count):
     node.put("b/old", content("old", 4000))
-    used = format_size(retention.usage(node.names.table, "b").used_bytes)
+    used = format_size(folder_quotas.usage(node.names.table, "b").used_bytes)
 
     def add(batch):
         for name in ("old", "second", "third"):

@@ -7,7 +7,7 @@ from name_tables import Tables, content
 
 from ralnode.api import Facts
 from ralnode.api.policy import QuotaError
-from ralnode.namespace.model import patches, retention
+from ralnode.namespace.model import folder_quotas, patches
 from ralnode.namespace.model.rows import DAY_MS, encode_facts
 
 MB = 1_000_000
@@ -36,13 +36,13 @@ def evict(node, *rows):
 
 
 def used_mb(node, folder="top"):
-    return retention.usage(node.table, folder).used_bytes / MB
+    return folder_quotas.usage(node.table, folder).used_bytes / MB
 
 
 def test_each_edit_adds_its_new_bytes_and_only_those_are_trash(node):
     for label, new_bytes in enumerate((MB, 3 * MB, 0), 1):
         edit(node, label, new_bytes)
-    assert retention.usage(node.table, "top")[:2] == (104 * MB, 4 * MB)
+    assert folder_quotas.usage(node.table, "top")[:2] == (104 * MB, 4 * MB)
 
 
 def test_a_version_counts_the_edits_of_those_before_it_that_are_gone_up_to_its_size(node):

@@ -7,9 +7,9 @@ from name_tables import Tables, content
 
 from ralnode.api import RefusedError, UsageError
 from ralnode.api.policy import QuotaError
-from ralnode.namespace.model import retention
 from ralnode.namespace.model.policy import row_facts, row_path
 from ralnode.namespace.model.rows import DAY_MS, Content, Kind
+from ralnode.namespace.retention import eviction
 from ralnode.namespace.write.add_rules import AddTarget, NewFile, add
 from ralnode.namespace.write.batch import WriteRules
 
@@ -140,7 +140,7 @@ def test_a_setting_counts_only_under_the_top_level_name_of_its_path(pool, node, 
     node.delete("other/file")
     node.put(row_path("docs", "keep_seconds"), Content(Kind.FOLDER), row_facts(named, 0))
     pool.meet()
-    assert retention.overdue(pool.nodes[1].table, pool.now) == []
+    assert eviction.overdue(pool.nodes[1].table, pool.now) == []
 
 
 @pytest.mark.parametrize("is_expired", [False, True])

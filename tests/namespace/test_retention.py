@@ -14,8 +14,9 @@ from name_tables import Tables, content
 
 from ralnode.api import NotFoundError
 from ralnode.api.policy import QuotaError
-from ralnode.namespace.model import retention
 from ralnode.namespace.model.rows import DAY_MS, HOUR_MS, NEVER, Content, Kind
+from ralnode.namespace.retention import eviction
+from ralnode.namespace.retention.holds import find_holds
 
 KEEP_MS = {"plain": 30 * DAY_MS, "quota": 30 * DAY_MS, "long": 60 * DAY_MS, "short": HOUR_MS}
 QUOTA_BYTES = 500
@@ -84,13 +85,13 @@ class Life:
 
     def confirm(self, node, _path, share=0.5):
         self.confirmed |= {row.content.root for row in node.rows().values() if self.dice.random() < share}
-        node.release([row for hold in retention.holds(node.table) for row in hold.released_by(self.confirmed)])
+        node.release([row for hold in find_holds(node.table) for row in hold.released_by(self.confirmed)])
 
     def room(self, node, path):
-        node.evict([row for each in retention.victims(node.table, self.pool.now, path)[:2] for row in each.rows], path)
+        node.evict([row for each in eviction.victims(node.table, self.pool.now, path)[:2] for row in each.rows], path)
 
     def tend(self, node, _path):
-        node.evict(retention.overdue(node.table, self.pool.now))
+        node.evict(eviction.overdue(node.table, self.pool.now))
         node.expire(self.pool.now // DAY_MS * DAY_MS)
 
     def explain(self, row, action, path):
@@ -156,7 +157,7 @@ def test_a_moved_folder_does_not_shorten_the_history_at_its_new_path(settings):
         assert node.policy("home/tmp").keep_seconds == 0
         node.delete("home/docs")
         node.move("home/tmp", "home/docs")
-        assert "home/docs/thesis" not in {row.path for row in retention.overdue(node.table, pool.now)}
+        assert "home/docs/thesis" not in {row.path for row in eviction.overdue(node.table, pool.now)}
         assert node.policy("home/docs").copies == 3
         assert "--keep" in node.told.notes[0]
 
@@ -168,11 +169,11 @@ def test_a_hold_outlasts_a_move_under_a_short_keep():
         node.set_policy("docs", {"keep_seconds": 0})
         node.put("docs/plan", content(2))
         node.move("docs/plan", "docs/final")
-        node.evict(retention.overdue(node.table, pool.now))
-        (hold,) = retention.holds(node.table)
+        node.evict(eviction.overdue(node.table, pool.now))
+        (hold,) = find_holds(node.table)
         assert not hold.released_by(set())
         node.release(hold.released_by({content(2).root}))
-        node.evict(retention.overdue(node.table, pool.now))
+        node.evict(eviction.overdue(node.table, pool.now))
         assert [row.path for row in node.rows().values()] == ["docs/final"]
 
 
@@ -183,7 +184,7 @@ def test_a_hold_outlasts_a_move_for_as_long_as_the_moved_file_lacks_its_copies(e
 
         def kept_after_a_year(*confirmed):
             for _ in range(3):
-                node.release([row for hold in retention.holds(node.table) for row in hold.released_by(set(confirmed))])
+                node.release([row for hold in find_holds(node.table) for row in hold.released_by(set(confirmed))])
                 pool.now += 120 * DAY_MS
                 node.expire(pool.now)
             return {row.content for row in node.rows().values()}

@@ -14,7 +14,6 @@ from name_search import find_names
 from ralnode.api import Facts, NotFoundError, PeerError, RefusedError, UsageError
 from ralnode.engine.encoding import dagcbor
 from ralnode.namespace import store
-from ralnode.namespace.model import retention
 from ralnode.namespace.model.folders import is_implied
 from ralnode.namespace.model.rows import (
     AHEAD_MS_MAX,
@@ -27,6 +26,7 @@ from ralnode.namespace.model.rows import (
     encode_facts,
 )
 from ralnode.namespace.model.table import FILE, MEMORY, WAL_BYTES_KEPT, Table
+from ralnode.namespace.retention.holds import find_holds
 from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.sync.merge import read_delta
 from ralnode.namespace.write.add_rules import AddOutcome, AddTarget, NewFile, add
@@ -113,7 +113,7 @@ def test_of_a_days_versions_the_first_and_the_latest_are_kept_for_a_month_and_al
     attic.put("plan=first", "plan=second", "plan=third", "plan=fourth")
     attic.names.expire_trash(attic.now + DAY_MS, attic.now)
     assert attic.kept("plan") == ["fourth", "third", "second", "first"]
-    (hold,) = retention.holds(attic.names.table)
+    (hold,) = find_holds(attic.names.table)
     attic.do("release", hold.released_by({root("third")}))
     attic.names.expire_trash(attic.now + DAY_MS, attic.now)
     assert attic.kept("plan") == ["fourth", "third", "first"]

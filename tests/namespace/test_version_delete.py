@@ -7,12 +7,14 @@ import pytest
 from name_tables import Tables, content
 
 from ralnode.api import Facts, OccupiedError, limits
-from ralnode.namespace.model import retention
+from ralnode.api.policy import QuotaError
 from ralnode.namespace.model.encodings import HIDE_MARKERS
 from ralnode.namespace.model.hide_markers import original_of
 from ralnode.namespace.model.rows import DAY_MS, NEVER, decode_facts, encode_facts
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.query.timeline import deletion, kept_names, timeline
+from ralnode.namespace.retention import eviction
+from ralnode.namespace.retention.holds import find_holds
 from ralnode.namespace.write.restore import restore_as_of
 from ralnode.namespace.write.version_delete import add_deletion, delete_versions
 
@@ -54,7 +56,7 @@ def marks(node):
 
 def confirm(node):
     roots = {row.content.root for row in node.rows().values()}
-    node.release([row for hold in retention.holds(node.table) for row in hold.released_by(roots)])
+    node.release([row for hold in find_holds(node.table) for row in hold.released_by(roots)])
 
 
 def current(node):
@@ -130,7 +132,7 @@ def test_a_mark_stays_while_its_row_is_held_and_goes_with_a_shorter_keep(pool):
     node = pool.nodes[0]
     first, second = put(node, 1), put(node, 2)
     take(node, first)
-    node.release([row for hold in retention.holds(node.table) for row in hold.released_by(set())])
+    node.release([row for hold in find_holds(node.table) for row in hold.released_by(set())])
     node.set_policy("b", {"keep_seconds": 2 * 86_400})
     node.expire(pool.now + 3 * DAY_MS)
     assert (steps(node), len(node.rows())) == ([second], 2)
@@ -170,13 +172,13 @@ def test_under_a_keep_that_is_set_no_flood_of_rewrites_costs_a_version(pool):
     node.put("b/file", content("other"))
     node.set_policy("b", {"keep_seconds": 30 * 86_400, "quota_bytes": 1000})
     for label in range(20):
-        with suppress(retention.QuotaError):
+        with suppress(QuotaError):
             put(node, label)
         confirm(node)
     assert [each[3] for each in steps(node)] == [content(label).root for label in reversed(range(9))]
     pool.now += 29 * DAY_MS
     node.expire(pool.now)
-    assert (len(steps(node)), retention.victims(node.table, pool.now, PATH)) == (9, [])
+    assert (len(steps(node)), eviction.victims(node.table, pool.now, PATH)) == (9, [])
 
 
 def test_a_program_cannot_move_a_shorter_keep_over_one_that_is_set(pool):

@@ -9,10 +9,10 @@ from ralnode.api import Instant, Liveness, NodeInfo, PeerError
 from ralnode.engine.blockmap.content_set import ContentSet
 from ralnode.engine.cluster.clock_guard import ClockGuard
 from ralnode.engine.cluster.sync_messages import SyncBody
-from ralnode.namespace.model import retention
 from ralnode.namespace.model.rows import DAY_MS, HOUR_MS
 from ralnode.namespace.model.table import Table
-from ralnode.namespace.model.trash_expiry import TrashExpiry
+from ralnode.namespace.retention import eviction
+from ralnode.namespace.retention.expiry import TrashExpiry
 from ralnode.namespace.store import NamespaceStore
 
 START_MS = 1_800_000_000_000
@@ -108,9 +108,9 @@ class LabNode:
             self._turn(task(self.names))
         self._expiry.done(self.files, dates)
         now_ms = self.now.unix_ms
-        rows = retention.overdue(self.table, now_ms)
+        rows = eviction.overdue(self.table, now_ms)
         if needs_room:
-            rows = [row for victim in retention.victims(self.table, now_ms) for row in victim.rows]
+            rows = [row for victim in eviction.victims(self.table, now_ms) for row in victim.rows]
         if rows:
             self._turn(self.names.change(lambda batch: batch.evict(rows), now_ms)[1])
 

@@ -20,14 +20,15 @@ from ralnode.files.tree.item_rows import version_of
 from ralnode.internal.extension import NodeAccess
 from ralnode.internal.posix_facts import facts_with, xattr_room
 from ralnode.namespace.model.amendments import has_facts
-from ralnode.namespace.model.mount_history import mark_of
+from ralnode.namespace.model.mount_marks import mark_of
 from ralnode.namespace.model.rows import Content, Kind, Row, joined, split
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
+from ralnode.namespace.retention.mount_history import MountHistory, keep_briefly
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode_command_mount import messages
 from ralnode_command_mount.messages import XATTR_BYTES_MAX, Attributes, Written
 from ralnode_command_mount.node.attributes import entry_of_row, other_facts
-from ralnode_command_mount.node.history import History, is_from_draft, is_transient, keep_briefly, next_mark
+from ralnode_command_mount.node.history import is_from_draft, is_transient, next_mark
 
 _STREAM_PREFIX: Final = "user.DosStream."
 """The start of the extended attributes in which Samba keeps a file's named streams. To their writer they are content."""
@@ -36,7 +37,7 @@ _STREAM_PREFIX: Final = "user.DosStream."
 class Changes:
     """The changes of one mount that store no content."""
 
-    def __init__(self, node: NodeAccess, history: History) -> None:
+    def __init__(self, node: NodeAccess, history: MountHistory) -> None:
         self.defers_attributes = False
         """Whether changes of attributes may be answered before they are on the disk. That needs a mount which reports
         every `fsync`. A mount of 0.3.0 does not.
@@ -87,7 +88,7 @@ class Changes:
             if not is_changed:
                 return Written(current, request.transient if is_transient(found.row, request.transient) else ())
             if found.row is not None:
-                self._history.note_written(batch, path, found.row, request.transient)
+                self._history.note_written(batch, path, found.row, is_open=is_transient(found.row, request.transient))
             return written_at(batch, path)
 
         may_defer = self.defers_attributes and _streams_of(attributes) == _streams_of(request.before)
@@ -152,7 +153,9 @@ class Changes:
                 moved is None or moved.content.kind is not Kind.FILE or moved.path != old
             ):  # a conflict copy has no history
                 return Written(written.entry, ())
-            stays_transient = self._history.note_renamed(batch, moved, new, replaced, request.transient)
+            stays_transient = self._history.note_renamed(
+                batch, moved, new, replaced, is_transient=is_transient(moved, request.transient)
+            )
             return written if stays_transient else Written(written.entry, ())
 
         async with self._writes.syncing(new, moved_from=old):

@@ -31,11 +31,11 @@ from ralnode.internal.extension import NodeAccess
 from ralnode.internal.posix_facts import facts_with, xattr_room
 from ralnode.namespace.model.rows import Kind, joined, split
 from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.retention.mount_history import MountHistory
 from ralnode.namespace.write.add_rules import AddTarget
 from ralnode_command_mount import messages
 from ralnode_command_mount.messages import FILE_BYTES_MAX, LEAF_BYTES, StagedLeaf, Written
 from ralnode_command_mount.node.borrowing import BorrowedLeaves
-from ralnode_command_mount.node.history import History
 from ralnode_command_mount.node.leaves import LostContentError, assemble, find_holes
 from ralnode_command_mount.node.renames import RenameFollower
 from ralnode_command_mount.node.versions import VersionWriter, reserve_quota
@@ -65,7 +65,7 @@ class _Draft:
 class Drafts:
     """The drafts of one mount."""
 
-    def __init__(self, node: NodeAccess, history: History) -> None:
+    def __init__(self, node: NodeAccess, history: MountHistory) -> None:
         self.features: tuple[str, ...] = ()
         """The features of the connection, once it has agreed on them."""
         self.is_connected = True

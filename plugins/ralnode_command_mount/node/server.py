@@ -26,11 +26,11 @@ from ralnode.internal.extension import NodeAccess
 from ralnode.internal.posix_facts import xattr_room
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import joined
+from ralnode.namespace.retention.mount_history import MountHistory
 from ralnode_command_mount import messages
 from ralnode_command_mount.frames import Frame, FrameProtocol
 from ralnode_command_mount.node.changes import Changes
 from ralnode_command_mount.node.drafts import Drafts
-from ralnode_command_mount.node.history import History
 from ralnode_command_mount.node.notices import NoticeStream
 from ralnode_command_mount.node.pins import Pins
 from ralnode_command_mount.node.queries import Queries
@@ -102,7 +102,7 @@ class MountConnection(FrameProtocol):
         self._mount_number: int | None = None
         """The number with which the mount has reported on this connection."""
         self._cleanup: asyncio.Task[None] | None = None
-        history = History()
+        history = MountHistory()
         self._drafts, self._pins = Drafts(server.node, history), Pins(server.node)
         self._queries = queries = Queries(server.node)
         self._changes = changes = Changes(server.node, history)

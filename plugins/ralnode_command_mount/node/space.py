@@ -17,9 +17,10 @@ from ralnode.engine.health.pool_status import has_left
 from ralnode.engine.placement.space_offer import unplaceable_bytes
 from ralnode.files.write.destination import Destination
 from ralnode.internal.extension import NodeAccess
-from ralnode.namespace.model import retention
+from ralnode.namespace.model import folder_quotas
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.retention import eviction
 from ralnode_command_mount import messages
 
 
@@ -30,7 +31,7 @@ async def measure_space(node: NodeAccess, request: messages.Space) -> tuple[int,
 
 
 async def _pool_space(node: NodeAccess, path: str) -> tuple[int, int]:
-    victims = await node.namespace.read(lambda txn: retention.victims(txn.table, clock().unix_ms))
+    victims = await node.namespace.read(lambda txn: eviction.victims(txn.table, clock().unix_ms))
     nodes = [_within_disk(node, each) for each in node.writes.admission.recent_offers()]
     if not nodes or node.engine.is_away():
         room = await node.tree.room()
@@ -79,7 +80,7 @@ def _quota_space(txn: ReadTransaction, path: str) -> list[tuple[int, int]]:
     found = []
     for folder, settings in Policies(txn.table).along(path).items():
         if quota_bytes := settings.get("quota_bytes"):
-            freeable = retention.freeable(txn.table, clock().unix_ms, "", folder)
-            used_bytes = retention.usage(txn.table, folder).used_bytes - sum(each.size_bytes for each in freeable)
+            freeable = folder_quotas.freeable(txn.table, clock().unix_ms, "", folder)
+            used_bytes = folder_quotas.usage(txn.table, folder).used_bytes - sum(each.size_bytes for each in freeable)
             found.append((used_bytes, max(0, quota_bytes - used_bytes)))
     return found

@@ -12,9 +12,10 @@ from ralnode.api import Facts, Root
 from ralnode.internal.posix_facts import facts_with
 from ralnode.namespace.model import patches
 from ralnode.namespace.model.attributes import HOLE_BYTES, PATCH, POSIX, surviving
-from ralnode.namespace.model.mount_history import has_user_keep
 from ralnode.namespace.model.rows import LARGE, Content, Kind, Row, conflict_copy_path, encode_facts
 from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.retention.mount_history import MountHistory
+from ralnode.namespace.retention.thinning import has_user_keep
 from ralnode.namespace.write import quota_reservations
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.quota_reservations import NewVersion
@@ -22,7 +23,7 @@ from ralnode_command_mount import messages
 from ralnode_command_mount.messages import LEAF_BYTES, Written
 from ralnode_command_mount.node.attributes import entry_of_row
 from ralnode_command_mount.node.changes import written_at
-from ralnode_command_mount.node.history import History, is_from_draft, is_transient, next_mark
+from ralnode_command_mount.node.history import is_from_draft, is_transient, next_mark
 from ralnode_command_mount.node.leaves import Assembly, LostContentError
 from ralnode_command_mount.node.renames import RenameFollower
 
@@ -56,7 +57,7 @@ class VersionWriter:
     """The change of the namespace that completes one `Commit` request."""
 
     request: messages.Commit
-    history: History
+    history: MountHistory
     machine: str
     xattr_room_bytes: int
     reservation_key: str | None
@@ -93,7 +94,7 @@ class VersionWriter:
         version, key = NewVersion(path, content, facts, is_transient(before, request.transient)), self.reservation_key
         with nullcontext() if key is None else quota_reservations.redeeming(batch, key, version):
             batch.put(path, content, facts, is_separate=True, may_thin=False)
-        self.history.note_written(batch, path, before, request.transient)
+        self.history.note_written(batch, path, before, is_open=version.continues_save)
         return written_at(batch, path)
 
     def _patch_mark(self, assembly: Assembly | None, content: Content, batch: WriteBatch) -> dict[str, str]:

@@ -43,7 +43,7 @@ _MEANWHILE: Final = "Until then nothing can be added or removed here."
 
 
 class TrustedDates(NamedTuple):
-    """The facts about time on which `TrashExpiry` (namespace/model/trash_expiry.py) may rely when it expires or re-dates rows."""
+    """The facts about time on which `TrashExpiry` (namespace/retention/expiry.py) may rely when it expires or re-dates rows."""
 
     certain_date_ms: int
     """The latest date that has certainly passed. The pool's shared date of the trash may advance up to it. It is

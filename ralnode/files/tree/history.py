@@ -20,7 +20,7 @@ from ralnode.dag import cid
 from ralnode.files.tree.access import NamespaceAccess, check_given
 from ralnode.files.tree.replacement_guard import refuse_unreadable
 from ralnode.namespace.integrity.checksums import digest_of
-from ralnode.namespace.model import retention
+from ralnode.namespace.model import folder_quotas
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import DAY_MS, NEVER, Kind
 from ralnode.namespace.query import totals, trash_summary
@@ -81,7 +81,7 @@ class History:
             if words:  # the totals would cost more than the search
                 return TrashAnswer(folder, tuple(lines), 0)
             size_bytes = txn.trash_bytes()
-            folder_bytes = retention.usage(txn.table, folder)[1] if folder else size_bytes
+            folder_bytes = folder_quotas.usage(txn.table, folder)[1] if folder else size_bytes
             return TrashAnswer(folder, tuple(lines), size_bytes, folder_bytes)
 
         return await self._namespace.read(read)

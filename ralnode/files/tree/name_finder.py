@@ -20,7 +20,7 @@ from ralnode.core.times import parse_time
 from ralnode.dag import cid
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.files.tree.access import NamespaceAccess
-from ralnode.namespace.model import retention
+from ralnode.namespace.model import folder_quotas
 from ralnode.namespace.model.rows import NEVER, Kind, decode_facts, is_within
 from ralnode.namespace.query import paged_walk, totals
 from ralnode.namespace.query.paged_walk import Totals, Walk
@@ -133,7 +133,7 @@ def make_cursor(time_ms: int | None, position: str) -> str:
 
 
 def _trash_bytes(txn: ReadTransaction, path: str) -> int:
-    return retention.usage(txn.table, path)[1] if path else txn.trash_bytes()
+    return folder_quotas.usage(txn.table, path)[1] if path else txn.trash_bytes()
 
 
 def _find(

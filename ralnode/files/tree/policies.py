@@ -16,10 +16,11 @@ from ralnode.api.tree_answers import PolicyAnswer, PolicyPreview, QuotaUse
 from ralnode.engine.cluster.features import PATH_POLICY
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.tree.access import NamespaceAccess, check_given
-from ralnode.namespace.model import retention
+from ralnode.namespace.model import folder_quotas
 from ralnode.namespace.model.policy import Policies, needs_no_feature
 from ralnode.namespace.model.rows import DAY_MS, Content, Kind, is_within, split
 from ralnode.namespace.model.table import within
+from ralnode.namespace.model.trash import ENDED, HAS_PRESENT_CONTENT, trash_advice
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 
@@ -71,8 +72,8 @@ class PathPolicies:
             yield f"{need}, and the pool has {count}. `ralnode invite` adds one."
         for use in answer.quotas:
             if use.used_bytes - use.exempt_bytes > use.quota_bytes:
-                advice = retention.trash_advice(use.trash_bytes, use.folder)
-                advice += retention.names_advice(use.name_bytes, use.folder)
+                advice = trash_advice(use.trash_bytes, use.folder)
+                advice += folder_quotas.names_advice(use.name_bytes, use.folder)
                 yield f"{use.folder} is over its quota. Its files stay, but new ones are refused until they fit. {advice}".strip()
 
     async def preview(self, path: str, change: PolicyChange) -> PolicyPreview:
@@ -136,8 +137,8 @@ class PathPolicies:
 
 
 def _quota_use(txn: ReadTransaction, folder: str, quota_bytes: int) -> QuotaUse:
-    used = retention.usage(txn.table, folder)
-    exempt_bytes = min(used.trash_bytes, quota_bytes) if retention.exempts_trash(txn.table, folder) else 0
+    used = folder_quotas.usage(txn.table, folder)
+    exempt_bytes = min(used.trash_bytes, quota_bytes) if folder_quotas.exempts_trash(txn.table, folder) else 0
     return QuotaUse(folder, quota_bytes, *used, exempt_bytes)
 
 
@@ -154,12 +155,12 @@ def _expiring(txn: ReadTransaction, path: str, keep_seconds: int | None, now_ms:
     policies, path = Policies(txn.table), _settings_path(txn, path)
     if keep_seconds is None:
         keep_seconds = policies.at(split(path)[0]).keep_seconds
-        if keep_seconds * 1000 >= DAY_MS:  # inheriting changes no dates; only `retention.overdue` goes by the setting
+        if keep_seconds * 1000 >= DAY_MS:  # inheriting changes no dates; only `eviction.overdue` goes by the setting
             return PolicyPreview()
     where, values = within(path)
     since_ms = max(now_ms, txn.table.value("clock")) - keep_seconds * 1000
     older = txn.table.rows(
-        f"{retention.ENDED} AND r.ended <= :since AND {where} AND NOT {retention.HAS_PRESENT_CONTENT}",
+        f"{ENDED} AND r.ended <= :since AND {where} AND NOT {HAS_PRESENT_CONTENT}",
         since=since_ms,
         **values,
     )

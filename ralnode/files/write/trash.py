@@ -1,6 +1,6 @@
 """Maintains the trash: expires old versions, releases holds, and evicts trash early when the pool runs out of space.
 
-The rules are in namespace/model/retention.py. `Trash` applies them from a periodic task, and whenever admission needs
+The rules are in namespace/retention/. `Trash` applies them from a periodic task, and whenever admission needs
 space for a write. The user's own operations on the trash are in tree/history.py.
 """
 
@@ -20,11 +20,14 @@ from ralnode.core.limits import ROOM_SECONDS
 from ralnode.engine.health.replica_reports import has_disk_problem
 from ralnode.engine.placement.space_offer import fillable_rooms, storable_bytes, unplaceable_bytes
 from ralnode.engine.pool_view import PoolView
-from ralnode.namespace.model import mount_history, retention
+from ralnode.namespace.model import folder_quotas
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import NEVER, Content, Kind, Row, node_of
-from ralnode.namespace.model.trash_expiry import TrashExpiry
+from ralnode.namespace.model.trash import largest_trash, trash_advice
 from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.retention import eviction, mount_versions
+from ralnode.namespace.retention.expiry import TrashExpiry
+from ralnode.namespace.retention.holds import Hold, find_holds, needless_holds
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.batch import WriteBatch
 
@@ -108,8 +111,8 @@ class Trash:
                 await self.namespace_db.run_expiry_task(task)
             self._expiry.done(self.engine.content_set, dates)
         await self.release_holds()
-        if await self.namespace_db.read(lambda txn: retention.overdue(txn.table, now.unix_ms)):
-            await self.namespace_db.remove(lambda batch: batch.evict(retention.overdue(batch.table, now.unix_ms)))
+        if await self.namespace_db.read(lambda txn: eviction.overdue(txn.table, now.unix_ms)):
+            await self.namespace_db.remove(lambda batch: batch.evict(eviction.overdue(batch.table, now.unix_ms)))
 
     async def wait_for_release(self, path: str) -> None:
         """Call `expire`, and repeat it for some seconds while a version of this file is held and peers may be
@@ -125,7 +128,7 @@ class Trash:
 
     async def release_holds(self, paths: Collection[str] | None = None) -> None:
         """Release the holds that are no longer needed, of all files or of these, and thin out the versions of mounts."""
-        holds = await self.namespace_db.read(lambda txn: retention.holds(txn.table, paths))
+        holds = await self.namespace_db.read(lambda txn: find_holds(txn.table, paths))
         if not holds and paths is None:
             self._online_hosts = (-1, 0)  # hosts may come and go unseen until the next hold
         if holds and (rows := await self._releasable(holds)):
@@ -136,12 +139,12 @@ class Trash:
 
         def find_unthinned(txn: ReadTransaction) -> list[str]:
             policies, now_ms = Policies(txn.table), self.clock().unix_ms
-            return [path for path in checked if mount_history.superfluous(txn.table, policies, path, now_ms)]
+            return [path for path in checked if mount_versions.superfluous(txn.table, policies, path, now_ms)]
 
         if checked and (found := await self.namespace_db.read(find_unthinned)):
             await self.namespace_db.remove(lambda batch: list(map(batch.thin_mount_versions, found)))
 
-    async def _releasable(self, holds: Sequence[retention.Hold]) -> list[Row]:
+    async def _releasable(self, holds: Sequence[Hold]) -> list[Row]:
         """Return the held versions whose successors have all their replicas, or as many as the pool has hosts, online
         or not. Add the versions of this node's mounts whose holds protect nothing.
         """
@@ -164,7 +167,7 @@ class Trash:
             released = {row.id: row for row in hold.released_by(confirmed)}
             remaining = [row for row in hold.held if row.id not in released]
             lacks_hosts = all(wanted.get(row.content.root, 0) > online for row in remaining)
-            needless = mount_history.needless_holds(remaining, online_since_ms if lacks_hosts else NEVER)
+            needless = needless_holds(remaining, online_since_ms if lacks_hosts else NEVER)
             found += [*released.values(), *(row for row in needless if node_of(row.id.writer) == engine.me.id)]
         return found
 
@@ -191,7 +194,7 @@ class Trash:
             chosen, now_ms = {victim.root for victim in victims[:count]}, self.clock().unix_ms
 
             def evict(batch: WriteBatch) -> bool:
-                still = [each for each in retention.victims(batch.table, now_ms, path) if each.root in chosen]
+                still = [each for each in eviction.victims(batch.table, now_ms, path) if each.root in chosen]
                 if len(still) == len(chosen):  # otherwise one was restored or given a `keep` meanwhile
                     batch.evict([row for victim in still for row in victim.rows], room_for=path or "copies of files")
                 return len(still) == len(chosen)
@@ -206,7 +209,7 @@ class Trash:
         """
         content = Content(Kind.FILE, size_bytes=size_bytes)
         await self.namespace_db.change(
-            lambda batch: retention.room_in_quotas(batch.table, batch.policies, path, content, batch.clock)
+            lambda batch: folder_quotas.room_in_quotas(batch.table, batch.policies, path, content, batch.clock)
         )
 
     async def advice(self) -> str:
@@ -214,15 +217,15 @@ class Trash:
         files = self.engine.content_set
         if files.trash_bytes and self._advised_turn != files.turn:
             turn = files.turn
-            roots = await self.namespace_db.read(lambda txn: retention.largest_trash(txn.table, _ADVISED_MAX))
+            roots = await self.namespace_db.read(lambda txn: largest_trash(txn.table, _ADVISED_MAX))
             sizes = [source.size_bytes if (source := files.get(root)) else None for root in roots]
             if None in sizes or not self.engine.is_listed():
-                return retention.trash_advice(files.trash_bytes)
+                return trash_advice(files.trash_bytes)
             self._unfreed_bytes = sum(filter(None, sizes)) - int(self.engine.table.freed_by(roots, 1).sum())
             self._advised_turn = turn
-        return retention.trash_advice(files.trash_bytes, unfreed_bytes=self._unfreed_bytes)
+        return trash_advice(files.trash_bytes, unfreed_bytes=self._unfreed_bytes)
 
-    async def _victims(self, path: str) -> Sequence[retention.Victim]:
+    async def _victims(self, path: str) -> Sequence[eviction.Victim]:
         now = self.clock()
         if not self.engine.content_set.trash_bytes or self.engine.clocks.trusted_dates(now) is None:
             return []
@@ -230,9 +233,9 @@ class Trash:
             return []  # the shortage is in the laptop's own space, which the trash does not take
         if self.engine.is_freeing_paused:  # the trash would go without freeing any room
             return []
-        return await self.namespace_db.read(lambda txn: retention.victims(txn.table, now.unix_ms, path))
+        return await self.namespace_db.read(lambda txn: eviction.victims(txn.table, now.unix_ms, path))
 
-    def _freed_by(self, victims: Sequence[retention.Victim]) -> np.ndarray[tuple[int], np.dtype[np.int64]]:
+    def _freed_by(self, victims: Sequence[eviction.Victim]) -> np.ndarray[tuple[int], np.dtype[np.int64]]:
         return self.engine.table.freed_by([each.root for each in victims], planned_host_count(self.engine))
 
     async def _make_room_for_repair(self) -> None:

@@ -13,7 +13,7 @@ from enum import Enum, IntEnum, auto
 from typing import Final
 
 from ralnode.api import NO_FACTS, Facts, UsageError
-from ralnode.namespace.model.mount_history import MARK as MOUNT_VERSION
+from ralnode.namespace.model.mount_marks import MARK as MOUNT_VERSION
 from ralnode.namespace.model.rows import AMENDMENT, LARGE, Content, Kind, Row, decode_facts, encode_facts
 
 

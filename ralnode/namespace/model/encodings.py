@@ -34,7 +34,7 @@ HOLD_MS: Final = 365_000 * 86_400_000
 REWRITTEN_MS: Final = 1
 """The offset in `until` of a version that a gateway replaced."""
 INTERMEDIATE_MS: Final = 86_400_000 + 2
-"""The exact stay in the trash of an intermediate version; see rule 3 in retention.py."""
+"""The exact stay in the trash of an intermediate version; see rule 3 of the package `retention`."""
 
 
 class EncodedState:

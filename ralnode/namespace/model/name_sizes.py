@@ -1,6 +1,6 @@
 """Estimates the space that a row takes in `names.db`.
 
-Folder quotas (retention.py) charge this size for each row, so that empty files and former names cannot grow without
+Folder quotas (folder_quotas.py) charge this size for each row, so that empty files and former names cannot grow without
 limit.
 """
 

@@ -1,7 +1,7 @@
 """Lets a quota count a version that shares most of its leaves with an earlier one by the leaves that it adds.
 
 Rows do not list their leaves, so a writer that edits a file in place records in the facts how much it changed. The
-versions that descend from one content in this way are a *family*. retention.py counts the oldest version of a family in
+versions that descend from one content in this way are a *family*. folder_quotas.py counts the oldest version of a family in
 full, and each later one by the bytes written since the one before it. Earlier releases relay the mark and count every
 version in full.
 """

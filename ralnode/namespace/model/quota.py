@@ -2,7 +2,7 @@
 applies the limits.
 
 Only changes that add files are refused. A removal needs space too, but is always allowed because it leads back under
-the limit. The quotas that users set on folders are in retention.py.
+the limit. The quotas that users set on folders are in folder_quotas.py.
 """
 
 from __future__ import annotations

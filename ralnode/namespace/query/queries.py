@@ -17,7 +17,6 @@ from typing import TypeVar
 
 from ralnode.namespace.model.encodings import HIDDEN, HIDDEN_ROW
 from ralnode.namespace.model.folders import IMPLIED, is_implied
-from ralnode.namespace.model.retention import TRASH_ONLY
 from ralnode.namespace.model.rows import (
     NEVER,
     Kind,
@@ -31,6 +30,7 @@ from ralnode.namespace.model.rows import (
     split,
 )
 from ralnode.namespace.model.table import BELOW, COLUMNS, EVERYWHERE, Table, within
+from ralnode.namespace.model.trash import TRASH_ONLY
 from ralnode.namespace.query.trash_summary import SAME_DELETION_MS, Deleted, list_deleted
 
 T = TypeVar("T")

@@ -14,9 +14,9 @@ from typing import Final
 
 from ralnode.namespace.model.encodings import HIDDEN, HIDDEN_ROW, HOLD_OFFSET
 from ralnode.namespace.model.folders import is_vacant
-from ralnode.namespace.model.retention import ENDED
 from ralnode.namespace.model.rows import NEVER, folders_above, joined, split
 from ralnode.namespace.model.table import BELOW, EVERYWHERE, Table, within
+from ralnode.namespace.model.trash import ENDED
 from ralnode.namespace.query.patterns import Pattern
 
 SAME_DELETION_MS: Final = 60_000

@@ -38,8 +38,8 @@ from ralnode.namespace.integrity.verification import check_all, damage_in
 from ralnode.namespace.model.content_refs import START, Position
 from ralnode.namespace.model.quota import too_many_rows
 from ralnode.namespace.model.table import FILE, Table
-from ralnode.namespace.model.trash_expiry import ExpiryTask
 from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.retention.expiry import ExpiryTask
 from ralnode.namespace.service.change_feed import ChangeFeed
 from ralnode.namespace.service.flush_gate import FlushGate
 from ralnode.namespace.service.watchers import Watchers

@@ -19,18 +19,18 @@ from ralnode.api.quantities import format_size
 from ralnode.namespace.model import (
     amendments,
     encodings,
+    folder_quotas,
     folders,
     hide_markers,
-    mount_history,
     patches,
     policy,
-    retention,
     spelling,
 )
 from ralnode.namespace.model.attributes import Write, facts_after, with_folder_mode
 from ralnode.namespace.model.conflicts import resolve_one
 from ralnode.namespace.model.depth import check_depth
 from ralnode.namespace.model.encodings import BLANK, HIDDEN, HIDDEN_ROW, LIVE_OR_HELD, RELEASE_HOLD, until_offset_ms
+from ralnode.namespace.model.mount_marks import mark_of
 from ralnode.namespace.model.name_sizes import name_bytes
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import (
@@ -50,7 +50,10 @@ from ralnode.namespace.model.rows import (
     split,
 )
 from ralnode.namespace.model.table import BELOW, SUBTREE, Table, within
+from ralnode.namespace.model.trash import ENDED
 from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.retention import eviction, mount_versions
+from ralnode.namespace.retention.holds import held_within
 from ralnode.namespace.write import bulk_move, lineage
 from ralnode.namespace.write.lineage import CHOSEN, twins_of
 from ralnode.namespace.write.row_writer import RowWriter
@@ -238,7 +241,7 @@ class WriteBatch:
 
     def _charge(self, path: str, content: Content, new_name_bytes: int) -> None:
         """Make room in the quotas over a path. Raises QuotaError before it changes anything."""
-        evicted = retention.room_in_quotas(self.table, self.policies, path, content, self.clock, new_name_bytes)
+        evicted = folder_quotas.room_in_quotas(self.table, self.policies, path, content, self.clock, new_name_bytes)
         self.evict(evicted, room_for=path)
 
     @contextmanager
@@ -313,7 +316,7 @@ class WriteBatch:
     def delete(self, path: str) -> None:
         """Move a file, or a folder with everything in it, to the trash, and release its holds. Raises NotFoundError."""
         self.unlink(path)
-        self.release(retention.held_within(self.table, path))
+        self.release(held_within(self.table, path))
 
     def unlink(self, path: str) -> None:
         """End the rows at and below a path but keep their holds, as for files that live on elsewhere. Raises
@@ -323,7 +326,7 @@ class WriteBatch:
         if found is None and not self.table.has_below(path):
             raise NotFoundError(f"there is no file or folder {path!r}. Nothing was changed")
         twins = twins_of(self.table, found) if found else []
-        held = {row.path for row in retention.held_within(self.table, path)}
+        held = {row.path for row in held_within(self.table, path)}
         below = (row for each in sorted(held - {path}) for row in self.table.live_at(each))
         # These rows stay held; see `Hold.was_moved`.
         self.end([*(row for row in twins if row.path in held), *below], until_offset_ms(is_held=True))
@@ -417,7 +420,7 @@ class WriteBatch:
         target is left out too.
         """
         keep_seconds, there, reason = settings.get("keep_seconds"), self.policies.at(target), ""
-        if keep_seconds is not None and retention.would_shorten(self.table, target, keep_seconds):
+        if keep_seconds is not None and eviction.would_shorten(self.table, target, keep_seconds):
             reason = "trash"
         elif keep_seconds is not None and keep_seconds < there.keep_seconds and not may_shorten:
             reason = "a longer one" if "keep_seconds" in there.set_at else ""
@@ -466,10 +469,10 @@ class WriteBatch:
     def empty_trash(self, folder: str = "") -> int:
         """Erase all ended rows at and below a path, held or not. Return the number of versions erased."""
         where, values = within(folder)
-        return self._blank(f"{retention.ENDED} AND {where}", values)
+        return self._blank(f"{ENDED} AND {where}", values)
 
     def evict(self, rows: Sequence[Row], room_for: str = "") -> None:
-        """Blank the rows that model/retention.py has chosen to make room. Their blocks become cache, since an undelete
+        """Blank the rows that the package `retention` has chosen to make room. Their blocks become cache, since an undelete
         may be in progress elsewhere.
         """
         self.rows.update(rows, encodings.EVICT)
@@ -482,8 +485,8 @@ class WriteBatch:
             )
 
     def thin_mount_versions(self, path: str) -> None:
-        """Blank the versions of a path that model/mount_history.py finds superfluous."""
-        self.evict(mount_history.superfluous(self.table, self.policies, path, self.clock))
+        """Blank the versions of a path that retention/mount_versions.py finds superfluous."""
+        self.evict(mount_versions.superfluous(self.table, self.policies, path, self.clock))
 
     def release(self, rows: Sequence[Row]) -> None:
         """Release the holds on these versions. A released hold never returns."""
@@ -545,7 +548,7 @@ class WriteBatch:
             self.set_options(path, copies, priority, ReadTransaction(self.table).origin(path))
         if (keep_seconds := change.get("keep_seconds")) is not None:
             where, values = within(path)
-            ended = self.table.rows(f"{retention.ENDED} AND {where}", **values)
+            ended = self.table.rows(f"{ENDED} AND {where}", **values)
             governed = (row for row in ended if self.policies.at(row.path).set_at["keep_seconds"] == path)
             self.rows.shorten(governed, max(DAY_MS, keep_seconds * 1000, self.rows.expired + DAY_MS - self.clock))
             for marker, kept_ms in hide_markers.overlong_markers(self.table):
@@ -607,7 +610,7 @@ class WriteBatch:
     # --- rows -------------------------------------------------------------------------------------------------------
 
     def _replace(self, rows: Sequence[Row], content: Content, *, is_rewrite: bool, may_thin: bool) -> None:
-        """End the rows of a file that gets a new version, by rules 3 and 4 of namespace/model/retention.py."""
+        """End the rows of a file that gets a new version, by rules 3 and 8 of the package `retention`."""
         old, path = rows[0].content.root, rows[0].path
         is_other = bool(old and content.root) and old != content.root and not path.startswith(HIDDEN)
         may_thin = may_thin and is_rewrite and is_other and "keep_seconds" not in self.policies.at(path).set_at
@@ -621,7 +624,7 @@ class WriteBatch:
             others = f"r.parent = :parent AND r.name = :name AND r.ended >= :day AND {encodings.ENDED_PLAINLY}"
             plainly_ended = self.table.rows(others, parent=parent, name=name, day=day) if today[1:] else ()
             ends = {row.ended for row in plainly_ended}
-            between = (row for row in today[1:] if row.born not in ends and mount_history.mark_of(row) is None)
+            between = (row for row in today[1:] if row.born not in ends and mark_of(row) is None)
             self.rows.shorten(between, encodings.INTERMEDIATE_MS)
         self.end(rows, until_offset_ms(is_held=is_other, is_rewritten=is_rewrite))
 

@@ -12,9 +12,9 @@ from collections.abc import Set
 from ralnode.api import NodeId
 from ralnode.engine.cluster.trusted_time import Gap
 from ralnode.namespace.model.encodings import CLEAR_REWRITTEN, HIDDEN, REWRITTEN, SUCCESSOR_LASTS
-from ralnode.namespace.model.retention import ENDED, HAS_PRESENT_CONTENT
 from ralnode.namespace.model.rows import NEVER, node_of
 from ralnode.namespace.model.table import Table
+from ralnode.namespace.model.trash import ENDED, HAS_PRESENT_CONTENT
 from ralnode.namespace.write.batch import WriteBatch
 
 _ENDED_BY = (
@@ -61,7 +61,7 @@ def redate(batch: WriteBatch, now_ms: int, limit_ms: int, nodes: Set[NodeId]) ->
 
 def _exempt_from_thinning(batch: WriteBatch, where: str) -> None:
     """Clear the rewritten flag of these rows. Otherwise versions of many days would be thinned out like those of one
-    day (rule 3 in model/retention.py).
+    day (rule 3 of the package `retention`).
 
     A row whose successor leaves the trash before it keeps the flag, without which it would then seem deleted.
     """

@@ -1,6 +1,6 @@
 """Reserves quota for a file that is still being written, so that its commit need not be refused.
 
-A reservation is an entry in `Table.reserved_quota`, which every write on this node respects (model/retention.py). It
+A reservation is an entry in `Table.reserved_quota`, which every write on this node respects (model/folder_quotas.py). It
 may count on trash that can be evicted, but only the commit evicts any. Other nodes do not know of it, so writes on
 several machines can together exceed a quota by what each has in progress.
 """
@@ -13,9 +13,11 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from ralnode.api.policy import QuotaError
-from ralnode.namespace.model import mount_history, patches, retention
+from ralnode.namespace.model import folder_quotas, patches
 from ralnode.namespace.model.name_sizes import name_bytes
 from ralnode.namespace.model.rows import NEVER, Content, Row
+from ralnode.namespace.model.trash import count_rows
+from ralnode.namespace.retention import mount_versions, thinning
 from ralnode.namespace.write.batch import WriteBatch
 
 AHEAD_PARTS: Final = 8
@@ -29,7 +31,7 @@ class NewVersion(NamedTuple):
     content: Content
     facts: bytes
     continues_save: bool
-    """Whether the current version is an open one of the same save; see model/mount_history.py."""
+    """Whether the current version is an open one of the same save; see model/mount_marks.py."""
 
 
 def reserve(batch: WriteBatch, key: str, version: NewVersion, ahead_bytes: int) -> int:
@@ -42,7 +44,7 @@ def reserve(batch: WriteBatch, key: str, version: NewVersion, ahead_bytes: int) 
     reservation = reserved.pop(key, None)
     try:
         # Files that are open together leave as much free as they have reserved, however many they are.
-        others_bytes = retention.reserved_bytes(
+        others_bytes = folder_quotas.reserved_bytes(
             batch.table, batch.policies.at(version.path).set_at.get("quota_bytes", "")
         )
         spare_bytes = others_bytes + AHEAD_PARTS * ahead_bytes
@@ -75,7 +77,7 @@ def _shortfall_bytes(batch: WriteBatch, version: NewVersion, added_bytes: int, s
     try:
         _trash_to_evict(batch, version, added_bytes + spare_bytes)
     except QuotaError as error:
-        if not spare_bytes or not isinstance(error.__cause__, retention.QuotaExcessError):
+        if not spare_bytes or not isinstance(error.__cause__, folder_quotas.QuotaExcessError):
             raise
         return error.__cause__.shortfall_bytes
     return 0
@@ -83,7 +85,7 @@ def _shortfall_bytes(batch: WriteBatch, version: NewVersion, added_bytes: int, s
 
 def _trash_to_evict(batch: WriteBatch, version: NewVersion, size_bytes: int) -> list[Row]:
     charged, row_bytes = replace(version.content, size_bytes=size_bytes), name_bytes(version.path, version.facts)
-    return retention.room_in_quotas(batch.table, batch.policies, version.path, charged, batch.clock, row_bytes)
+    return folder_quotas.room_in_quotas(batch.table, batch.policies, version.path, charged, batch.clock, row_bytes)
 
 
 def _added_bytes(batch: WriteBatch, version: NewVersion) -> int:
@@ -91,12 +93,12 @@ def _added_bytes(batch: WriteBatch, version: NewVersion) -> int:
     history, that one is subtracted, and the result may be negative.
     """
     table, path = batch.table, version.path
-    current, is_thinned = table.shown_at(path), not mount_history.has_user_keep(batch.policies, path)
+    current, is_thinned = table.shown_at(path), not thinning.has_user_keep(batch.policies, path)
     if current is None or (batch.policies.at(path).keep_seconds and not (version.continues_save and is_thinned)):
         return patches.added_bytes(current, version.content, version.facts)
-    leaving = mount_history.kept_only_by_hold(table, batch.policies, path)
-    staying = [row for row in mount_history.kept_versions(table, path) if row.ended != NEVER and row not in leaving]
+    leaving = mount_versions.kept_only_by_hold(table, batch.policies, path)
+    staying = [row for row in mount_versions.kept_versions(table, path) if row.ended != NEVER and row not in leaving]
     earlier = staying[-1] if staying else None
-    is_shared = retention.count_rows(table, current.content.root, path.partition("/")[0], 2) > 1
+    is_shared = count_rows(table, current.content.root, path.partition("/")[0], 2) > 1
     freed_bytes = 0 if is_shared else patches.added_bytes(earlier, current.content, current.facts)
     return patches.added_bytes(current if is_shared else earlier, version.content, version.facts) - freed_bytes

@@ -14,6 +14,7 @@ from typing import Final
 from ralnode.api.policy import QuotaError
 from ralnode.namespace.model.attributes import Write, facts_after
 from ralnode.namespace.model.conflicts import resolve_one
+from ralnode.namespace.model.folder_quotas import names_exceed_quota
 from ralnode.namespace.model.hide_markers import (
     BOTH,
     DELETION,
@@ -25,7 +26,6 @@ from ralnode.namespace.model.hide_markers import (
     with_original,
 )
 from ralnode.namespace.model.quota import admit_blank_deletion
-from ralnode.namespace.model.retention import names_exceed_quota
 from ralnode.namespace.model.rows import NEVER, Content, Dot, Kind, Row
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.query.timeline import Step, deletion, timeline

@@ -19,7 +19,7 @@ from ralnode.dag.build import make_leaf
 from ralnode.dag.profile import Profile
 from ralnode.localfs.excludes import Excludes
 from ralnode.localfs.walk import Selection
-from ralnode.namespace.model import retention
+from ralnode.namespace.model import folder_quotas
 from ralnode.namespace.model.add_target import AddTarget
 from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.write.add_rules import NewFile
@@ -266,7 +266,7 @@ async def test_an_add_whose_names_exceed_a_quota_says_how_many_files_stay_and_wh
     await lab.node.policies.set("inner", {"quota_bytes": 8000}, makes_folder=True)
     with pytest.raises(StorageFullError, match="does not fit the quota") as raised:
         await lab.add("x", to="inner")
-    used = await lab.node.namespace_db.read(lambda names: retention.usage(names.table, "inner"))
+    used = await lab.node.namespace_db.read(lambda names: folder_quotas.usage(names.table, "inner"))
     assert f" {format_size(used.used_bytes)} of 8.0 kB are used" in str(raised.value)
     assert str(raised.value).endswith(f". {len(await lab.texts('inner/x'))} of 25 files were added before that")
     assert "Nothing was" not in str(raised.value)

@@ -17,8 +17,8 @@ from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.cluster.sync_messages import SyncBody
 from ralnode.files.tree import expander
 from ralnode.files.write.trash import Trash
-from ralnode.namespace.model import retention
 from ralnode.namespace.model.rows import DAY_MS, Kind
+from ralnode.namespace.retention.holds import find_holds
 from ralnode.namespace.write.add_rules import NewFile
 
 DAY_SECONDS = 86_400.0
@@ -207,7 +207,7 @@ def test_expanding_an_imported_folder_keeps_the_hold_on_the_one_before() -> None
         node.put("site", old)
         node.put("site", new)
         node.change(lambda batch: expander._open(batch, "site", new.root, [NewFile("index", content(1))]))
-        node.release([row for hold in retention.holds(node.table) for row in hold.released_by(set())])
+        node.release([row for hold in find_holds(node.table) for row in hold.released_by(set())])
         assert [row.content for row in node.rows().values() if row.is_held] == [old]
 
 

@@ -16,7 +16,7 @@ MB = 1_000_000
 @pytest.fixture(autouse=True)
 def trash_is_old(monkeypatch):
     monkeypatch.setattr("ralnode.engine.engine._SETTLING_SECONDS", 0.5)
-    monkeypatch.setattr("ralnode.namespace.model.retention.STALE_MS", 0)
+    monkeypatch.setattr("ralnode.namespace.retention.eviction.STALE_MS", 0)
 
 
 async def noise(megabytes, *, breaks=False):

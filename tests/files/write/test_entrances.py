@@ -164,7 +164,7 @@ def case(request, pool):
 
 @pytest.fixture
 def trash_is_old(monkeypatch):
-    monkeypatch.setattr("ralnode.namespace.model.retention.STALE_MS", 0)
+    monkeypatch.setattr("ralnode.namespace.retention.eviction.STALE_MS", 0)
 
 
 def test_files_get_the_configured_copies_and_no_write_resets_a_setting(case):

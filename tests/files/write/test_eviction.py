@@ -19,7 +19,7 @@ MIB = 1 << 20
 @pytest.fixture(autouse=True)
 def trash_is_old(monkeypatch):
     monkeypatch.setattr("ralnode.engine.engine._SETTLING_SECONDS", 0.5)
-    monkeypatch.setattr("ralnode.namespace.model.retention.STALE_MS", 0)
+    monkeypatch.setattr("ralnode.namespace.retention.eviction.STALE_MS", 0)
     monkeypatch.setattr("ralnode.files.write.admission.ROOM_SECONDS", 0.1)
 
 

@@ -11,8 +11,8 @@ from waits import until
 
 from ralnode.api import Health
 from ralnode.files.write import trash
-from ralnode.namespace.model import retention
 from ralnode.namespace.model.rows import Content, Kind
+from ralnode.namespace.retention.holds import find_holds
 
 pytestmark = pytest.mark.slow
 QUICK = {"node.repair_grace": "2s", "node.repair_grace_last_copy": "1s"}
@@ -24,7 +24,7 @@ def is_healthy(*nodes):
 
 async def held(node):
     await node.trash.release_holds()
-    return len(await node.namespace_db.read(lambda txn: retention.holds(txn.table)))
+    return len(await node.namespace_db.read(lambda txn: find_holds(txn.table)))
 
 
 async def test_a_version_is_held_while_a_member_that_is_off_lacks_its_successor(tmp_path):
@@ -42,7 +42,7 @@ async def test_a_version_is_held_while_a_member_that_is_off_lacks_its_successor(
 
 async def test_trash_older_than_a_week_gives_way_to_a_repair(tmp_path, monkeypatch):
     monkeypatch.setattr(trash, "_CHECK_SECONDS", 0.5)
-    monkeypatch.setattr(retention, "STALE_MS", 0)
+    monkeypatch.setattr("ralnode.namespace.retention.eviction.STALE_MS", 0)
     home = Home(tmp_path)
     async with home.node("a", "60 MB", **QUICK) as a, home.node("b", "60 MB", **QUICK) as b:
         async with home.node("c", "60 MB", **QUICK) as c:
@@ -60,7 +60,7 @@ async def test_trash_older_than_a_week_gives_way_to_a_repair(tmp_path, monkeypat
 
 
 async def test_a_poor_planner_costs_no_trash_and_the_status_names_it(tmp_path, monkeypatch):
-    monkeypatch.setattr(retention, "STALE_MS", 0)
+    monkeypatch.setattr("ralnode.namespace.retention.eviction.STALE_MS", 0)
     monkeypatch.setattr("ralnode.engine.health.pool_status._CERTAIN_SECONDS", 0.0)
     home = Home(tmp_path)
     async with AsyncExitStack() as stack:

@@ -7,16 +7,16 @@ import pytest
 from home_nodes import Home
 
 from ralnode.api import StorageFullError
+from ralnode.namespace.retention.mount_history import MountHistory
 from ralnode_command_mount import messages
 from ralnode_command_mount.node.drafts import Drafts
-from ralnode_command_mount.node.history import History
 
 pytestmark = pytest.mark.slow
 
 
 async def test_the_pieces_behind_a_refused_one_are_refused_without_each_waiting_for_room(tmp_path, monkeypatch):
     async with Home(tmp_path).node("attic") as node:
-        drafts, waits = Drafts(node, History()), []
+        drafts, waits = Drafts(node, MountHistory()), []
 
         async def wait_in_vain(request, *_):
             waits.append(request)

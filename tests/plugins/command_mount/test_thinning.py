@@ -7,9 +7,12 @@ from ralnode.api import Facts
 from ralnode.api.policy import QuotaError
 from ralnode.engine.cluster.trusted_time import Ages, Skew
 from ralnode.files.tree.item_rows import version_of
-from ralnode.namespace.model import mount_history, retention
+from ralnode.namespace.model import folder_quotas
 from ralnode.namespace.model.rows import DAY_MS, HOUR_MS, encode_facts
-from ralnode_command_mount.node.history import History, next_mark
+from ralnode.namespace.retention import eviction, mount_versions
+from ralnode.namespace.retention.holds import find_holds, needless_holds
+from ralnode.namespace.retention.mount_history import MountHistory
+from ralnode_command_mount.node.history import next_mark
 
 PATH = "top/file"
 MINUTE_MS = 60_000
@@ -31,23 +34,23 @@ def save(node, *labels, after_ms=1000, is_open=False, is_copied=True, size_bytes
         transient = [version_of(before.id)] if is_open else []
         facts = encode_facts(Facts(meta=next_mark(batch, before, transient).as_meta()))
         batch.put(PATH, content(label, size_bytes), facts, may_thin=False)
-        History().note_written(batch, PATH, before, transient)
+        MountHistory().note_written(batch, PATH, before, is_open=is_open)
 
     for label in labels:
         node.pool.now += after_ms
         node.change(lambda batch: write(batch, label))  # noqa: B023 - it is called at once
         if is_copied:
-            node.release([row for hold in retention.holds(node.table) for row in hold.held])
+            node.release([row for hold in find_holds(node.table) for row in hold.held])
             node.thin_mount_versions(PATH)
 
 
 def kept(node):
-    return [LABELS[row.content.root] for row in mount_history.kept_versions(node.table, PATH)]
+    return [LABELS[row.content.root] for row in mount_versions.kept_versions(node.table, PATH)]
 
 
 def lasting(node):
     """Return the labels of the ended versions that stay for more than a day."""
-    rows = mount_history.kept_versions(node.table, PATH)
+    rows = mount_versions.kept_versions(node.table, PATH)
     return [LABELS[row.content.root] for row in rows if row.kept_until - row.ended > 2 * DAY_MS]
 
 
@@ -133,8 +136,8 @@ def test_a_mount_and_a_gateway_do_not_thin_out_each_others_versions(node):
 
 def test_the_other_versions_give_way_only_to_a_write_of_the_same_file(node):
     save(node, 0, 1, 2, 3)
-    assert [LABELS[each.root] for each in retention.victims(node.table, node.pool.now, PATH)] == [1, 2]
-    assert retention.victims(node.table, node.pool.now, "top/other") == []
+    assert [LABELS[each.root] for each in eviction.victims(node.table, node.pool.now, PATH)] == [1, 2]
+    assert eviction.victims(node.table, node.pool.now, "top/other") == []
 
 
 @pytest.mark.parametrize(("is_known", "still_held"), [(True, [5]), (False, list(range(5, 15)))])
@@ -142,10 +145,10 @@ def test_the_last_version_that_has_its_copies_stays_held_and_most_later_ones_do_
     save(node, *range(6))
     since = [node.pool.now] if is_known else []
     save(node, *range(6, 50), is_copied=False)
-    node.release(mount_history.needless_holds(retention.holds(node.table)[0].held, *since))
+    node.release(needless_holds(find_holds(node.table)[0].held, *since))
     node.thin_mount_versions(PATH)
     assert kept(node) == [0, 1, *still_held, *range(39, 50)]
-    (hold,) = retention.holds(node.table)
+    (hold,) = find_holds(node.table)
     assert hold.released_by({content(39).root}) == []  # that version is about to be thinned out
     assert hold.released_by({content(49).root}) == hold.held
 
@@ -155,4 +158,4 @@ def test_open_versions_that_stay_held_may_exceed_a_quota_by_at_most_its_size(nod
     save(node, 0)
     with pytest.raises(QuotaError):
         save(node, *range(1, 12), is_open=True, is_copied=False)
-    assert retention.usage(node.table, "top").used_bytes == 600
+    assert folder_quotas.usage(node.table, "top").used_bytes == 600

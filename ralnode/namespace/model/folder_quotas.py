@@ -1,58 +1,32 @@
-"""Decides which deleted files and old versions may leave the trash early, and enforces the quotas of folders.
+"""Enforces the quotas that users set on folders. This module only reads; `WriteBatch` evicts the rows that it chooses.
 
-This module only reads; `WriteBatch` and files/write/trash.py act on its answers. The rules are:
+A quota counts a folder's files, its trash and its names, and evicts only within that folder. It never refuses a
+deletion. A version that was edited in place counts only by its new leaves; see patches.py. Quota that is reserved for
+open files can refuse a write, but evicts nothing.
 
-1. An ended row is kept for the `keep` setting of its path.
-2. Trash older than a week may be evicted to make room, except under a `keep` that a user has set.
-3. Of the versions that a gateway replaced on one UTC day, those between the first and the latest are *intermediate*.
-   They are kept for one day, and may be evicted earlier to make room for the same file. This does not apply under a
-   `keep` that a user has set. mount_history.py says which versions of a mount are intermediate.
-4. A replaced row is held until a later version has its replicas, or the file is deleted. This overrides the rules
-   above. A mount's versions that lack their own replicas may be released sooner.
-5. Eviction blanks rows. It never advances the trash date, which is the pool-wide date up to which rows have expired.
-6. A quota counts a folder's files, its trash and its names, and evicts only within that folder. It never refuses a
-   deletion. A version that was edited in place counts only by its new leaves; see patches.py. Quota that is
-   reserved for open files can refuse a write, but evicts nothing.
-7. Users cannot empty the trash, but must be able to make room. So in a folder where a user may write, the trash that
-   may not be evicted yet is *exempt* from the quota, up to the quota's own size.
-
-encodings.py explains how holds and intermediate versions are stored.
+Users cannot empty the trash, but must be able to make room. So in a folder where a user may write, the trash that may
+not be evicted yet is *exempt* from the quota, up to the quota's own size.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
-from typing import Final, NamedTuple
+from collections.abc import Collection, Iterator
+from typing import NamedTuple
 
 from ralnode.api import Root
 from ralnode.api.paths import path_argument
 from ralnode.api.policy import QuotaError
 from ralnode.api.quantities import format_size
-from ralnode.namespace.model import mount_history, patches
-from ralnode.namespace.model.encodings import HELD, HELD_UNINDEXED, LIVE_OR_HELD, USERS
-from ralnode.namespace.model.hide_markers import marked_row
+from ralnode.namespace.model import patches
+from ralnode.namespace.model.encodings import USERS
 from ralnode.namespace.model.name_sizes import NAME_ALLOWANCE_BYTES, NAME_BYTES_SQL, name_bytes
 from ralnode.namespace.model.policy import Policies
-from ralnode.namespace.model.rows import DAY_MS, NEVER, STALE_MS, Content, Row, decode_facts, is_within, split
+from ralnode.namespace.model.rows import NEVER, Content, Row, decode_facts, is_within
 from ralnode.namespace.model.table import Table, within
-
-ENDED: Final = f"r.until < {NEVER} AND r.root != x''"
-"""Selects the trash: the ended `rows r` that still have content."""
-HAS_PRESENT_CONTENT: Final = (
-    f"EXISTS (SELECT 1 FROM rows p WHERE p.root = r.root AND p.root != x'' AND p.ended = {NEVER})"
-)
-"""Selects the `rows r` whose content a live row also has."""
-_TRASH_CONTENTS: Final = f"SELECT root, max(size) AS size FROM rows r WHERE {ENDED} GROUP BY +root"
-TRASH_ONLY: Final = f"({_TRASH_CONTENTS}) r WHERE NOT {HAS_PRESENT_CONTENT}"
-"""The FROM clause that yields the `root` and `size` of each content that only deleted files and old versions have."""
-
-
-class Victim(NamedTuple):
-    """A content that may be evicted to make room, and the rows that refer to it."""
-
-    root: Root
-    size_bytes: int
-    rows: Sequence[Row]
+from ralnode.namespace.model.trash import count_rows, trash_advice
+from ralnode.namespace.retention.eviction import Victim, victims
+from ralnode.namespace.retention.holds import held_within
+from ralnode.namespace.retention.mount_versions import kept_only_by_hold
 
 
 class QuotaUsage(NamedTuple):
@@ -65,110 +39,6 @@ class QuotaUsage(NamedTuple):
     """The part of `used_bytes` that names take, present and former ones."""
 
 
-class Hold(NamedTuple):
-    """The held versions of one file, and all its versions that still have content."""
-
-    held: Sequence[Row]
-    versions: Sequence[Row]
-    was_moved: bool
-    """Whether the last version lives on under another name. That version is then held too, until its replicas are
-    confirmed.
-    """
-
-    def released_by(self, confirmed: set[Root]) -> list[Row]:
-        """Return the held rows that may be released: a later version's content is in `confirmed`, or no later version
-        is left.
-        """
-        last = max((row.born for row in self.versions), default=0)
-        # A mount's version that has been released may lose its content at any moment, so it makes no other one safe.
-        reliable = (row for row in self.versions if row.is_held or row.born == last or not mount_history.mark_of(row))
-        safe = max((row.born for row in reliable if row.content.root in confirmed), default=0)
-        is_waiting = self.was_moved and safe < last
-        return [row for row in self.held if row.ended <= safe or (row.ended > last and not is_waiting)]
-
-
-def holds(table: Table, paths: Iterable[str] | None = None) -> list[Hold]:
-    """Return a `Hold` for each file with held versions, or for those among `paths`. A hide marker is held with its row,
-    and is listed only once that row is released.
-    """
-    by_path: dict[str, list[Row]] = {}
-    for row in table.rows(HELD) if paths is None else (row for path in paths for row in held_within(table, path)):
-        if not ((marked := marked_row(table, row)) and marked.is_held):
-            by_path.setdefault(row.path, []).append(row)
-    return [_hold(table, path, held) for path, held in by_path.items()]
-
-
-def held_within(table: Table, path: str) -> list[Row]:
-    """Return the held rows at and below a path, at a cost that does not depend on holds elsewhere."""
-    where, values = within(path)
-    return list(table.rows(f"{HELD_UNINDEXED} AND {where}", **values))
-
-
-def _hold(table: Table, path: str, held: Sequence[Row]) -> Hold:
-    parent, name = split(path)
-    where = "r.parent = :parent AND r.name = :name AND r.root != x'' ORDER BY r.born"
-    versions = list(table.rows(where, parent=parent, name=name))
-    if not versions or (last := versions[-1]).ended == NEVER:
-        return Hold(held, versions, was_moved=False)
-    later = f"r.root = :root AND r.root != x'' AND r.born >= :ended AND {LIVE_OR_HELD} LIMIT 1"
-    return Hold(held, versions, bool(list(table.rows(later, root=last.content.root, ended=last.ended))))
-
-
-def overdue(table: Table, now_ms: int) -> list[Row]:
-    """Return the rows that have outlived a `keep` of less than a day. The trash date moves in whole days, so it cannot
-    expire them in time.
-    """
-    policies, found = Policies(table), {}
-    for path, settings in policies.within("").items():
-        if settings.get("keep_seconds", NEVER) * 1000 < DAY_MS:
-            where, values = within(path)
-            ages, keep_ms = table.ages(now_ms), settings["keep_seconds"] * 1000
-            since_ms = ages.date_before(keep_ms + ages.skew_ms(keep_ms)) if keep_ms else NEVER
-            for row in table.rows(f"{ENDED} AND r.ended <= :since AND {where}", since=since_ms, **values):
-                if not row.is_held and policies.at(row.path).set_at["keep_seconds"] == path:
-                    found[row.id] = row
-    # Once an imported folder is expanded, a hold knows of the later version only by the row that has ended.
-    held_since = {row.path: row.ended for row in table.rows(f"{HELD} ORDER BY r.ended DESC")} if found else {}
-    return [row for row in found.values() if row.born < held_since.get(row.path, NEVER) or mount_history.mark_of(row)]
-
-
-def would_shorten(table: Table, path: str, keep_seconds: int) -> bool:
-    """Tell whether giving a path this `keep` would make existing trash at or below it `overdue` earlier."""
-    if keep_seconds * 1000 >= DAY_MS or keep_seconds >= Policies(table).at(path).keep_seconds:
-        return False
-    where, values = within(path)
-    return bool(list(table.rows(f"{ENDED} AND {where} LIMIT 1", **values)))
-
-
-def victims(table: Table, now_ms: int, path: str = "", folder: str = "") -> list[Victim]:
-    """Return the contents that may be evicted to make room for a write to `path`, in the order of eviction.
-
-    With a `folder`, only the rows within it count. A content is left out if a row that must stay also refers to it.
-    """
-    policies, due = Policies(table), {row.id for row in overdue(table, now_ms)}
-    stale_ms = table.ages(now_ms).date_before(STALE_MS)
-
-    def rank(row: Row) -> int:
-        if row.id in due:
-            return 0
-        is_spare = row.path == path and row.is_intermediate
-        if not (is_spare or row.ended <= stale_ms) or "keep_seconds" in policies.at(row.path).set_at:
-            return NEVER
-        return 0 if is_spare else row.ended
-
-    where, values = within(folder)
-    by_root: dict[Root, list[Row]] = {}
-    for row in table.rows(f"{ENDED} AND {where} ORDER BY r.ended", **values):
-        if not row.is_held and rank(row) < NEVER:
-            by_root.setdefault(row.content.root, []).append(row)
-    found = [
-        Victim(root, rows[0].content.size_bytes, rows)
-        for root, rows in by_root.items()
-        if len(rows) == count_rows(table, root, folder, len(rows) + 1)
-    ]
-    return sorted(found, key=lambda victim: max(map(rank, victim.rows)))
-
-
 def freeable(
     table: Table, now_ms: int, path: str, folder: str, preferred: Collection[Root] = (), spared: Root = b""
 ) -> Iterator[Victim]:
@@ -179,7 +49,7 @@ def freeable(
     The exempt trash comes last, as one victim without a root or rows, and shares the limit of the mount's versions.
     """
     policies, held_paths = Policies(table), sorted({row.path for row in held_within(table, folder)})
-    leaving = (row.content for each in held_paths for row in mount_history.kept_only_by_hold(table, policies, each))
+    leaving = (row.content for each in held_paths for row in kept_only_by_hold(table, policies, each))
     found = [Victim(each.root, each.size_bytes, ()) for each in leaving if count_rows(table, each.root, folder, 2) == 1]
     found += sorted(victims(table, now_ms, path, folder), key=lambda victim: victim.root not in preferred)
     credit_bytes, freed_bytes = policies.at(folder).quota_bytes, 0
@@ -353,30 +223,3 @@ def names_advice(charged_bytes: int, folder: str) -> str:
     """Return the sentence for a refusal that says how much of a quota the names take; empty if they take nothing."""
     command = f"ralnode rm --trash {path_argument(folder)}"
     return f"Names take {format_size(charged_bytes)}; `{command}` frees the former ones. " if charged_bytes else ""
-
-
-def largest_trash(table: Table, limit: int) -> list[Root]:
-    """Return the largest of the contents that only deleted files and old versions have."""
-    return [root for (root,) in table.db.execute(f"SELECT root FROM {TRASH_ONLY} ORDER BY size DESC LIMIT ?", (limit,))]
-
-
-def trash_advice(trash_bytes: int, folder: str = "", *, unfreed_bytes: int = 0) -> str:
-    """Return the sentence for a refusal that says how large the trash is and how to empty it, or "" without trash.
-
-    `unfreed_bytes` of the trash would not be freed, being sparse regions or blocks that other files share. They are
-    mentioned if they exceed a tenth.
-    """
-    command = f"ralnode rm --trash {path_argument(folder)}" if folder else "ralnode rm --trash"
-    if trash_bytes and 10 * unfreed_bytes > trash_bytes:
-        return (
-            f"The trash holds {format_size(trash_bytes)}, but `{command}` would free only "
-            f"{format_size(max(0, trash_bytes - unfreed_bytes))}, since equal blocks are stored once. "
-        )
-    return f"The trash holds {format_size(trash_bytes)}; `{command}` frees it. " if trash_bytes else ""
-
-
-def count_rows(table: Table, root: Root, folder: str, limit: int) -> int:
-    """Return how many rows at and below a path have this content, but at most `limit`."""
-    where, values = within(folder)
-    rows = f"SELECT 1 FROM rows r INDEXED BY by_root WHERE r.root = :root AND r.root != x'' AND {where} LIMIT {limit}"
-    return table.number(f"SELECT count(*) FROM ({rows})", {"root": root, **values})

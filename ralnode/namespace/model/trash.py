@@ -1,0 +1,54 @@
+"""The SQL conditions that select the trash, and the advice that a refused write gives about it."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from ralnode.api import Root
+from ralnode.api.paths import path_argument
+from ralnode.api.quantities import format_size
+from ralnode.namespace.model.rows import NEVER
+from ralnode.namespace.model.table import Table, within
+
+ENDED: Final = f"r.until < {NEVER} AND r.root != x''"
+"""Selects the trash: the ended `rows r` that still have content."""
+
+
+HAS_PRESENT_CONTENT: Final = (
+    f"EXISTS (SELECT 1 FROM rows p WHERE p.root = r.root AND p.root != x'' AND p.ended = {NEVER})"
+)
+"""Selects the `rows r` whose content a live row also has."""
+
+
+_TRASH_CONTENTS: Final = f"SELECT root, max(size) AS size FROM rows r WHERE {ENDED} GROUP BY +root"
+
+
+TRASH_ONLY: Final = f"({_TRASH_CONTENTS}) r WHERE NOT {HAS_PRESENT_CONTENT}"
+"""The FROM clause that yields the `root` and `size` of each content that only deleted files and old versions have."""
+
+
+def largest_trash(table: Table, limit: int) -> list[Root]:
+    """Return the largest of the contents that only deleted files and old versions have."""
+    return [root for (root,) in table.db.execute(f"SELECT root FROM {TRASH_ONLY} ORDER BY size DESC LIMIT ?", (limit,))]
+
+
+def trash_advice(trash_bytes: int, folder: str = "", *, unfreed_bytes: int = 0) -> str:
+    """Return the sentence for a refusal that says how large the trash is and how to empty it, or "" without trash.
+
+    `unfreed_bytes` of the trash would not be freed, being sparse regions or blocks that other files share. They are
+    mentioned if they exceed a tenth.
+    """
+    command = f"ralnode rm --trash {path_argument(folder)}" if folder else "ralnode rm --trash"
+    if trash_bytes and 10 * unfreed_bytes > trash_bytes:
+        return (
+            f"The trash holds {format_size(trash_bytes)}, but `{command}` would free only "
+            f"{format_size(max(0, trash_bytes - unfreed_bytes))}, since equal blocks are stored once. "
+        )
+    return f"The trash holds {format_size(trash_bytes)}; `{command}` frees it. " if trash_bytes else ""
+
+
+def count_rows(table: Table, root: Root, folder: str, limit: int) -> int:
+    """Return how many rows at and below a path have this content, but at most `limit`."""
+    where, values = within(folder)
+    rows = f"SELECT 1 FROM rows r INDEXED BY by_root WHERE r.root = :root AND r.root != x'' AND {where} LIMIT {limit}"
+    return table.number(f"SELECT count(*) FROM ({rows})", {"root": root, **values})

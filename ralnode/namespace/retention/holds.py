@@ -1,0 +1,79 @@
+"""Finds the held versions, and decides which of them may be released (rule 8 of this package). This module only reads."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Final, NamedTuple
+
+from ralnode.api import Root
+from ralnode.namespace.model.encodings import HELD, HELD_UNINDEXED, LIVE_OR_HELD
+from ralnode.namespace.model.hide_markers import marked_row
+from ralnode.namespace.model.mount_marks import mark_of
+from ralnode.namespace.model.rows import NEVER, Row, split
+from ralnode.namespace.model.table import Table, within
+
+_HELD_COUNT_MAX: Final = 10
+"""The most versions of one file that stay held while it is unknown which of them have their replicas."""
+
+
+class Hold(NamedTuple):
+    """The held versions of one file, and all its versions that still have content."""
+
+    held: Sequence[Row]
+    versions: Sequence[Row]
+    was_moved: bool
+    """Whether the last version lives on under another name. That version is then held too, until its replicas are
+    confirmed.
+    """
+
+    def released_by(self, confirmed: set[Root]) -> list[Row]:
+        """Return the held rows that may be released: a later version's content is in `confirmed`, or no later version
+        is left.
+        """
+        last = max((row.born for row in self.versions), default=0)
+        # A mount's version that has been released may lose its content at any moment, so it makes no other one safe.
+        reliable = (row for row in self.versions if row.is_held or row.born == last or not mark_of(row))
+        safe = max((row.born for row in reliable if row.content.root in confirmed), default=0)
+        is_waiting = self.was_moved and safe < last
+        return [row for row in self.held if row.ended <= safe or (row.ended > last and not is_waiting)]
+
+
+def find_holds(table: Table, paths: Iterable[str] | None = None) -> list[Hold]:
+    """Return a `Hold` for each file with held versions, or for those among `paths`. A hide marker is held with its row,
+    and is listed only once that row is released.
+    """
+    by_path: dict[str, list[Row]] = {}
+    for row in table.rows(HELD) if paths is None else (row for path in paths for row in held_within(table, path)):
+        if not ((marked := marked_row(table, row)) and marked.is_held):
+            by_path.setdefault(row.path, []).append(row)
+    return [_hold(table, path, held) for path, held in by_path.items()]
+
+
+def held_within(table: Table, path: str) -> list[Row]:
+    """Return the held rows at and below a path, at a cost that does not depend on holds elsewhere."""
+    where, values = within(path)
+    return list(table.rows(f"{HELD_UNINDEXED} AND {where}", **values))
+
+
+def _hold(table: Table, path: str, held: Sequence[Row]) -> Hold:
+    parent, name = split(path)
+    where = "r.parent = :parent AND r.name = :name AND r.root != x'' ORDER BY r.born"
+    versions = list(table.rows(where, parent=parent, name=name))
+    if not versions or (last := versions[-1]).ended == NEVER:
+        return Hold(held, versions, was_moved=False)
+    later = f"r.root = :root AND r.root != x'' AND r.born >= :ended AND {LIVE_OR_HELD} LIMIT 1"
+    return Hold(held, versions, bool(list(table.rows(later, root=last.content.root, ended=last.ended))))
+
+
+def needless_holds(held: Sequence[Row], uncopied_since_ms: int = NEVER) -> list[Row]:
+    """Return the held versions of one file that may be released although no later version has its replicas.
+
+    A hold protects the last version that has its replicas. That is the oldest of the `held` rows, or one that
+    followed it before the peers could be asked again. No version from after `uncopied_since_ms` can have its replicas.
+    """
+    later = sorted(held, key=lambda row: row.born)[1:]
+    return [
+        row
+        for older_count, row in enumerate(later, 1)
+        if (older_count >= _HELD_COUNT_MAX or row.born > uncopied_since_ms) and mark_of(row)
+    ]
