@@ -15,6 +15,7 @@ from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import DAY_MS, NEVER, STALE_MS, Row
 from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.model.trash import ENDED, count_rows
+from ralnode.namespace.retention.thinning import has_user_keep
 
 
 class Victim(NamedTuple):
@@ -63,7 +64,7 @@ def victims(table: Table, now_ms: int, path: str = "", folder: str = "") -> list
         if row.id in due:
             return 0
         is_spare = row.path == path and row.is_intermediate
-        if not (is_spare or row.ended <= stale_ms) or "keep_seconds" in policies.at(row.path).set_at:
+        if not (is_spare or row.ended <= stale_ms) or has_user_keep(policies, row.path):
             return NEVER
         return 0 if is_spare else row.ended
 

@@ -8,15 +8,14 @@ from __future__ import annotations
 
 import time
 from collections import OrderedDict
-from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from ralnode.namespace.model.encodings import INTERMEDIATE_MS, REWRITTEN, until_offset_ms
+from ralnode.namespace.model.encodings import REWRITTEN, until_offset_ms
 from ralnode.namespace.model.mount_marks import is_same_save, mark_of
-from ralnode.namespace.model.rows import DAY_MS, NEVER, Row, split
+from ralnode.namespace.model.rows import NEVER, Row, split
 from ralnode.namespace.retention.mount_versions import is_kept_for_full_time, kept_versions
-from ralnode.namespace.retention.thinning import has_user_keep
+from ralnode.namespace.retention.thinning import Thinning, thin
 from ralnode.namespace.write.batch import WriteBatch
 
 BRIEF_MS: Final = 60_000
@@ -78,7 +77,7 @@ class MountHistory:
         if created is not None and (is_save or not has_earlier):
             _drop_passed_content(batch, source, replaced, created.born_ms)
         elif is_only_version and not source.is_held:
-            _drop(batch, [source])
+            thin(batch, [source], Thinning.DROP)
         else:
             self._remember(source.path, _Vacated(source))
         # After a save the new row must stay, because the history links it to the row that it replaced.
@@ -93,7 +92,7 @@ class MountHistory:
             _drop_passed_content(batch, row, None, created.born_ms)
         elif is_fresh and not _has_kept_earlier_version(batch, row.path):
             if row.content.root and not row.content.size_bytes:
-                _drop(batch, [row])
+                thin(batch, [row], Thinning.DROP)
             else:
                 keep_briefly(batch, row)
         batch.thin_mount_versions(row.path)
@@ -126,19 +125,19 @@ class MountHistory:
 def keep_briefly(batch: WriteBatch, row: Row) -> None:
     """Keep a row that has just ended for only a day, if it lasted less than `BRIEF_MS`, as befits a journal."""
     row = _reread(batch, row)
-    if row.ended - row.born < BRIEF_MS and not has_user_keep(batch.policies, row.path):
-        batch.rows.shorten([row], DAY_MS)
+    if row.ended - row.born < BRIEF_MS:
+        thin(batch, [row], Thinning.TO_ONE_DAY)
 
 
 def _thin_replaced(batch: WriteBatch, row: Row, *, is_open: bool) -> None:
     """Decide the stay of a version that has just been replaced, and thin out the earlier versions of its path."""
     row = _reread(batch, row)
-    if not row.content.root or row.ended == NEVER or has_user_keep(batch.policies, row.path):
+    if not row.content.root or row.ended == NEVER:
         return
     if is_open and not (row.is_held and row.content.size_bytes):
-        _drop(batch, [row])
+        thin(batch, [row], Thinning.DROP)
     elif is_open or not is_kept_for_full_time(batch.table, row, batch.clock):
-        batch.rows.shorten([row], INTERMEDIATE_MS)
+        thin(batch, [row], Thinning.TO_INTERMEDIATE)
         batch.thin_mount_versions(row.path)
 
 
@@ -147,9 +146,8 @@ def _record_as_replaced(batch: WriteBatch, moved: Row) -> None:
 
     An ended row cannot become held or rewritten afterwards, so a copy with these flags takes its place.
     """
-    if mark_of(moved) is None or has_user_keep(batch.policies, moved.path):
+    if mark_of(moved) is None or not thin(batch, [moved], Thinning.DROP):
         return
-    _drop(batch, [moved])
     until = moved.kept_until + until_offset_ms(is_held=True, is_rewritten=True)
     copy = batch.rows.insert_ended(moved.path, moved.content, moved.facts, moved.born, moved.ended, until)
     _thin_replaced(batch, replace(moved, id=copy), is_open=False)
@@ -160,7 +158,7 @@ def _keep_at_origin(batch: WriteBatch, deleted: Row, origin: Row) -> bool:
 
     If that name looked temporary at the rename but has a file again, its version is put back first.
     """
-    if origin.content != deleted.content or origin.path == deleted.path or has_user_keep(batch.policies, origin.path):
+    if origin.content != deleted.content or origin.path == deleted.path:
         return False
 
     def is_kept() -> bool:
@@ -180,16 +178,8 @@ def _drop_passed_content(batch: WriteBatch, last: Row, replaced: Row | None, bor
         for row in versions
         if row.ended != NEVER and (row.content in passed or not row.content.size_bytes or is_same_save(row, last))
     ]
-    _drop(batch, dropped)
-    _drop(batch, [last], keeps_rows=len(dropped) < len(versions))
-
-
-def _drop(batch: WriteBatch, rows: Sequence[Row], *, keeps_rows: bool = False) -> None:
-    """Thin out ended rows of one path, held or not. With `keeps_rows`, they record the path's end for their full time."""
-    if rows and not has_user_keep(batch.policies, rows[0].path):
-        batch.release(rows)
-        batch.rows.shorten(() if keeps_rows else rows, INTERMEDIATE_MS)
-        batch.evict(rows)
+    thin(batch, dropped, Thinning.DROP)
+    thin(batch, [last], Thinning.DROP_CONTENT if len(dropped) < len(versions) else Thinning.DROP)
 
 
 def _has_kept_earlier_version(batch: WriteBatch, path: str) -> bool:

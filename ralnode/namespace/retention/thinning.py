@@ -1,10 +1,72 @@
-"""Shortens the history of files that programs rewrite (rules 2 and 3 of this package)."""
+"""Shortens the history of files that programs rewrite (rules 2 and 3 of this package).
+
+Every rule that thins out versions does so through `thin`, which spares the paths under a user's `keep`.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from enum import Enum, auto
+from typing import TYPE_CHECKING
+
+from ralnode.namespace.model.encodings import ENDED_PLAINLY, INTERMEDIATE_MS, REWRITTEN
+from ralnode.namespace.model.mount_marks import mark_of
 from ralnode.namespace.model.policy import Policies
+from ralnode.namespace.model.rows import DAY_MS, Row, split
+
+if TYPE_CHECKING:
+    from ralnode.namespace.write.batch import WriteBatch
+
+
+class Thinning(Enum):
+    """The ways in which an ended row can be thinned out."""
+
+    TO_INTERMEDIATE = auto()
+    """A replaced version stays for a day, or for as long as it is held."""
+    TO_ONE_DAY = auto()
+    """The row stays for a day. Unlike an intermediate version, it still records that its file was deleted."""
+    DROP = auto()
+    """The version loses its content at once, even if it is held. Its blank row stays for a day."""
+    DROP_CONTENT = auto()
+    """The version loses its content at once, even if it is held. Its blank row stays for its full time."""
 
 
 def has_user_keep(policies: Policies, path: str) -> bool:
-    """Tell whether a user has set a `keep` that applies to this path."""
+    """Tell whether a user has set a `keep` that applies to this path, so that nothing may leave its trash early."""
     return "keep_seconds" in policies.at(path).set_at
+
+
+def thin(batch: WriteBatch, rows: Iterable[Row], how: Thinning) -> list[Row]:
+    """Thin out ended rows, except those under a `keep` that a user has set. Return the rows that were thinned out."""
+    thinned = [row for row in rows if not has_user_keep(batch.policies, row.path)]
+    if not thinned:
+        return []
+    if how in (Thinning.TO_INTERMEDIATE, Thinning.DROP):
+        batch.rows.shorten(thinned, INTERMEDIATE_MS)
+    if how is Thinning.TO_ONE_DAY:
+        batch.rows.shorten(thinned, DAY_MS)
+    if how in (Thinning.DROP, Thinning.DROP_CONTENT):
+        batch.release(thinned)
+        batch.evict(thinned)
+    return thinned
+
+
+def thin_gateway_versions(batch: WriteBatch, path: str) -> None:
+    """Make the versions of a path that gateways have replaced today intermediate, except the first.
+
+    Call this before a gateway ends the current row, which will then be the day's latest.
+    """
+    if batch.rows.expired > batch.clock:
+        return  # An earlier release has set the trash date in the future. A stay of one day would be over at once.
+    table = batch.table
+    parent, name = split(path)
+    today_ms = max(batch.clock // DAY_MS * DAY_MS, table.ages(batch.clock).steady_since_ms)
+    values = {"parent": parent, "name": name, "today": today_ms}
+    ended_today = "r.parent = :parent AND r.name = :name AND r.ended >= :today"
+    rewritten = list(table.rows(f"{ended_today} AND {REWRITTEN} ORDER BY r.ended, r.number", **values))
+    if len(rewritten) < 2:
+        return
+    # A row that ended plainly would look like a deletion once its successor has gone, so that successor stays.
+    plain_ends = {row.ended for row in table.rows(f"{ended_today} AND {ENDED_PLAINLY}", **values)}
+    between = [row for row in rewritten[1:] if row.born not in plain_ends and mark_of(row) is None]
+    thin(batch, between, Thinning.TO_INTERMEDIATE)

@@ -30,7 +30,6 @@ from ralnode.namespace.model.attributes import Write, facts_after, with_folder_m
 from ralnode.namespace.model.conflicts import resolve_one
 from ralnode.namespace.model.depth import check_depth
 from ralnode.namespace.model.encodings import BLANK, HIDDEN, HIDDEN_ROW, LIVE_OR_HELD, RELEASE_HOLD, until_offset_ms
-from ralnode.namespace.model.mount_marks import mark_of
 from ralnode.namespace.model.name_sizes import name_bytes
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import (
@@ -54,6 +53,7 @@ from ralnode.namespace.model.trash import ENDED
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.retention import eviction, mount_versions
 from ralnode.namespace.retention.holds import held_within
+from ralnode.namespace.retention.thinning import Thinning, has_user_keep, thin, thin_gateway_versions
 from ralnode.namespace.write import bulk_move, lineage
 from ralnode.namespace.write.lineage import CHOSEN, twins_of
 from ralnode.namespace.write.row_writer import RowWriter
@@ -423,7 +423,7 @@ class WriteBatch:
         if keep_seconds is not None and eviction.would_shorten(self.table, target, keep_seconds):
             reason = "trash"
         elif keep_seconds is not None and keep_seconds < there.keep_seconds and not may_shorten:
-            reason = "a longer one" if "keep_seconds" in there.set_at else ""
+            reason = "a longer one" if has_user_keep(self.policies, target) else ""
         if reason:
             settings = {name: value for name, value in settings.items() if name != "keep_seconds"}
             self.touched.notes.append(
@@ -486,7 +486,7 @@ class WriteBatch:
 
     def thin_mount_versions(self, path: str) -> None:
         """Blank the versions of a path that retention/mount_versions.py finds superfluous."""
-        self.evict(mount_versions.superfluous(self.table, self.policies, path, self.clock))
+        thin(self, mount_versions.superfluous(self.table, self.policies, path, self.clock), Thinning.DROP)
 
     def release(self, rows: Sequence[Row]) -> None:
         """Release the holds on these versions. A released hold never returns."""
@@ -613,19 +613,8 @@ class WriteBatch:
         """End the rows of a file that gets a new version, by rules 3 and 8 of the package `retention`."""
         old, path = rows[0].content.root, rows[0].path
         is_other = bool(old and content.root) and old != content.root and not path.startswith(HIDDEN)
-        may_thin = may_thin and is_rewrite and is_other and "keep_seconds" not in self.policies.at(path).set_at
-        # 636bb0d may have moved the date of the trash ahead: a day from now would then be over at once.
-        if may_thin and self.rows.expired <= self.clock:
-            parent, name = split(path)
-            where = f"r.parent = :parent AND r.name = :name AND r.ended >= :day AND {encodings.REWRITTEN}"
-            day = max(self.clock // DAY_MS * DAY_MS, self.table.ages(self.clock).steady_since_ms)
-            today = list(self.table.rows(f"{where} ORDER BY r.ended, r.number", parent=parent, name=name, day=day))
-            # Only a rewritten row tells that it had a successor. Any other would seem deleted once that has gone.
-            others = f"r.parent = :parent AND r.name = :name AND r.ended >= :day AND {encodings.ENDED_PLAINLY}"
-            plainly_ended = self.table.rows(others, parent=parent, name=name, day=day) if today[1:] else ()
-            ends = {row.ended for row in plainly_ended}
-            between = (row for row in today[1:] if row.born not in ends and mark_of(row) is None)
-            self.rows.shorten(between, encodings.INTERMEDIATE_MS)
+        if may_thin and is_rewrite and is_other:
+            thin_gateway_versions(self, path)
         self.end(rows, until_offset_ms(is_held=is_other, is_rewritten=is_rewrite))
 
     def end(self, rows: Sequence[Row], extra_ms: int = 0) -> None:
