@@ -185,7 +185,7 @@ class Reconciler:
     def _overwrite(self, path: str, file: NewFile) -> Dot:
         """Write a file over its earlier version, which passes on the attributes that a watcher does not read."""
         facts = facts_after(Write.OVERWRITE, file.facts, file.content.kind, self._table.shown_at(path), has_mode=True)
-        return self._batch.put(path, file.content, facts, keeps=True)
+        return self._batch.put_unless_equal(path, file.content, facts)
 
     def _copy_settings(self, move: Move, new: str) -> None:
         """Give a renamed folder the settings that it had under its old name."""

@@ -52,7 +52,7 @@ def measure(path: Path, count: int, content_of: Callable[[int], Content], rounds
         for number in range(count, count + rounds):
             new, moved = f"many/new {number}", f"many/moved {number}"
             names.change(lambda batch, new=new, at=number: batch.put(new, content_of(at)), NOW)
-            names.change(lambda batch, new=new, at=number: batch.put(new, content_of(at), is_new=True), NOW)
+            names.change(lambda batch, new=new, at=number: batch.put(new, content_of(at)), NOW)
             names.change(lambda batch, new=new, moved=moved: batch.move(new, moved), NOW)
             names.change(lambda batch, moved=moved: batch.delete(moved), NOW)
 

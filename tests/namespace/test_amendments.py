@@ -32,7 +32,7 @@ def chmod(node, path="d/f", mode=0o600):
     """Change attributes as a mount does, which may thin out the replaced row."""
     row = node.table.shown_at(path)
     facts = replace(decode_facts(row.facts if row else b""), mtime_ms=node.pool.now, mode=mode, meta={})
-    node.put(path, row.content if row else FOLDER, encode_facts(facts))
+    node.put(path, row.content if row else FOLDER, encode_facts(facts), may_amend=True)
     if row and row.content.root:
         node.evict([row])
 
@@ -141,7 +141,7 @@ def test_content_that_was_written_again_survives_with_new_attributes(pool, way, 
         laptop.put("d/temp", OLD)
         laptop.move("d/temp", "d/f", is_rewrite=True)
     elif way != "add":
-        (third if way == "twin" else laptop).put("d/f", OLD, is_new=True)
+        (third if way == "twin" else laptop).put("d/f", OLD)
         laptop.pull(third)
     chmod(laptop)
     assert settled(pool) == {"d/f": OLD}
@@ -149,7 +149,7 @@ def test_content_that_was_written_again_survives_with_new_attributes(pool, way, 
 
 def test_attributes_do_not_yield_to_an_upload_of_the_same_content(pool):
     home, laptop, _ = pool.nodes
-    home.put("d/f", OLD, is_new=True)
+    home.put("d/f", OLD)
     chmod(laptop)
     assert settled(pool) == {"d/f": OLD}
     assert decode_facts(home.table.shown_at("d/f").facts).mode == 0o600
@@ -188,7 +188,7 @@ def test_a_lost_amendment_that_comes_back_after_a_repair_stays(pool):
 @pytest.mark.parametrize("text", ["", "x", "x y", "x é-1", "x AA==-z", "x" * 2010])
 def test_a_malformed_mark_or_one_without_room_makes_an_ordinary_row(pool, text):
     home, is_long = pool.nodes[0], len(text) > 100
-    home.put("d/f", OLD, encode_facts(Facts(meta={"long" if is_long else AMENDMENT: text})), is_new=not is_long)
+    home.put("d/f", OLD, encode_facts(Facts(meta={"long" if is_long else AMENDMENT: text})), may_amend=is_long)
     assert settled(pool) == {"d/f": OLD}
     assert not origins_of(home.table.shown_at("d/f"))
 

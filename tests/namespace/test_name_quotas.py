@@ -48,7 +48,7 @@ FLOODS = {
     "empty files": lambda node, number: node.put(f"b/{number}", EMPTY),
     "equal files": lambda node, number: node.put(f"b/{number}", content(1)),
     "folders": lambda node, number: node.put(f"b/{number}", Content(Kind.FOLDER)),
-    "versions": lambda node, _number: node.put("b/d/file", content(1), is_new=True),
+    "versions": lambda node, _number: node.put("b/d/file", content(1)),
     "moves": lambda node, number: node.move(*("b/d", "b/e")[:: -1 if number % 2 else 1]),
     "deleted files": lambda node, _number: (node.put("b/x", EMPTY), node.delete("b/x")),
 }

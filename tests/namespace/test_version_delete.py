@@ -38,7 +38,7 @@ def steps(node):
 
 
 def put(node, label, facts=b""):
-    row = node.put(PATH, content(label), facts, is_new=True)
+    row = node.put(PATH, content(label), facts)
     return row, False, node.table.value("clock"), content(label).root
 
 

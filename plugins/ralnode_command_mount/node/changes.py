@@ -185,7 +185,7 @@ def _put_attributes(
     if mark_of(row) is not None:
         others = replace(others, meta={**others.meta, **next_mark(batch, row, transient).as_meta()})
     facts = facts_with(attributes, others, room_bytes)
-    batch.put(path, row.content if row is not None else Content(Kind.FOLDER), facts, may_thin=False)
+    batch.put(path, row.content if row is not None else Content(Kind.FOLDER), facts, may_amend=True)
     if row is not None and row.content.kind is Kind.FOLDER:
         is_only_touched = replace(entry_of_row("", row).attributes, mtime_ns=attributes.mtime_ns) == attributes
         if is_only_touched:  # a snapshot of its time then takes the permissions from the next row

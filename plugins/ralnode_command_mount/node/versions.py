@@ -77,7 +77,8 @@ class VersionWriter:
         current = entry_of_row("", before).attributes
         if request.base and before is not None and before.content.root == request.base and stat.S_ISREG(current.mode):
             attributes = attributes.applied_to(current, request.before)
-        if before is not None and before.content == content and current == attributes:
+        is_repeated = before is not None and before.content == content and is_from_draft(before, request.draft)
+        if is_repeated and current == attributes:
             transient = request.transient if is_transient(before, request.transient) else ()
             return Written(written_at(batch, path).entry, transient)
         meta |= next_mark(batch, before, request.transient, request.draft).as_meta()

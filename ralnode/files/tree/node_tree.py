@@ -62,6 +62,7 @@ from ralnode.files.tree.sorted_listings import SortedListings
 from ralnode.files.tree.versions import FileVersions
 from ralnode.files.write.transaction import WritePath
 from ralnode.namespace.model import folders
+from ralnode.namespace.model.amendments import has_facts
 from ralnode.namespace.model.attributes import Write, facts_after, mode_of
 from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts, encode_facts, joined, split
 from ralnode.namespace.model.table import Table
@@ -238,7 +239,9 @@ class NodeTree:
             content = row.content if row is not None else _FOLDER
             # `is_executable` chooses between the two usual modes.
             has_mode = not item.is_folder and (facts.mode is not None or mode_of(row) is None)
-            batch.put(path, content, facts_after(Write.AMEND, changed, content.kind, row, has_mode=has_mode))
+            amended = facts_after(Write.AMEND, changed, content.kind, row, has_mode=has_mode)
+            if row is None or not has_facts(row, amended):
+                batch.put(path, content, amended, may_amend=True)
             return require_item(batch, path)
 
         return await self._namespace.change(work)
@@ -255,7 +258,7 @@ class NodeTree:
             elif not existing.is_folder:
                 raise OccupiedError(f"{path} is a file. Nothing was changed")
             elif folders.is_implied(row := batch.table.shown_at(path)):
-                batch.put(path, _FOLDER, facts_after(Write.AMEND, data, Kind.FOLDER, row), may_amend=False)
+                batch.put(path, _FOLDER, facts_after(Write.AMEND, data, Kind.FOLDER, row))
             return require_item(batch, path)
 
         return await self._namespace.change(work)
@@ -311,7 +314,7 @@ class NodeTree:
             if replaced != row:
                 write = Write.SAVE if replaced else Write.COPY
                 copied = facts_after(write, copied, Kind.FILE, replaced, has_mode=has_mode)
-            batch.put(new, row.content, copied, is_new=True, may_amend=replaced == row)
+            batch.put(new, row.content, copied, may_amend=replaced == row)
             is_there = batch.table.shown_at(source.path) == row
             return require_item(batch, new), b"" if is_there else row.content.root
 
@@ -404,7 +407,7 @@ class _NewFile(NamedTuple):
             data = facts_after(Write.OVERWRITE, data, Kind.FILE, before, has_mode=facts.mode is not None)
         if facts.mode is not None or data != self.encoded_facts:
             facts = decode_facts(data)
-        row = batch.put(path, content, data, is_separate=True, is_new=True)
+        row = batch.put(path, content, data, is_separate=True)
         return Item(path, False, content.size_bytes, facts, content.root, version_of(row), written_ms=batch.clock)
 
 

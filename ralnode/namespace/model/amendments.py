@@ -4,7 +4,10 @@ Such a row is an *amendment*. Its mark names its *origins*: the rows that put it
 only if twins were amended. An amendment of an amendment has the same origins, so no row in between has to last.
 
 The mark also names the amendment's own dot. Moves, restores and earlier releases copy facts unread, and a mark that was
-copied to another row does not count. `WriteBatch.put` writes the mark, and sync/outdated_amendments.py acts on it.
+copied to another row does not count. sync/outdated_amendments.py acts on the mark.
+
+`WriteBatch.put` writes the mark only if its caller asks for that. Equal content never makes an amendment by itself, because
+whoever writes bytes relies on them being stored.
 """
 
 from __future__ import annotations

@@ -79,6 +79,10 @@ def check_movable(table: Table, old: str, new: str) -> None:
         raise NotFoundError(f"there is no file or folder {old!r}. Nothing was changed")
 
 
+def _is_equal(row: Row, content: Content, facts: bytes) -> bool:
+    return row.content == content and amendments.has_facts(row, facts)
+
+
 class WriteBatch:
     """One change, within a transaction that the caller has begun. The caller ends it with `rows.finish`, which assigns
     its dot.
@@ -120,20 +124,21 @@ class WriteBatch:
         *,
         keeps: bool = False,
         is_separate: bool = False,
-        is_new: bool = False,
         may_thin: bool = True,
-        may_amend: bool | None = None,
+        may_amend: bool = False,
     ) -> Dot:
         """Write a new version at a path, replacing only what is shown there. Return the dot of the row that is now
         shown.
 
+        A file or link gets a new row even if an equal one is there, because another machine may have removed that one.
+        Only the row of a folder, which includes most hidden rows, stays if it is equal.
+
         - `keeps`: the replaced version gets its full time in the trash, however often the file is replaced today.
         - `is_separate`: the file is unrelated to the other files of this change, so it must not look like a move of one
           of them.
-        - `is_new`: a row is written even if an equal one is there.
         - `may_thin`: today's earlier rewrites of the file become intermediate versions, unless `keeps` is set.
-        - `may_amend`: if the content is there already, the row only changes attributes, and yields to a concurrent edit
-          or removal. This is the default without `keeps` and `is_new`, whose callers ask for the content itself.
+        - `may_amend`: the request has brought no content, and asks only for other attributes. If the content is there
+          already, the row yields to a concurrent edit or removal.
 
         Raises BadNameError, QuotaError and OccupiedError before it changes anything. OccupiedError means that a folder
         is at the path, or a file is where a folder is needed.
@@ -142,7 +147,7 @@ class WriteBatch:
             return written
         before, count = self.table.shown_at(path), self.table.live_count(path)
         takes_vacant = self.check_free(path, content.kind, before)
-        if before is not None and before.content == content and amendments.has_facts(before, facts) and not is_new:
+        if content.kind is Kind.FOLDER and before is not None and _is_equal(before, content, facts):
             return before.id
         self._admit(path, content, facts)
         if takes_vacant:
@@ -156,13 +161,23 @@ class WriteBatch:
         replaced = [] if before is None else [before] if is_plain else twins_of(self.table, before)
         if replaced:
             self._replace(replaced, content, is_rewrite=not keeps, may_thin=may_thin)
-        may_amend = not (keeps or is_new) if may_amend is None else may_amend
         if may_amend and (origins := amendments.origins_for(self.table, path, content, facts, replaced)):
             facts = amendments.marked(facts, content.kind, self.rows.next_dot, origins)
         written = self.rows.insert_live(path, content, facts)
         if not is_plain and self.table.live_count(path) > 1:
             self.touched.add_roots(resolve_one(self.table, path))
         return written
+
+    def put_unless_equal(self, path: str, content: Content, facts: bytes) -> Dot:
+        """Do what `put` does with `keeps`, unless the path has this content and these facts already.
+
+        This is for callers that bring a path into a state, such as a restore. It must not store bytes that a user has
+        written, since the existing row may have been removed on another machine.
+        """
+        existing = self.table.shown_at(path)
+        if existing is not None and _is_equal(existing, content, facts):
+            return existing.id
+        return self.put(path, content, facts, keeps=True)
 
     def put_if_unused(self, path: str, content: Content, facts: bytes, *, is_separate: bool = False) -> Dot | None:
         """Do what `put` does if nothing is at or below this path. Otherwise change nothing, and return None."""
@@ -386,8 +401,8 @@ class WriteBatch:
         self.carry_options(old, new, may_shorten=may_shorten)
         self.unlink(old)  # holds stay, since the file is not deleted
         is_bulk = has_below and bulk_move.can_move_in_bulk(self.table, self.policies, old, new)
-        if top is not None:
-            self.put(new, top.content, top.facts, keeps=not is_rewrite, may_thin=False, may_amend=False)
+        if top is not None and not self._has_just_put(new, top):
+            self.put(new, top.content, top.facts, keeps=not is_rewrite, may_thin=False)
         if is_bulk:
             path, row = next(bulk_move.rows_to_move(self.table, old, new))
             self._check_folders_above(path)
@@ -405,6 +420,11 @@ class WriteBatch:
                 self.carry_settings(target, settings, may_shorten=may_shorten)
             if is_folder:  # editors move a file away and write it anew
                 self._write_settings(path, dict.fromkeys(sorted(settings.keys() - staying)))
+
+    def _has_just_put(self, path: str, row: Row) -> bool:
+        """Tell whether this change has already written a copy of a row at a path, to learn whether it is allowed there."""
+        existing = self.table.shown_at(path)
+        return existing is not None and existing.born == self.clock and _is_equal(existing, row.content, row.facts)
 
     def move_without_history(self, old: str, new: str) -> None:
         """Move a path, and erase its earlier versions and trash, also under former names. The moved files stay."""
@@ -513,7 +533,7 @@ class WriteBatch:
                 self.delete(path)  # the imported folder has been expanded into rows since
             facts = facts_after(Write.RESTORE, row.facts, row.content.kind, self.table.shown_at(path))
             with self.restoring():
-                self.put(path, row.content, facts, keeps=True)
+                self.put_unless_equal(path, row.content, facts)
 
     # --- options ----------------------------------------------------------------------------------------------------
 

@@ -103,7 +103,7 @@ def _make_current(batch: WriteBatch, path: str, row: Row) -> None:
     """Write an old version again. No quota refuses it, since its content already counts; the limit of rows may."""
     facts = facts_after(Write.RESTORE, row.facts, Kind.FILE, batch.table.shown_at(path))
     with batch.restoring():
-        batch.put(path, row.content, with_original(facts, original_of(row), batch.clock), keeps=True, is_new=True)
+        batch.put(path, row.content, with_original(facts, original_of(row), batch.clock), keeps=True)
     batch.has_added = True
 
 
