@@ -12,12 +12,14 @@ import socket
 import subprocess
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from inboxes import Http, Inbox
 from mounts import needs_fuse
 from reader_process import ANNA, ReaderProcess, write_as
-from releases import Pool
+from releases import V0_4, Pool, is_since
+from smart_machine import SmartMachine
 from spawned_node import CURRENT
 from waits import wait_for
 
@@ -27,12 +29,18 @@ from ralnode.internal.layout import Layout
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.share import Share
 from ralnode_command_mount.smb.units import installed_shares
+from ralnode_smart.report import read_report
 from ralnode_watch.reader.client import ReaderConnection
 
 pytestmark = pytest.mark.slow
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="these units run as root")
 RECORDINGS = sorted((Path(__file__).parent / "units").glob("*.txt"))
-MOUNTS = ("ralnode-mount-", "ralnode-smb-")
+SHARE = "ralnode-smb-our-photos-"
+MOUNTS = ("ralnode-mount-", SHARE)
+SINCE_0_4 = {"ralnode-smart.service", "ralnode-smb-pool-users.service", "ralnode-smb-root-helper.service"}
+since_0_4 = pytest.mark.parametrize(
+    "system", [each for each in RECORDINGS if is_since(each.stem, V0_4)], ids=lambda path: path.stem, indirect=True
+)
 
 
 class System:
@@ -99,10 +107,9 @@ def system(request):
 
 
 def test_every_recorded_unit_has_a_test_here(system):
-    tested = ("", "@", "-notify@", "-offsite", "-reader", "-watch-upgrade")
-    assert {each for each in system.units if not each.startswith(MOUNTS)} == {
-        f"ralnode{each}.service" for each in tested
-    }
+    suffixes = ("", "@", "-notify@", "-offsite", "-reader", "-watch-upgrade")
+    tested = {f"ralnode{each}.service" for each in suffixes}
+    assert {each for each in system.units if not each.startswith(MOUNTS)} - SINCE_0_4 == tested
 
 
 def test_the_template_runs_the_node_of_a_second_disk(system):
@@ -123,7 +130,7 @@ def test_the_template_runs_the_node_of_a_second_disk(system):
         ("ralnode-mount-photos", "beach.jpg", (0, 0), None, True),
         ("ralnode-mount-shared", "our photos/beach.jpg", (1000, 100), None, False),
         ("ralnode-mount-umask", "our photos/beach.jpg", (0, 0), 0o640, False),
-        ("ralnode-smb-", "beach.jpg", (1000, 100), None, False),
+        (SHARE, "beach.jpg", (1000, 100), None, False),
     ],
 )
 def test_the_unit_of_a_mount_or_a_share_mounts_its_folder(system, start, path, owner, mode, is_read_only):
@@ -138,11 +145,49 @@ def test_the_unit_of_a_mount_or_a_share_mounts_its_folder(system, start, path, o
 
 
 def test_smb_still_finds_the_share_in_its_unit(system):
-    (unit,) = (each for each in system.units if each.startswith("ralnode-smb-"))
+    (unit,) = (each for each in system.units if each.startswith(SHARE))
     places, share = Places(system.root), Share("Our Photos", "our photos", "anna")
     (places.units_dir / unit).write_text(system.units[unit])
     assert installed_shares(places) == [share]
     assert str(places.mount_point(share)) == system.arguments(unit)[1]
+
+
+@since_0_4
+@needs_root
+@needs_fuse
+def test_the_unit_for_smb_users_mounts_the_whole_pool(system):
+    unit = "ralnode-smb-pool-users.service"
+    file = Path(system.arguments(unit)[1], "our photos/beach.jpg")
+    with system.running(unit):
+        status = file.stat()
+        assert (file.read_bytes(), status.st_uid, status.st_mode & 0o777) == (b"beach", 1000, 0o666)
+    assert not file.exists()
+
+
+@since_0_4
+@needs_root
+def test_the_root_helper_follows_renames_and_withdraws_its_report_when_it_stops(system, monkeypatch, tmp_path):
+    """It runs in this process, because no option points the command at another root. Its first round interrupts it."""
+    unit, places = "ralnode-smb-root-helper.service", Places(tmp_path)
+    follow = Mock(side_effect=KeyboardInterrupt)
+    monkeypatch.setattr("ralnode_command_mount.smb.command.PLACES", places)
+    monkeypatch.setattr("ralnode_command_mount.smb.renames.follow", follow)
+    main(system.arguments(unit))
+    follow.assert_called_once_with(places)
+    places.report.parent.mkdir(parents=True)
+    places.report.touch()
+    assert main(system.words(unit, "ExecStopPost")[1:]) == 0
+    assert not places.report.exists()
+
+
+@since_0_4
+def test_the_survey_of_the_disks_writes_its_report(system, monkeypatch, tmp_path):
+    """The survey gets the root of a made-up machine, so that it asks no real disk."""
+    *arguments, root = system.arguments("ralnode-smart.service")
+    assert root == "/"
+    machine = SmartMachine(tmp_path, monkeypatch)
+    subprocess.run([*CURRENT, *arguments, tmp_path], check=True)
+    assert read_report(machine.layout.smart_dir / "ralnode.json").data_dir == str(tmp_path / "var/lib/ralnode")
 
 
 def test_the_relay_sends_a_message(system):

@@ -149,6 +149,18 @@ socket POST /v1/command/foresee {"action":"undrain"}
 socket POST /v1/command/preview {"action":"stop"}
 ralnode link add album --password-stdin
 ralnode user add parent --admin --password-stdin
+ralnode plan regroup --dry-run
+ralnode plan regroup --yes
+ralnode plan use random --force --dry-run
+ralnode plan use random --force --yes
+! ralnode plan use nothing --yes
+page POST /api/v1/actions/planner {"name":"rendezvous","dry_run":true}
+page POST /api/v1/actions/planner {"name":"rendezvous"}
+ralnode smb large-streams
+socket POST /v1/command/smb_register {"public_key":"$SMB_KEY"}
+socket POST /v1/command/smb_accounts
+socket POST /v1/command/smb_withdraw
+settle
 socket POST /v1/command/hint_peer {"addresses":["127.0.0.1:$IPFS_PORT"]}
 socket POST /v1/command/page {"action":"add_token","name":"other","scopes":["view"],"days":1}
 socket POST /v1/command/page {"action":"remove_token","name":"other"}
@@ -317,8 +329,38 @@ socket POST /v1/command/link_list {"user":"teen"}
 socket POST /v1/command/user_list
 page GET /account/users
 page GET /account/users/teen
+ralnode user reset teen
+! ralnode user reset nobody
+ralnode mv homework schoolwork --dry-run
+ralnode mv homework schoolwork --erase-history --yes
+ralnode mv schoolwork homework --leave-rights --yes
 ralnode user remove teen
 ! ralnode user remove nobody
+ralnode address
+! ralnode address set attic
+ralnode address off --yes
+ralnode https
+! ralnode https enable --yes
+! ralnode https root
+ralnode https disable --yes
+ralnode smart
+ralnode smart --dismiss
+ralnode unstored
+ralnode unstored --dismiss
+ralnode manual
+ralnode manual folders#quotas
+ralnode manual --search quota
+! ralnode manual nothing
+ralnode plan simulate --planner rendezvous --nodes 4GB*4 --blocks 200 --files 100MB*10 --lose 2
+socket POST /v1/command/planners
+socket POST /v1/command/plan_groups
+socket POST /v1/command/offsite.restore {"action":"begin","snapshot":"4f2a91c0","merges":true}
+ralnode offsite restore --give-up --yes
+page GET /manual
+page GET /manual/connecting
+page GET /notifications
+! page GET /certificate.crt
+! page GET /sign-in/reset?code=wrong
 settle
 page GET /safez
 ralnode status --check
@@ -415,6 +457,7 @@ class Scenario:
         self.ports = dict(zip(("page", "ipfs", "pinning"), free, strict=True))
         self.variables = {
             "HOME": str(folder),
+            "SMB_KEY": "09" + "00" * 31,  # the base point of X25519, which is a valid public key
             **{f"{name.upper()}_PORT": str(port) for name, port in self.ports.items()},
         }
 

@@ -1,4 +1,4 @@
-"""Print how the systemd units of a release call ralnode: the installed ones, and those that `mount` and `smb add` write.
+"""Print how the systemd units of a release call ralnode: the installed ones, and those that `mount` and `smb` write.
 
 An upgrade leaves the written units and an administrator's copies as they are, so their command lines must keep working.
 Record a release with the Python that it is installed in, and the folder `systemd` of its commit:
@@ -20,7 +20,7 @@ from ralnode.cli.main import main
 from ralnode.cliapi.process import program
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.share import Share
-from ralnode_command_mount.smb.units import unit_text
+from ralnode_command_mount.smb.units import helper_unit_text, pool_unit_text, unit_text
 
 SOCKET = "/run/ralnode/ralnode.sock"
 MOUNTS = {
@@ -44,9 +44,12 @@ def units(installed_dir):
     with mock.patch("ralnode_command_mount.smb.samba.program", "/usr/bin/{}".format):  # Samba need not be installed
         text = unit_text(Places(), share, account, Path(SOCKET))
     yield Places().unit(share).name, text
+    yield Places().pool_unit.name, pool_unit_text(Places(), account, Path(SOCKET))
+    yield Places().helper_unit.name, helper_unit_text(Places())
 
 
 if __name__ == "__main__":
     for unit, text in units(Path(sys.argv[1])):
-        lines = text.replace(" ".join(program()), "/usr/bin/ralnode").splitlines()
+        joined = re.sub(r"\\\n\s*", "", text)  # a backslash continues a line
+        lines = joined.replace(" ".join(program()), "/usr/bin/ralnode").splitlines()
         print(f"[{unit}]", *filter(_RECORDED.match, lines), sep="\n")
