@@ -1,7 +1,7 @@
 """What the archives in tests/upgrade/data hold, and the script that lets a release write one.
 
-At a release: `python tests/support/release_data.py COMMIT`, as root and with fuse3. The archives of earlier releases
-are never made again.
+At a release: `python tests/support/release_data.py COMMIT`, as root and with fuse3 and restic. The archives of
+earlier releases are never made again.
 """
 
 import json
@@ -10,9 +10,11 @@ import sys
 import tarfile
 from pathlib import Path
 
+import private_network
 import release_data_0_2
 import release_data_0_3
-from releases import FORMAT_1, ROOT, V0_2, V0_3, Pool, http, is_since, release
+import release_data_0_4
+from releases import FORMAT_1, ROOT, V0_2, V0_3, V0_4, Pool, http, is_since, release
 from waits import wait_for
 
 DATA = ROOT / "tests/upgrade/data"
@@ -27,8 +29,7 @@ def unpack(commit, machine):
     with tarfile.open(DATA / f"{commit}.tar.xz") as archive:
         archive.extraction_filter = lambda member, _path: member
         archive.extractall(machine.folder)
-    # The port of a recorded notification target is no longer ours, so nothing may be sent there.
-    machine.config.write_text(machine.config.read_text() + "[service.notify]\ndelay_seconds = 86400\n")
+    machine.silence_notifications()
     return json.loads((machine.folder / "secrets.json").read_text())
 
 
@@ -64,21 +65,32 @@ def _record(commit):
         names = ["backup.tar", "backup.sealed", "passphrase", "secrets.json"]
         if is_since(commit, V0_2):
             node.add_s3()
+        if is_since(commit, V0_4):
+            release_data_0_4.prepare(node, release(commit))
         secrets = _fill(node.start(release(commit)), donor.start(release(commit)), commit)
-        if is_since(commit, V0_3):  # first, because the answers of the next part list all keys and links
+        # The latest part comes first, because the answers of the earlier parts list all users, keys and links.
+        observers = {}
+        if is_since(commit, V0_4):
+            secrets |= release_data_0_4.fill(node)
+            observers |= release_data_0_4.OBSERVERS
+        if is_since(commit, V0_3):
             secrets |= release_data_0_3.fill(node)
+            observers |= release_data_0_3.OBSERVERS
         if is_since(commit, V0_2):
             secrets |= release_data_0_2.fill(node, secrets["key"])
             names.append("camera")
         (node.folder / "passphrase").touch(0o600)
         (node.folder / "passphrase").write_text(PASSWORD)
+        if is_since(commit, V0_4):
+            secrets |= release_data_0_4.finish(node)
+            names += release_data_0_4.ARCHIVED
         node.run("backup", "-o", "backup.tar")
         node.run("backup", "-o", "backup.sealed", "--passphrase-file", "passphrase")
         node.kill()  # so that the WALs are part of it
         data = shutil.copytree(node.data, node.folder / "recorded")
-        if is_since(commit, V0_3):  # the observers write files, which must not be in the archive
+        if observers:  # the observers write files, which must not be in the archive
             node.start(release(commit))
-            secrets["observed"] = {name: observe(node, secrets) for name, observe in release_data_0_3.OBSERVERS.items()}
+            secrets["observed"] = {name: observe(node, secrets) for name, observe in observers.items()}
         (node.folder / "secrets.json").write_text(json.dumps(secrets))
         with tarfile.open(DATA / f"{commit}.tar.xz", "x:xz") as archive:
             archive.add(data, "data")
@@ -87,4 +99,5 @@ def _record(commit):
 
 
 if __name__ == "__main__":
+    private_network.enter()  # the recorded pool announces its name, which no real network should hear
     _record(sys.argv[1])

@@ -59,6 +59,11 @@ class Visitor:
             self._headers["Cookie"] = cookie.partition(";")[0]
         return answer.status
 
+    @property
+    def cookie(self):
+        """The value of the last cookie that the page has set."""
+        return self._headers["Cookie"].partition("=")[2]
+
     def submit(self, target, **fields):
         return self.ask("POST", target, urlencode(fields), **{"Content-Type": "application/x-www-form-urlencoded"})
 

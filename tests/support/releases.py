@@ -18,9 +18,8 @@ from waits import free_port, wait_for
 from ralnode.identity.join_code import JoinCode
 
 ROOT = Path(__file__).parents[2]
-FORMAT_1, FORMAT_2, V0_2, V0_3 = RELEASES = ("5bd0c8b", "636bb0d", "cbab1f56", "6f10d071")
-"""The first two were both called 0.1.0, and differ in their data format. The others are 0.2.0 and 0.3.0."""
-V0_4 = "0b3fcf2d"
+FORMAT_1, FORMAT_2, V0_2, V0_3, V0_4 = RELEASES = ("5bd0c8b", "636bb0d", "cbab1f56", "6f10d071", "0b3fcf2d")
+"""The first two were both called 0.1.0, and differ in their data format. The others are 0.2.0, 0.3.0 and 0.4.0."""
 
 
 def release(commit):
@@ -68,6 +67,8 @@ class Machine(SpawnedNode):
         self.data, self.watched, self.host = folder / "data", folder / "watched", self.name
         self.ports, self.s3_port, gateway_port = Ports(), free_port(), free_port()
         self.gateway_url = f"http://127.0.0.1:{gateway_port}"
+        self.variables = {}
+        """Further environment variables of the node and of the commands."""
         self.watched.mkdir(parents=True)
         lines = [
             f'[node]\nname = "{self.name}"\ndata_dir = "{self.data}"',
@@ -87,10 +88,14 @@ class Machine(SpawnedNode):
         text = self.config.read_text().replace('gateway = ["pinning"]', 'gateway = ["pinning", "s3"]')
         self.config.write_text(f"{text}[gateway.s3]\nport = {self.s3_port}\n")
 
+    def silence_notifications(self):
+        """Let the node send no notification, because the port of a recorded target is no longer ours."""
+        self.config.write_text(self.config.read_text() + "[service.notify]\ndelay_seconds = 86400\n")
+
     def environment(self):
         knows_hosts = not any(commit in str(self.program[0]) for commit in (FORMAT_1, FORMAT_2))
         host = {"RALNODE_HOST": self.host} if knows_hosts else {}
-        return {"HOME": str(self.folder), "PATH": os.environ["PATH"], **host}
+        return {"HOME": str(self.folder), "PATH": os.environ["PATH"], **host, **self.variables}
 
     def invocation(self, *arguments):
         return super().invocation("--config", self.config, "--socket", self.socket, *arguments)

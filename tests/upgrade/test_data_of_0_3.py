@@ -1,20 +1,20 @@
-"""The users, keys, links and attributes that 0.3.0 stored get the same answers from today's node as from that release."""
+"""The users, keys, links and attributes that 0.3.0 and later releases stored get the same answers from today's node."""
 
 import pytest
 from mounts import needs_fuse
 from release_data import unpack
 from release_data_0_3 import OBSERVERS
-from releases import V0_3, Pool
+from releases import V0_3, V0_4, Pool
 
 pytestmark = pytest.mark.slow
 
 
-@pytest.fixture(scope="module")
-def upgraded():
+@pytest.fixture(scope="module", params=[V0_3, V0_4])
+def upgraded(request):
     with Pool() as pool:
         machine = pool.machine("attic", gateway="pinning", joins=False)
         machine.add_s3()
-        recorded = unpack(V0_3, machine)
+        recorded = unpack(request.param, machine)
         yield machine.start(), recorded
 
 

@@ -6,17 +6,20 @@ import signal
 import sqlite3
 import sys
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 import pytest
 import release_data_0_2
 import release_data_0_3
+import release_data_0_4
 from home_nodes import Home, add, whole
 from release_data import ALBUM, FILM, NEW_ALBUM, PASSWORD, unpack
-from releases import FORMAT_1, FORMAT_2, RELEASES, V0_2, V0_3, http, is_since, write_tree
+from releases import FORMAT_1, FORMAT_2, RELEASES, V0_2, V0_3, V0_4, http, is_since, write_tree
 from waits import wait_for
 
 from ralnode.api import LocalError
+from ralnode.control.commands.registry import run
 from ralnode_ui_web.accounts import Accounts
 
 COPIES = {
@@ -25,6 +28,7 @@ COPIES = {
     V0_2: {"album": 3, "film.mkv": 3, "notes.txt": 2, "pins": 2, **release_data_0_2.COPIES},
 }
 COPIES[V0_3] = COPIES[V0_2] | release_data_0_3.COPIES
+COPIES[V0_4] = COPIES[V0_3] | release_data_0_4.COPIES
 NOT_STORED = {"page_url", "delay_seconds", "unreadable_count", "warnings", "used_bytes", "trash_bytes"}
 """These keys of answers depend on the configuration, the blocks at hand, the wording, or how a quota is counted."""
 
@@ -42,9 +46,9 @@ def comparable(answer, recorded):
     return answer
 
 
-async def check_answers(node, commands, answers):
+async def check_answers(ask, commands, answers):
     for (name, params), recorded in zip(commands, answers, strict=True):
-        answer = json.loads(json.dumps(await node.api.command(name, params)))
+        answer = json.loads(json.dumps(await ask(name, params)))
         assert comparable(answer, recorded) == comparable(recorded, recorded), (name, params)
 
 
@@ -67,10 +71,12 @@ async def check_all_but_blocks(node, commit, secrets):
         deleted = await node.api.command("log", {"path": "gone.txt"})
         assert 400_000 in [each["size_bytes"] for each in deleted["versions"]]
     if is_since(commit, V0_2):
-        await check_answers(node, release_data_0_2.COMMANDS, secrets["answers"])
+        await check_answers(node.api.command, release_data_0_2.COMMANDS, secrets["answers"])
     if is_since(commit, V0_3):
-        await check_answers(node, release_data_0_3.COMMANDS, secrets["answers_0_3"])
+        await check_answers(node.api.command, release_data_0_3.COMMANDS, secrets["answers_0_3"])
         assert await node.api.access.authenticate("teen", release_data_0_3.PASSWORDS["teen"])
+    if is_since(commit, V0_4):
+        await check_answers(partial(run, node), release_data_0_4.COMMANDS, secrets["answers_0_4"])
 
 
 async def check_folder(machine, commit, secrets):
@@ -89,6 +95,8 @@ async def check_folder(machine, commit, secrets):
             files |= release_data_0_2.FILES
         if is_since(commit, V0_3):
             files |= release_data_0_3.FILES
+        if is_since(commit, V0_4):
+            files |= release_data_0_4.FILES
         assert {name: await whole(node, name) for name in files} == files
         assert not await node.storage.load_state(b"catalogue/record/")
     with closing(sqlite3.connect(machine.data / "pins.sqlite")) as pins:

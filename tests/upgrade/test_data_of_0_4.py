@@ -1,0 +1,72 @@
+"""What 0.4.0 added to a data folder, and its off-site snapshot, get the same answers from today's program."""
+
+import shutil
+import time
+
+import pytest
+from fake_time import clock_in, needs_faketime
+from mounts import needs_fuse
+from release_data import unpack
+from release_data_0_4 import JSON_KEYS, OBSERVERS, observe_sign_ins, use_smart_report
+from releases import V0_4, Pool
+
+pytestmark = pytest.mark.slow
+needs_offsite = pytest.mark.needs_plugin("offsite")
+needs_restic = pytest.mark.skipif(
+    not shutil.which("restic"), reason="no restic on this machine: apt-get install restic"
+)
+MARKS = {
+    "warnings": [needs_offsite],
+    "holes and streams": [needs_fuse],
+    "snapshot": [needs_fuse, needs_restic, needs_offsite],
+}
+TIMELESS = [pytest.param(each, marks=MARKS.get(each, ())) for each in OBSERVERS if each != "sign-ins"]
+DAY_SECONDS = 86_400
+
+
+def unpacked(pool):
+    machine = pool.machine("attic", gateway="pinning", joins=False)
+    machine.add_s3()
+    recorded = unpack(V0_4, machine)
+    use_smart_report(machine)
+    return machine, recorded
+
+
+@pytest.fixture(scope="module")
+def upgraded():
+    with Pool() as pool:
+        machine, recorded = unpacked(pool)
+        yield machine.start(), recorded
+
+
+@pytest.mark.parametrize("subject", TIMELESS)
+def test_todays_program_answers_as_the_release_did(upgraded, subject):
+    machine, recorded = upgraded
+    found, expected = OBSERVERS[subject](machine, recorded), dict(recorded["observed"][subject])
+    assert set(found.pop(JSON_KEYS, ())) >= set(expected.pop(JSON_KEYS, ()))
+    assert found == expected
+
+
+@needs_faketime
+def test_sign_ins_and_a_reset_link_hold_until_they_expire(pool):
+    """The node's clock is set relative to the recording, so today's date plays no part."""
+    machine, recorded = unpacked(pool)
+    clock = machine.folder / "clock"
+
+    def set_age(seconds):
+        new = clock.with_suffix(".new")
+        new.write_text(f"{recorded['recorded_unix_seconds'] + seconds - time.time():+.0f}\n")
+        new.rename(clock)
+
+    set_age(60)
+    machine.variables |= {**clock_in(clock), "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
+    machine.start()
+    at_first = recorded["observed"]["sign-ins"]
+    assert observe_sign_ins(machine, recorded) == at_first
+    assert at_first["remembered"][0] == at_first["plain"][0] == at_first["reset links"][0] == 200
+
+    ended = {"plain": at_first["signed out"], "reset links": [404, 404]}
+    set_age(29 * DAY_SECONDS)
+    assert observe_sign_ins(machine, recorded) == at_first | ended
+    set_age(31 * DAY_SECONDS)
+    assert observe_sign_ins(machine, recorded) == at_first | ended | {"remembered": at_first["signed out"]}
