@@ -2,16 +2,20 @@
 
 import itertools
 import random
+import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from functools import partial
 
 import pytest
+from mounts import Mount, needs_fuse
 from release_data_0_3 import Visitor
-from releases import FORMAT_1, FORMAT_2, V0_2, V0_3, release, write_tree
+from releases import FORMAT_1, FORMAT_2, V0_2, V0_3, V0_4, release, write_tree
 from waits import wait_for
 
 from ralnode import __version__
+from ralnode.access import nt_hashes
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 NAMES = ("attic", "cellar", "desk")
@@ -83,8 +87,8 @@ def test_a_pool_is_upgraded_one_node_at_a_time_while_it_writes_reads_and_repairs
 
 
 @pytest.mark.needs_plugin("watch")
+@pytest.mark.release
 def test_a_pool_of_0_2_is_upgraded_one_node_at_a_time_with_its_settings_keys_and_history(pool):
-    """This test runs in every CI run, so it starts few processes and asks the nodes through their sockets."""
     old = release(V0_2)
     attic, cellar, desk = machines = [pool.machine(name).start(old) for name in NAMES]
     files = {"docs": {"plan": b"second"}, "film": noise(1, 6_000_000), "photos": {"a.jpg": noise(2)}}
@@ -177,6 +181,76 @@ def test_a_pool_of_0_3_is_upgraded_one_node_at_a_time_with_its_users_and_their_k
     for password, status in (("the first password", 401), ("the second password", 303)):
         assert Visitor(desk).submit("/sign-in", name="teen", password=password) == status
     assert desk.read("from the new release") == noise(3)
+
+
+@contextmanager
+def saving(path, content):
+    """Keep a file open and half written during the block, and then finish it.
+
+    Another process writes, because a node that starts in the block would inherit a file of this one.
+    """
+    half = len(content) // 2
+    with subprocess.Popen(["dd", f"of={path}", "bs=64k", "status=none"], stdin=subprocess.PIPE) as writer:
+        writer.stdin.write(content[:half])
+        writer.stdin.flush()
+        yield
+        writer.communicate(content[half:])
+    assert writer.returncode == 0
+
+
+@needs_fuse
+def test_a_pool_of_0_4_is_upgraded_one_node_at_a_time_under_its_running_mount(pool):
+    """The mount's own node is the second of three, so the mount meets every mix of old and new nodes."""
+    old = release(V0_4)
+    attic, cellar, desk = machines = [pool.machine(name).start(old) for name in NAMES]
+    pool.settle(0)
+    attic.ask("plan_regroup")
+    for planner in ("random", "rendezvous"):  # a swap is refused until all machines have followed the last change
+        wait_for(partial(attic.ask, "plan_use", name=planner, force=True))
+    attic.ask("smb_register", public_key=nt_hashes.public_key_of(nt_hashes.new_private_key()))
+    attic.ask("user_add", name="teen", password="the teen's password", write=["home"])
+    attic.ask("set", path="home", settings={"keep_seconds": 90 * 86_400})
+    browser = Visitor(attic)
+    assert browser.submit("/sign-in", name="teen", password="the teen's password", remember="yes") == 303
+    smb_accounts = attic.ask("smb_accounts")
+    files, diaries = {}, [b"before the upgrade"]
+
+    def is_signed_in(machine):
+        visitor = Visitor(machine, Cookie=f"ralnode-{machine.ports.page}={browser.cookie}")
+        return visitor.ask("GET", "/api/v1/content/home/diary") == 200
+
+    wait_for(lambda: cellar.ask("set", path="home")["policy"]["keep_seconds"] == 90 * 86_400)
+    with Mount(cellar, "--folder", "home") as mount:
+        (mount / "diary").write_bytes(diaries[0])
+        for number, machine in enumerate(machines, 1):
+            name = f"saved while {machine.name} was upgraded"
+            files[name] = noise(number)
+            with saving(mount / name, files[name]):
+                machine.ask("stop", away_minutes=10)
+                assert machine.wait() == 0
+                machine.start()
+            diaries.append(f"{machine.name} is upgraded".encode())
+            (mount / "diary").write_bytes(diaries[-1])
+            (mount / "diary").chmod(0o600 + number)
+            machine.add(f"from {machine.name}", noise(machine.name), "--to", "home")
+            files[f"from {machine.name}"] = noise(machine.name)
+            pool.settle(1)
+            versions = [each.status()["version"] for each in machines]
+            assert versions == [__version__] * number + ["0.4.0"] * (len(machines) - number)
+            assert all(map(is_signed_in, machines))
+        files["diary"] = diaries[-1]
+        assert [name for name, content in files.items() if (mount / name).read_bytes() != content] == []
+        assert mount.stop() == 0, mount.read_log()
+
+    assert attic.ask("smb_accounts") == smb_accounts
+    for machine in machines:
+        assert (machine.ask("planners")["chosen"], machine.ask("plan_groups")["is_active"]) == ("rendezvous", True)
+        history = machine.ask("log", path="home/diary")["versions"]
+        assert {each["size_bytes"] for each in history} >= set(map(len, diaries))
+    desk.stop()
+    desk.start(old)  # there is a way back
+    pool.settle(1)
+    compare([attic, desk], {"home": files})
 
 
 @pytest.mark.needs_plugin("watch")

@@ -1,4 +1,4 @@
-"""Mounts of 0.3.0 and of today keep working, with their open files, while their node is upgraded from 0.3.0."""
+"""Mounts of an earlier release and of today keep working, with their open files, while their node is upgraded."""
 
 import errno
 import os
@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from mount_clients import MIB, fails_with, opened, patched, write_synced
 from mounts import Mount, describe_tree, needs_fuse, wait_for_tree
-from releases import V0_3, release
+from releases import V0_3, V0_4, release
 from spawned_node import CURRENT
 from waits import wait_for
 
@@ -38,13 +38,14 @@ def use_every_request(folder):
     wait_for(lambda: list((folder.parent / ".snapshots").iterdir()))
 
 
-def test_mounts_and_their_open_files_outlast_the_upgrade_of_their_node(pool):
+@pytest.mark.parametrize(("commit", "version"), [(V0_3, "0.3.0"), (V0_4, "0.4.0")])
+def test_mounts_and_their_open_files_outlast_the_upgrade_of_their_node(pool, commit, version):
     """Another process writes: the new node would inherit a file of this one, and closing that waits for the node."""
-    machine = pool.machine("attic").start(release(V0_3))
+    machine = pool.machine("attic").start(release(commit))
     with Mount(machine, name="old") as old:
         machine.program = CURRENT
         with Mount(machine, name="new") as new:
-            assert machine.status()["version"] == "0.3.0"
+            assert machine.status()["version"] == version
             use_every_request(new / "new mount, old node")
             (new / "read").write_bytes(stored := os.urandom(2 * MIB))
             with fails_with(errno.ENOSPC):
