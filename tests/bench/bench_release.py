@@ -21,7 +21,7 @@ from pairs import IS_SMALL, Figure, options, report, sized
 sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 
 from interop_gateways import is_open
-from releases import FORMAT_2, Pool, release, write_tree
+from releases import RELEASES, Pool, release, write_tree
 from s3_load import Endpoint
 from spawned_node import SOURCE
 from waits import wait_for
@@ -94,7 +94,7 @@ def main():
     with Pool() as pool:
         ours, theirs = sides = [
             Side(pool.machine(name, gateway="s3", joins=False), program, (3 * mib * arguments.pairs + 100) * MIB)
-            for name, program in (("new", SOURCE), ("old", release(FORMAT_2)))
+            for name, program in (("new", SOURCE), ("old", release(RELEASES[-1])))
         ]
         if not IS_SMALL:
             run_pair(sides, 0, 2, 10)

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 from interop_tools import TOOLS
-from releases import FORMAT_2, release
+from releases import RELEASES, release
 
 HERE = Path(__file__).parent
 BENCHMARKS = sorted(HERE.glob("bench_*.py"))
@@ -55,7 +55,7 @@ def run_small(script, folder):
 )
 def test_the_benchmark_runs_and_prints_figures(script, tmp_path):
     if script.stem == "bench_release":
-        release(FORMAT_2)  # only this process can leave the private network to install it
+        release(RELEASES[-1])  # only this process can leave the private network to install it
     figures, left_out = run_small(script, tmp_path)
     if left_out:
         pytest.skip(f"{script.name} gave {len(figures)} figures, and left out {'; '.join(left_out)}")
