@@ -21,6 +21,7 @@ from starlette.responses import Response
 
 from ralnode.api import (
     BadNameError,
+    ChangedError,
     Condition,
     Facts,
     FileVersion,
@@ -29,6 +30,7 @@ from ralnode.api import (
     NotFoundError,
     RalnodeError,
     Staged,
+    Tree,
     UsageError,
     VersionedTree,
 )
@@ -236,17 +238,37 @@ class Objects:
             await self._tree.mark_folder(path, facts=facts)
             item = await self._tree.stat(path)
         else:
-            write = partial(self._tree.copy, source, path, only_if=await self.condition(path, headers))
+            only_if = await self.condition(path, headers)
+            write: Callable[[Facts | None], Awaitable[Item]]
+            if source.path == path and "?versionId=" not in headers[_COPY_SOURCE] and only_if.allows(source):
+                write = partial(self._copy_onto_itself, source, headers)
+            else:
+                write = partial(self._tree.copy, source, path, only_if=only_if)
             if facts != source.facts or algorithm_of(headers):
                 checksums = await self._checksums(source, algorithm_of(headers))
                 facts = with_content_facts(dated(facts), checksums, parts_of(source.facts))
                 item = await _with_fitting_facts(write, facts)
             else:
-                item = await write()
+                item = await write(None)
         about = [("LastModified", xml.iso_date(modified_ms(item))), ("ETag", f'"{item.facts.etag}"')]
         found = answer("CopyObjectResult", [*about, *as_xml(with_type(checksums_of(item.facts)))])
         found.headers.update({"x-amz-version-id": item.version, SOURCE_VERSION: source.version})
         return found
+
+    async def _copy_onto_itself(self, source: Item, headers: Mapping[str, str], stated: Facts | None) -> Item:
+        """Give a file those of the `stated` facts that the request replaces, and keep the others as they are now."""
+
+        def new_facts(current: Facts) -> Facts:
+            if stated is None:
+                return current
+            tags = tags_of(stated if _replaces(headers, "tagging") else current)
+            if _replaces(headers, "metadata"):
+                facts = replace(stated, mode=current.mode, is_executable=current.is_executable)
+            else:
+                facts = with_content_facts(current, checksums_of(stated), parts_of(stated))
+            return with_tags(facts, tags)
+
+        return await amend(self._tree, source, new_facts)
 
     async def _checksums(self, file: Item, algorithm: str) -> dict[str, str]:
         """Return a file's stored checksums, or read it to compute the one that is asked for."""
@@ -371,6 +393,15 @@ def _named(key: str, version: str, done: FileVersion | None) -> list[xml.Node]:
     if done and done.is_deletion:
         found += [("DeleteMarker", "true"), ("DeleteMarkerVersionId", done.item.version)]
     return found
+
+
+async def amend(tree: Tree, file: Item, new_facts: Callable[[Facts], Facts]) -> Item:
+    """Give a file the facts that `new_facts` computes from its current ones. Raises S3Error if its content has changed."""
+    has_same_content = Condition(etags=frozenset({file.facts.etag}))
+    try:
+        return await tree.update_facts(file.path, lambda current: new_facts(current.facts), has_same_content)
+    except ChangedError:
+        raise S3Error("OperationAborted", "The file was replaced meanwhile. Nothing was changed") from None
 
 
 def _copied_facts(source: Item, given: Facts, headers: Mapping[str, str]) -> Facts:

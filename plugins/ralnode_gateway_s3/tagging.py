@@ -11,12 +11,12 @@ from typing import Final
 
 from starlette.responses import Response
 
-from ralnode.api import ChangedError, Condition, Item, Tree, UsageError
+from ralnode.api import Item, Tree, UsageError
 from ralnode_gateway_s3.buckets import Buckets
 from ralnode_gateway_s3.call import Call, answer
 from ralnode_gateway_s3.errors import S3Error
 from ralnode_gateway_s3.facts import check_facts_size, shorter
-from ralnode_gateway_s3.objects import Objects
+from ralnode_gateway_s3.objects import Objects, amend
 from ralnode_gateway_s3.tags import BUCKET_TAGS_MAX, FILE_TAGS_MAX, tags_in_xml, tags_of, with_tags
 
 _XML_BYTES_MAX: Final = 64 * 1024
@@ -59,10 +59,7 @@ class TagOperations:
         if (call.request.query.get("versionId") or item.version) != item.version:
             raise S3Error("NotImplemented", "Only the current version's tags can be changed. Nothing was changed")
         if tags != tags_of(item.facts):
-            try:
-                item = await self._retagged(item, tags)
-            except ChangedError:
-                raise S3Error("OperationAborted", "The file was replaced meanwhile. Nothing was changed") from None
+            item = await self._retagged(item, tags)
         status = 200 if call.request.method == "PUT" else 204
         return Response(None, status, {"x-amz-version-id": item.version or "null"})
 
@@ -72,11 +69,10 @@ class TagOperations:
         if item.is_folder:
             await self._tree.mark_folder(item.path, facts=facts)
             return item
-        unchanged = Condition(etags=frozenset({item.facts.etag}))
         try:
-            return await self._tree.copy(item, item.path, facts, unchanged)
+            return await amend(self._tree, item, lambda current: with_tags(current, tags))
         except UsageError:  # make room by dropping the parts' checksums, but keep the file's own
-            return await self._tree.copy(item, item.path, shorter(facts)[0], unchanged)
+            return await amend(self._tree, item, lambda current: shorter(with_tags(current, tags))[0])
 
 
 async def _read_tags(call: Call, count_max: int) -> Mapping[str, str]:

@@ -78,12 +78,18 @@ class WriteMethods:
     async def proppatch(self, call: Call) -> Response:
         body = await call.document()
         item = await self._node.tree.stat(call.path)
-        check_preconditions(call, item)
+        only_if = check_preconditions(call, item)
         await self._check(call, call.path)
-        facts, statuses = updated(item, documents.read_proppatch(body))
+        updates = list(documents.read_proppatch(body))
+        _, statuses = updated(item, updates)
+
+        def new_facts(current: Item) -> Facts | None:
+            facts, _ = updated(current, updates)
+            return None if facts == current.facts else facts
+
         if all(status == 200 for status in statuses.values()):
             try:
-                await self._node.tree.set_facts(call.path, facts)
+                await self._node.tree.update_facts(call.path, new_facts, only_if)
             except UsageError:
                 statuses = dict.fromkeys(statuses, 507)
         else:

@@ -194,6 +194,14 @@ class MemoryTree:
         facts = carry(Write.AMEND, facts, item.facts, has_mode=item.facts.mode is None)
         return self._name(path, replace(facts, etag=facts.etag or item.facts.etag), item.cid, item.size_bytes)
 
+    async def update_facts(
+        self, path: str, new_facts: Callable[[Item], Facts | None], only_if: Condition = ANY
+    ) -> Item:
+        item = await self.stat(path)
+        self._check(path, only_if, is_folder=item.is_folder)
+        facts = new_facts(item)
+        return item if facts is None else await self.set_facts(path, facts)
+
     async def make_folder(self, path: str) -> Item:
         self._check(path, ANY, is_folder=True)
         return self._there.setdefault(path, Item(path, is_folder=True, facts=Facts(int(self._clock() * 1000))))

@@ -241,6 +241,19 @@ class TreeContract:
         await tree.set_facts("home/made", Facts(2000))
         assert (await tree.stat("home/made")).facts.mtime_ms == 2000
 
+    async def test_facts_are_updated_from_the_current_item(self, tree: Tree) -> None:
+        if not hasattr(tree, "update_facts"):
+            pytest.skip("this tree was written for a release before 0.5.0")
+        before = await write(tree, "home/a", b"hello", facts=Facts(1000, meta={"x": "y"}))
+        assert await tree.update_facts("home/a", lambda _: None) == before
+        with pytest.raises(ChangedError):
+            await tree.update_facts("home/a", lambda _: Facts(3000), Condition(etags=frozenset({"other"})))
+        with pytest.raises(KeyError):
+            await tree.update_facts("home/a", lambda item: Facts(int(item.facts.meta["missing"])))
+        after = await tree.update_facts("home/a", lambda item: Facts(item.facts.mtime_ms + 1, meta=item.facts.meta))
+        assert after == await tree.stat("home/a")
+        assert after.facts == Facts(1001, etag=HELLO_MD5, meta={"x": "y"})
+
     async def test_every_time_of_change_is_a_date(self, tree: Tree) -> None:
         await tree.make_folder("home/made")
         for mtime_ms, year in ((10**15, 9999), (-(10**15), 1)):

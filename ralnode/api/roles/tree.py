@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import hashlib
 import itertools
-from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, Protocol
 
@@ -203,7 +203,20 @@ class Tree(Protocol):
         ...
 
     async def set_facts(self, path: str, facts: Facts) -> Item:
-        """Set a file's metadata, keeping its ETag if none is given. For a folder, only the mtime is set."""
+        """Set a file's metadata, keeping its ETag if none is given. For a folder, only the mtime is set.
+
+        To change some of the facts and keep the others, use `update_facts`, since a file may be saved at any moment.
+        """
+        ...
+
+    async def update_facts(
+        self, path: str, new_facts: Callable[[Item], Facts | None], only_if: Condition = ANY
+    ) -> Item:
+        """Set the facts that `new_facts` computes from the current item, with no other change in between.
+
+        The file gets a new version, unless `new_facts` returns None. That function may run in another thread, and holds
+        up all other changes, so it must not block.
+        """
         ...
 
     async def make_folder(self, path: str) -> Item:

@@ -10,14 +10,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
 from contextlib import aclosing
-from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple
 
 from ralnode.api import (
     ANY,
     NO_FACTS,
-    ChangedError,
     Condition,
     Facts,
     Instant,
@@ -41,6 +39,7 @@ from ralnode.blocks.small_blocks import SmallBlocks
 from ralnode.files.ingest.staging import StagingArea
 from ralnode.files.tree.access import NamespaceAccess, check_not_hidden
 from ralnode.files.tree.browser import Browser
+from ralnode.files.tree.fact_updates import FactUpdate
 from ralnode.files.tree.history import History
 from ralnode.files.tree.item_cache import ItemCache
 from ralnode.files.tree.item_rows import (
@@ -62,9 +61,8 @@ from ralnode.files.tree.sorted_listings import SortedListings
 from ralnode.files.tree.versions import FileVersions
 from ralnode.files.write.transaction import WritePath
 from ralnode.namespace.model import folders
-from ralnode.namespace.model.amendments import has_facts
-from ralnode.namespace.model.attributes import Write, facts_after, mode_of
-from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts, encode_facts, joined, split
+from ralnode.namespace.model.attributes import Write, facts_after
+from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts, joined, split
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query import totals
 from ralnode.namespace.query.queries import ReadTransaction
@@ -222,29 +220,20 @@ class NodeTree:
     # --- changes that write only rows ---------------------------------------------------------------------------------
 
     async def set_facts(self, path: str, facts: Facts) -> Item:
-        item = await self.stat(path)
-        data = checked_facts(complete_facts(self._now(), Facts(facts.mtime_ms) if item.is_folder else facts))
+        is_folder = (await self.stat(path)).is_folder
+        return await self._apply(FactUpdate(path, is_folder, lambda _: facts, ANY, self._now(), skips_equal=True))
 
-        def work(batch: WriteBatch) -> Item:
-            before, row = require_item(batch, path), batch.table.shown_at(path)
-            if before.is_folder != item.is_folder:
-                raise ChangedError(f"{path} has been replaced meanwhile. Nothing was changed")
-            etag = facts.etag or before.facts.etag
-            given = replace(decode_facts(data), etag=etag)
-            changed = (
-                folders.folder_facts(replace(before.facts, mtime_ms=given.mtime_ms), is_marked=before.is_marked)
-                if item.is_folder
-                else encode_facts(given)
-            )
-            content = row.content if row is not None else _FOLDER
-            # `is_executable` chooses between the two usual modes.
-            has_mode = not item.is_folder and (facts.mode is not None or mode_of(row) is None)
-            amended = facts_after(Write.AMEND, changed, content.kind, row, has_mode=has_mode)
-            if row is None or not has_facts(row, amended):
-                batch.put(path, content, amended, may_amend=True)
-            return require_item(batch, path)
+    async def update_facts(
+        self, path: str, new_facts: Callable[[Item], Facts | None], only_if: Condition = ANY
+    ) -> Item:
+        is_folder = (await self.stat(path)).is_folder
+        return await self._apply(FactUpdate(path, is_folder, new_facts, only_if, self._now()))
 
-        return await self._namespace.change(work)
+    async def _apply(self, update: FactUpdate) -> Item:
+        result = await self._namespace.change(update.apply)
+        if isinstance(result, Exception):
+            raise result
+        return result
 
     async def make_folder(self, path: str) -> Item:
         await self._namespace.prepare(path)

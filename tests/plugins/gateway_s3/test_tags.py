@@ -74,13 +74,13 @@ async def test_bad_tags_and_keys_without_the_right_change_nothing(s3, connect) -
 
 async def test_tagging_does_not_undo_a_write_that_came_between(s3, node, monkeypatch) -> None:
     await s3.put_object(**FILE, Body=b"old")
-    copy = node.tree.copy
+    update_facts = node.tree.update_facts
 
     async def late(*arguments: Any) -> Any:
         await write(node.tree, "b/k", b"newer")
-        return await copy(*arguments)
+        return await update_facts(*arguments)
 
-    monkeypatch.setattr(node.tree, "copy", late)
+    monkeypatch.setattr(node.tree, "update_facts", late)
     with pytest.raises(ClientError, match="OperationAborted"):
         await s3.put_object_tagging(**FILE, **tagging(("a", "1")))
     assert (await s3.head_object(**FILE))["ContentLength"] == 5

@@ -56,6 +56,7 @@ async def test_gateways_and_pages_can_neither_read_nor_change_settings(home):
             **{name: getattr(tree, name) for name in ("trash", "delete", "make_folder", "mark_folder")},
             "search": lambda path: tree.search(path, "a"),
             "move": lambda path: tree.move(path, "out"),
+            "update_facts": lambda path: tree.update_facts(path, lambda _: Facts(meta={"value": "other"})),
             "set_facts": lambda path: tree.set_facts(path, Facts(meta={"value": "other"})),
         }
         for path in (
