@@ -147,15 +147,13 @@ class Changes:
                 if target.is_folder:
                     batch.delete(new)
             replaced, moved = target.row if target is not None else None, source.row
-            batch.move(old, new, may_shorten=False, is_rewrite=mark_of(replaced) is not None)
+            # A conflict copy, which is shown under another name than its own, has no history to thin out.
+            if moved is None or moved.content.kind is not Kind.FILE or moved.path != old:
+                batch.move(old, new, may_shorten=False)
+                return Written(written_at(batch, new).entry, ())
+            was_transient = is_transient(moved, request.transient)
+            stays_transient = self._history.rename(batch, moved, new, replaced, is_transient=was_transient)
             written = written_at(batch, new)
-            if (
-                moved is None or moved.content.kind is not Kind.FILE or moved.path != old
-            ):  # a conflict copy has no history
-                return Written(written.entry, ())
-            stays_transient = self._history.note_renamed(
-                batch, moved, new, replaced, is_transient=is_transient(moved, request.transient)
-            )
             return written if stays_transient else Written(written.entry, ())
 
         async with self._writes.syncing(new, moved_from=old):

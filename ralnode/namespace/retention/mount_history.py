@@ -9,23 +9,24 @@ from __future__ import annotations
 import time
 from collections import OrderedDict
 from dataclasses import replace
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from ralnode.namespace.model.encodings import REWRITTEN, until_offset_ms
 from ralnode.namespace.model.mount_marks import is_same_save, mark_of
 from ralnode.namespace.model.rows import NEVER, Row, split
 from ralnode.namespace.retention.mount_versions import is_kept_for_full_time, kept_versions
+from ralnode.namespace.retention.saves import BRIEF_MS, is_dated_before, is_saved_over, replaces_own_backup
 from ralnode.namespace.retention.thinning import Thinning, thin
 from ralnode.namespace.write.batch import WriteBatch
-
-BRIEF_MS: Final = 60_000
-"""The age at which a name is no longer temporary."""
 
 
 class _Created(NamedTuple):
     """A name that the mount has just brought into use."""
 
     born_ms: int
+    """The time at which the name got its file."""
+    created_ms: int
+    """The time at which that file was created, which is earlier if it had another name first."""
     origin: Row | None
     """The file's row before its recent renames, or None if it was created under this name."""
 
@@ -37,89 +38,160 @@ class _Vacated(NamedTuple):
     """The file's last row there, if the file was renamed and not deleted."""
 
 
+class _RecentNames:
+    """The latest change of each name that has changed within `BRIEF_MS`. Older changes are forgotten."""
+
+    def __init__(self) -> None:
+        self._changes: OrderedDict[str, tuple[float, _Created | _Vacated]] = OrderedDict()
+        """The changes by path, each with its monotonic time, oldest first."""
+
+    def remember(self, path: str, change: _Created | _Vacated) -> None:
+        self._changes[path] = time.monotonic(), change
+        self._changes.move_to_end(path)
+
+    def get(self, path: str) -> _Created | _Vacated | None:
+        """Return the latest change of a name, if it is recent."""
+        oldest_seconds = time.monotonic() - BRIEF_MS / 1000
+        while self._changes and next(iter(self._changes.values()))[0] <= oldest_seconds:
+            self._changes.popitem(last=False)
+        return self._changes[path][1] if path in self._changes else None
+
+    def take(self, path: str) -> _Created | _Vacated | None:
+        """Return the latest change of a name if it is recent, and forget it."""
+        change = self.get(path)
+        self._changes.pop(path, None)
+        return change
+
+    def take_created(self, path: str) -> _Created | None:
+        """Forget the latest change of a name. Return that change if it has made the name temporary."""
+        change = self.take(path)
+        return change if isinstance(change, _Created) else None
+
+    def created_ms(self, path: str) -> int:
+        """Return the time at which the file with a temporary name was created, or NEVER for any other name."""
+        change = self.get(path)
+        return change.created_ms if isinstance(change, _Created) else NEVER
+
+
 class MountHistory:
-    """Applies the rules to the changes of one mount. Call each method within the change, after its rows are written.
+    """Applies the rules to the changes of one mount. Call each method within the change that it concerns.
 
     Names are remembered only in memory. After a restart every name counts as lasting, which keeps more.
     """
 
     def __init__(self) -> None:
-        self._names: OrderedDict[str, tuple[float, _Created | _Vacated]] = OrderedDict()
-        """The names that changed within `BRIEF_MS`, each with the monotonic time of the change, oldest first."""
+        self._names = _RecentNames()
 
     def note_written(self, batch: WriteBatch, path: str, replaced: Row | None, *, is_open: bool) -> None:
-        """Handle a new version at a path. `replaced` is the row that was current before."""
-        if replaced is None:
-            self._occupy(batch, path, None)
-        else:
-            _thin_replaced(batch, replaced, is_open=is_open)
+        """Handle a version that has just been written at a path.
 
-    def note_renamed(
+        `replaced` is the row that was current before. With `is_open`, the new version continues the save of that row.
+        """
+        if replaced is not None:
+            _thin_replaced(batch, replaced, is_open=is_open)
+            return
+        vacated = self._names.take(path)
+        if not isinstance(vacated, _Vacated):
+            self._names.remember(path, _Created(batch.clock, batch.clock, None))
+        elif moved := _moved_away(batch, vacated):
+            _record_as_replaced(batch, moved)
+
+    def rename(
         self, batch: WriteBatch, source: Row, new_path: str, replaced: Row | None, *, is_transient: bool
     ) -> bool:
-        """Handle the rename of a file, and return whether its new row is transient."""
-        source, created = _reread(batch, source), self._take_created(source.path)
-        earlier = _reread(batch, created.origin) if created and created.origin else source
-        origin = earlier if earlier.content == source.content else source
+        """Rename a file, and return whether its new row is transient. Raises what `WriteBatch.move` raises.
+
+        `replaced` is the row that is shown at the new path. `is_transient` says that the source's save is not over.
+        """
+        target_change = self._names.get(new_path)
+        previous = replaced
+        if replaced is None and isinstance(target_change, _Vacated):
+            previous = _moved_away(batch, target_change)
+        created_ms = self._names.created_ms(source.path)
+        is_save = previous is not None and (
+            is_saved_over(batch.table, source, created_ms, previous)
+            or replaces_own_backup(batch.table, source, previous)
+        )
+        batch.move(source.path, new_path, may_shorten=False, is_rewrite=is_save and mark_of(replaced) is not None)
+        source = _reread(batch, source)
+        created = self._names.take_created(source.path)
+        self._names.take(new_path)
+        if previous is None:
+            return self._note_moved_to_free_name(batch, source, created, new_path, target_change, is_transient)
+        if not is_save:
+            # One file has displaced another. Both keep their history, as they do after `ralnode mv --replace`.
+            self._names.remember(source.path, _Vacated(source))
+            return False
         if replaced is None:
-            if created is None and self._names.get(new_path, (0.0, None))[1] == _Vacated(None):
-                self._take(new_path)  # an old backup was deleted, and the new backup may be temporary again
-            vacated = self._occupy(batch, new_path, origin)
-            replaced, is_save = vacated.moved if vacated else None, vacated is not None
+            _record_as_replaced(batch, previous)
         else:
-            self._take(new_path)  # a name that is saved to is not temporary
             _thin_replaced(batch, replaced, is_open=False)
-            is_save = True
+        self._leave_source(batch, source, created, previous, is_transient=is_transient)
+        return False  # The new row must stay, because the history links it to the row that it replaced.
+
+    def _note_moved_to_free_name(
+        self,
+        batch: WriteBatch,
+        source: Row,
+        created: _Created | None,
+        new_path: str,
+        target_change: _Created | _Vacated | None,
+        is_transient: bool,
+    ) -> bool:
+        """Handle a rename that has replaced nothing, and return whether the file's new row is transient."""
+        # A lasting file that takes the name of a deleted one is a new backup, whose name may be temporary again.
+        is_new_backup = created is None and target_change == _Vacated(None)
+        is_lasting_name = isinstance(target_change, _Vacated) and not is_new_backup
+        if not is_lasting_name:
+            self._names.remember(new_path, _after_rename(batch, source, created))
         has_earlier = _has_kept_earlier_version(batch, source.path)
-        is_only_version = is_transient and not has_earlier
-        if created is not None and mark_of(source) is None and origin is source:
-            created = None  # another entrance has written this version
-        if created is not None and (is_save or not has_earlier):
+        self._leave_source(batch, source, None if has_earlier else created, None, is_transient=is_transient)
+        return is_transient and not has_earlier and not is_lasting_name
+
+    def _leave_source(
+        self, batch: WriteBatch, source: Row, created: _Created | None, replaced: Row | None, *, is_transient: bool
+    ) -> None:
+        """Drop the history of a renamed file's old name if that name was temporary. The new name has the content."""
+        if created is not None and (mark_of(source) is not None or _origin_of(batch, source, created) != source):
             _drop_passed_content(batch, source, replaced, created.born_ms)
-        elif is_only_version and not source.is_held:
+        elif is_transient and not source.is_held and not _has_kept_earlier_version(batch, source.path):
             thin(batch, [source], Thinning.DROP)
         else:
-            self._remember(source.path, _Vacated(source))
-        # After a save the new row must stay, because the history links it to the row that it replaced.
-        return is_only_version and not is_save
+            self._names.remember(source.path, _Vacated(source))
 
     def note_deleted(self, batch: WriteBatch, row: Row, *, is_fresh: bool) -> None:
-        """Handle the deletion of a file. `is_fresh` says that the mount has created and written it within a minute."""
-        row, created = _reread(batch, row), self._take_created(row.path)
+        """Handle a file that has just been deleted. `is_fresh` says that the mount has written it within a minute."""
+        row = _reread(batch, row)
+        created = self._names.take_created(row.path)
         if created is None:
-            self._remember(row.path, _Vacated(None))
-        if created is not None and created.origin is not None and _keep_at_origin(batch, row, created.origin):
-            _drop_passed_content(batch, row, None, created.born_ms)
+            self._names.remember(row.path, _Vacated(None))
+        if created is not None and created.origin is not None:
+            if self._keep_at_origin(batch, row, created.origin):
+                _drop_passed_content(batch, row, None, created.born_ms)
         elif is_fresh and not _has_kept_earlier_version(batch, row.path):
             if row.content.root and not row.content.size_bytes:
                 thin(batch, [row], Thinning.DROP)
-            else:
+            elif not is_dated_before(row, row.born):
                 keep_briefly(batch, row)
         batch.thin_mount_versions(row.path)
 
-    def _occupy(self, batch: WriteBatch, path: str, origin: Row | None) -> _Vacated | None:
-        """Handle a file at a name that had none. If that name has only just lost its file, return the record of that."""
-        vacated = self._take(path)
-        if not isinstance(vacated, _Vacated):
-            self._remember(path, _Created(batch.clock, origin))
-            return None
-        moved = batch.table.by_id(vacated.moved.id) if vacated.moved else None
-        if moved is not None and moved.content.root and moved.ended != NEVER:
-            _record_as_replaced(batch, moved)
-        return vacated
+    def _keep_at_origin(self, batch: WriteBatch, deleted: Row, origin: Row) -> bool:
+        """Return whether the name from which a deleted file came keeps that file's content in its history.
 
-    def _remember(self, path: str, change: _Created | _Vacated) -> None:
-        self._names[path] = time.monotonic(), change
+        If that name looked temporary at the rename, but a later version has been saved there, its version is put back.
+        """
+        if origin.content != deleted.content or origin.path == deleted.path:
+            return False
 
-    def _take(self, path: str) -> _Created | _Vacated | None:
-        """Return and forget the latest change of a name, if it is recent."""
-        while self._names and time.monotonic() - next(iter(self._names.values()))[0] >= BRIEF_MS / 1000:
-            self._names.popitem(last=False)
-        return self._names.pop(path, (0.0, None))[1]
+        def is_kept() -> bool:
+            versions = kept_versions(batch.table, origin.path, origin.ended)
+            return any(row.ended == origin.ended and row.content == origin.content for row in versions)
 
-    def _take_created(self, path: str) -> _Created | None:
-        change = self._take(path)
-        return change if isinstance(change, _Created) else None
+        successor = batch.table.shown_at(origin.path)
+        created_ms = self._names.created_ms(origin.path)
+        if successor is not None and not is_kept() and is_saved_over(batch.table, successor, created_ms, origin):
+            _record_as_replaced(batch, origin)
+        return is_kept()
 
 
 def keep_briefly(batch: WriteBatch, row: Row) -> None:
@@ -127,6 +199,27 @@ def keep_briefly(batch: WriteBatch, row: Row) -> None:
     row = _reread(batch, row)
     if row.ended - row.born < BRIEF_MS:
         thin(batch, [row], Thinning.TO_ONE_DAY)
+
+
+def _moved_away(batch: WriteBatch, vacated: _Vacated) -> Row | None:
+    """Return the last row of a name whose file was renamed, if that row still has its content."""
+    moved = batch.table.by_id(vacated.moved.id) if vacated.moved else None
+    return moved if moved is not None and moved.content.root and moved.ended != NEVER else None
+
+
+def _origin_of(batch: WriteBatch, source: Row, created: _Created | None) -> Row:
+    """Return the row that had a renamed file's content before its recent renames. That may be the `source` itself."""
+    if created is None or created.origin is None:
+        return source
+    earlier = _reread(batch, created.origin)
+    return earlier if earlier.content == source.content else source
+
+
+def _after_rename(batch: WriteBatch, source: Row, created: _Created | None) -> _Created:
+    """Return the record of the temporary name that a file has just got. `created` is the record of its old name."""
+    mark = mark_of(source)
+    created_ms = min(source.born, mark.save_ms if mark else NEVER, created.created_ms if created else NEVER)
+    return _Created(batch.clock, created_ms, _origin_of(batch, source, created))
 
 
 def _thin_replaced(batch: WriteBatch, row: Row, *, is_open: bool) -> None:
@@ -151,22 +244,6 @@ def _record_as_replaced(batch: WriteBatch, moved: Row) -> None:
     until = moved.kept_until + until_offset_ms(is_held=True, is_rewritten=True)
     copy = batch.rows.insert_ended(moved.path, moved.content, moved.facts, moved.born, moved.ended, until)
     _thin_replaced(batch, replace(moved, id=copy), is_open=False)
-
-
-def _keep_at_origin(batch: WriteBatch, deleted: Row, origin: Row) -> bool:
-    """Return whether the name from which a deleted file came keeps that file's content in its history.
-
-    If that name looked temporary at the rename but has a file again, its version is put back first.
-    """
-    if origin.content != deleted.content or origin.path == deleted.path:
-        return False
-
-    def is_kept() -> bool:
-        return any(row.content == origin.content for row in kept_versions(batch.table, origin.path, origin.ended))
-
-    if not is_kept() and batch.table.live_count(origin.path):
-        _record_as_replaced(batch, origin)
-    return is_kept()
 
 
 def _drop_passed_content(batch: WriteBatch, last: Row, replaced: Row | None, born_ms: int) -> None:

@@ -6,10 +6,12 @@ from collections.abc import Sequence
 from itertools import groupby, pairwise, takewhile
 from typing import Final
 
+from ralnode.namespace.model.encodings import ENDED_PLAINLY
 from ralnode.namespace.model.mount_marks import is_same_save, mark_of
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import DAY_MS, HOUR_MS, Row, split
 from ralnode.namespace.model.table import Table
+from ralnode.namespace.retention.saves import is_imported_over
 from ralnode.namespace.retention.thinning import has_user_keep
 
 _LATEST_COUNT: Final = 10
@@ -29,16 +31,32 @@ def is_kept_for_full_time(table: Table, row: Row, now_ms: int) -> bool:
     if mark is None or ages.has_doubtful_rows or row.born < ages.steady_since_ms or table.value("expired") > now_ms:
         return True
     today_ms = max(row.ended // DAY_MS * DAY_MS, ages.steady_since_ms)
-    earlier = [each for each in reversed(kept_versions(table, row.path, today_ms)) if each.ended <= row.born]
+    earlier = _predecessors(table, row, today_ms)
     protected = next((each for each in earlier if not each.is_intermediate), None)
     if protected is None or not protected.was_rewritten:
         return True  # this is the first version that is replaced today, or the first since the path was deleted
     if row.content.size_bytes and not protected.content.size_bytes:
         return True
+    previous = next((each for each in earlier if each.content != row.content), protected)
+    if is_imported_over(row, previous):
+        return True
     with_same_content = takewhile(lambda each: each.is_intermediate and each.content == row.content, earlier)
     current_since_ms = min(mark.save_ms, row.born, *(each.born for each in with_same_content))
     uncertainty_ms = ages.skew_ms(HOUR_MS) + now_ms - ages.now_ms
     return row.ended - current_since_ms + uncertainty_ms >= HOUR_MS
+
+
+def _predecessors(table: Table, row: Row, ended_since_ms: int) -> list[Row]:
+    """Return the rows that a path had before this one, and that did not end before a time, newest first.
+
+    A row without content is included only if it records that the path was deleted or renamed.
+    """
+    parent, name = split(row.path)
+    where = (
+        "r.parent = :parent AND r.name = :name AND +r.ended BETWEEN :since AND :born "
+        f"AND (+r.root != x'' OR {ENDED_PLAINLY}) ORDER BY r.born DESC, r.ended DESC"
+    )
+    return list(table.rows(where, parent=parent, name=name, since=ended_since_ms, born=row.born))
 
 
 def superfluous(table: Table, policies: Policies, path: str, now_ms: int) -> list[Row]:

@@ -1,0 +1,61 @@
+"""Tells a program's save from the arrival of another file under the same name (rules 4 to 6 of this package).
+
+Both look alike in a mount, but only the versions that a program has saved may be thinned out. Each test here errs
+towards keeping a version. This module only reads.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from ralnode.namespace.model.amendments import origins_of
+from ralnode.namespace.model.mount_marks import mark_of
+from ralnode.namespace.model.rows import Row, decode_mtime, split
+from ralnode.namespace.model.table import Table
+
+BRIEF_MS: Final = 60_000
+"""The age at which a name is no longer temporary, and at which a date is no longer that of a program's recent work."""
+
+
+def is_saved_over(table: Table, file: Row, created_ms: int, replaced: Row) -> bool:
+    """Tell whether a file that takes the name of the row `replaced` may be a later version of that row.
+
+    A program can have made the file from that version only if the version had its name by then. `created_ms` is the
+    time at which the file was created, or NEVER if that is unknown.
+    """
+    mark = mark_of(file)
+    if mark is None:
+        return False
+    return min(created_ms, mark.save_ms) > _arrival_ms(table, replaced)
+
+
+def replaces_own_backup(table: Table, source: Row, replaced: Row) -> bool:
+    """Tell whether a rename replaces the previous backup of its source, as `sed -i.bak` does with each run.
+
+    That backup came from the source's name, and the history of that name has it as a version that a save has replaced.
+    """
+    parent, name = split(source.path)
+    where = "r.parent = :parent AND r.name = :name AND +r.ended = :arrival"
+    moved_away = list(table.rows(where, parent=parent, name=name, arrival=_arrival_ms(table, replaced)))
+    return any(row.was_rewritten and row.content == replaced.content for row in moved_away)
+
+
+def is_dated_before(row: Row, time_ms: int) -> bool:
+    """Tell whether a file's own date is clearly earlier than a time, as that of a photo from a camera's card is."""
+    mtime_ms = decode_mtime(row.facts)
+    return mtime_ms != 0 and mtime_ms < time_ms - BRIEF_MS
+
+
+def is_imported_over(row: Row, previous: Row) -> bool:
+    """Tell whether a version came from elsewhere: its date is earlier than the arrival of the version before it.
+
+    An unchanged date says nothing, because some programs keep the date of the files that they save.
+    """
+    has_same_date = decode_mtime(row.facts) == decode_mtime(previous.facts)
+    return not has_same_date and is_dated_before(row, previous.born)
+
+
+def _arrival_ms(table: Table, row: Row) -> int:
+    """Return the time at which a row's content was put at its path. A change of attributes since then does not count."""
+    origins = [table.by_id(origin) for origin in origins_of(row)]
+    return max((origin.born for origin in origins if origin is not None), default=row.born)
