@@ -154,11 +154,12 @@ class History:
                 f"nothing is kept of {path!r} from that time: it was not there, or its versions have left the trash. "
                 f"Nothing was changed. Its versions: ralnode log {name}"
             )
-        return RefusedError(
-            f"nothing was deleted in {path!r}. Its versions: ralnode log {name}; to bring one back: ralnode undelete {name}@TIME"
-            if await self._namespace.read(partial(ReadTransaction.stat, path=path))
-            else f"nothing that was called {path!r} is in the trash. What is there: ralnode ls --deleted"
-        )
+        advice = f"Its versions: ralnode log {name}; to bring one back: ralnode undelete {name}@TIME"
+        if await self._namespace.read(partial(ReadTransaction.stat, path=path)):
+            return RefusedError(f"nothing was deleted in {path!r}. {advice}")
+        if await self._namespace.read(lambda txn: totals.version_totals(txn.table, path)[0]):
+            return RefusedError(f"{path!r} was renamed, not deleted. {advice}")
+        return RefusedError(f"nothing that was called {path!r} is in the trash. What is there: ralnode ls --deleted")
 
     async def empty_trash(self, path: str) -> RemovedAnswer:
         path = await self._namespace.reader.resolve(path, with_trash=True)

@@ -21,6 +21,8 @@ from mounts import Mount, needs_fuse
 from releases import Pool
 from waits import wait_for
 
+from ralnode.api import RefusedError
+
 pytestmark = [pytest.mark.slow, needs_fuse]
 DAY_MS = 86_400_000
 
@@ -175,6 +177,33 @@ def test_the_history_is_bounded_and_stays_at_the_files_name_however_a_program_sa
     assert {(each["path"], each["what"]) for each in lines} == {(f"{name}/file", "added"), (f"{name}/file", "changed")}
     assert 100 in {each["size_bytes"] for each in lasting(mount.node, name)}
     assert mount.node.ask("trash", path=name)["deleted"] == []
+
+
+def append(file, data):
+    with file.open("ab") as opened_file:
+        opened_file.write(data[file.stat().st_size :])
+
+
+@pytest.mark.parametrize("save", [append, save_by_rename])
+def test_two_hundred_saves_of_a_log_take_at_most_fifteen_megabytes(mount, name, save):
+    (file := mount / name / "log").write_bytes(log := os.urandom(700_000))
+    for number in range(200):
+        save(file, log := log + b"line %d\n" % number)
+    wait_for(lambda: sum({each["size_bytes"] for each in versions(mount.node, name)}) <= 15_000_000)
+    assert file.read_bytes() == log
+
+
+def test_photos_that_a_faulty_loop_gives_one_name_can_all_be_restored(mount, name):
+    photos = {f"IMG_{number:02}.jpg": os.urandom(1000) for number in range(30)}
+    for photo, data in photos.items():
+        (mount / name / photo).write_bytes(data)
+    roots = {each["root"] for each in versions(mount.node, name)}
+    for photo in photos:
+        (mount / name / photo).rename(mount / name / "day.jpg")
+    assert {each["root"] for each in lasting(mount.node, f"{name}/day.jpg")} == roots
+    assert len(roots) == len(photos)
+    with pytest.raises(RefusedError, match=f"was renamed, not deleted. Its versions: ralnode log {name}/IMG_05.jpg"):
+        mount.node.ask("undelete", path=f"{name}/IMG_05.jpg")
 
 
 def test_a_backups_name_is_temporary_although_an_old_backup_had_it(mount, name):
