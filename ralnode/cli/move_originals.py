@@ -1,5 +1,6 @@
 """Removes the local originals after `ralnode add --move` (commands/add.py) has stored them. Entries are removed one by
-one and never recursively, so a file that appeared or changed after it was read stays.
+one and never recursively, so a file that appeared or changed after it was read stays. A file whose stamp cannot show
+such a change is read once more just before it is removed.
 """
 
 from __future__ import annotations
@@ -9,17 +10,19 @@ import os
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from ralnode.api import UsageError
+from ralnode.api import LocalError, NotFoundError, UsageError
 from ralnode.api.filesystem import file_system_type
 from ralnode.cli.upload_frames import batches
 from ralnode.control.protocol.adds import SkippedFile
 from ralnode.localfs.excludes import is_data_folder
 from ralnode.localfs.model import DIRECTORY, FILE, Item
 from ralnode.localfs.pool_mounts import POOL_MOUNT_TYPES
-from ralnode.localfs.walk import local_item
+from ralnode.localfs.walk import brief_reason, local_item
 
 _GATEWAY_MOUNTS = POOL_MOUNT_TYPES | {"fuse", "fuse.s3fs", "fuse.gvfsd-fuse", "fuse.kio-fuse"}
 """The file system types that may be a mount of the pool or of its gateways. davfs2 calls itself only `fuse`."""
+_UNCONFIRMED = "the node cannot confirm that it is still in the pool, undamaged"
+_CHANGED = "it changed after it was read"
 
 
 def check_movable(path: Path) -> None:
@@ -32,42 +35,43 @@ def check_movable(path: Path) -> None:
 
 class Originals:
     """The local entries of one add, in depth-first order, whose copies are confirmed. After `remove`, `kept` lists the
-    entries that had to stay, with the reasons.
+    entries that had to stay, with the reasons. `current_root` hashes a file as it is now, and returns its CID.
     """
 
-    def __init__(self, items: Sequence[Item]) -> None:
+    def __init__(self, items: Sequence[Item], current_root: Callable[[Item], str]) -> None:
         self.removed_count = 0
         self.kept: list[SkippedFile] = []
         self._items = items
+        self._current_root = current_root
         self._unlinked: set[tuple[int, int]] = set()
         self._file_systems: dict[int, str | None] = {}
 
-    def remove(self, are_stored: Callable[[Sequence[Item]], Sequence[bool]]) -> None:
+    def remove(self, stored_roots: Callable[[Sequence[Item]], Sequence[str | None]]) -> None:
         """Remove the files that are unchanged and that the pool still has, then the folders that this has emptied."""
         for batch in batches(item for item in self._items if item.kind != DIRECTORY):
-            for item, is_stored in zip(batch, are_stored(batch), strict=True):
-                self._attempt(item, is_stored=is_stored or item.kind != FILE)
+            for item, root in zip(batch, stored_roots(batch), strict=True):
+                self._attempt(item, root if item.kind == FILE else "")
         for item in reversed(self._items):
             if item.kind == DIRECTORY:
-                self._attempt(item, is_stored=True)
+                self._attempt(item, "")
 
-    def _attempt(self, item: Item, *, is_stored: bool) -> None:
-        """Remove one entry if it is stored, and note it in `kept` if it stays for a reason that the user should
-        know.
+    def _attempt(self, item: Item, root: str | None) -> None:
+        """Remove one entry, and note it in `kept` if it stays for a reason that the user should know. `root` is the CID
+        of its stored content, empty if that is not known, and None if it is not stored.
         """
         try:
-            reason = (
-                self._remove(item) if is_stored else "the node cannot confirm that it is still in the pool, undamaged"
-            )
+            reason = _UNCONFIRMED if root is None else self._remove(item, root)
         except OSError as error:
             is_in_use = item.kind == DIRECTORY and (error.errno in (errno.ENOTEMPTY, errno.EBUSY) or not item.path)
             reason = "" if is_in_use or error.errno == errno.ENOENT else error.strerror or str(error)
         except UsageError:
             reason = "it was replaced after it was read"
+        except (LocalError, NotFoundError) as error:
+            reason = brief_reason(error, item.origin)
         if reason:
             self.kept.append(SkippedFile(item.pool_path, "failed", reason))
 
-    def _remove(self, item: Item) -> str:
+    def _remove(self, item: Item, root: str) -> str:
         """Remove one entry, or return why it stays."""
         path = Path(item.origin)
         found = path.lstat()
@@ -80,10 +84,15 @@ class Originals:
                 path.rmdir()
             return ""
         now, inode = local_item(item.local_path, item.path, found), (found.st_dev, found.st_ino)
-        # Removing one hard link changes the ctime of the others.
-        stamp = now.stamp._replace(ctime_ns=item.stamp.ctime_ns) if inode in self._unlinked else now.stamp
+        has_lost_link = inode in self._unlinked  # removing one hard link changes the ctime of the others
+        stamp = now.stamp._replace(ctime_ns=item.stamp.ctime_ns) if has_lost_link else now.stamp
         if (now.kind, stamp, now.target) != (item.kind, item.stamp, item.target):
-            return "it changed after it was read"
+            return _CHANGED
+        if item.kind == FILE and (has_lost_link or not item.is_stamp_trusted):
+            if not root:
+                return "the node runs an earlier release, which cannot confirm its content; restart the node"
+            if self._current_root(item) != root:
+                return _CHANGED
         path.unlink()
         self.removed_count += 1
         if found.st_nlink > 1:

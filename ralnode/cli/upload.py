@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict, replace
 from itertools import compress
 from pathlib import Path
@@ -101,17 +101,37 @@ class Sender:
             blocks = measuring.file_blocks(items, offsets, self._params, meter.advance)
             return dict(measuring.measure(self._client, self._params, blocks))
 
-    def are_stored(self, items: Sequence[Item]) -> Sequence[bool]:
-        """Ask whether the content that was read of each file is live in the pool, and has sound copies."""
-        return [each is True for each in self._ask(items, confirm=True)["stored"]]
+    def stored_roots(self, items: Sequence[Item]) -> Sequence[str | None]:
+        """Return the CID of the content that was read of each file, or None unless it is live in the pool and has sound
+        copies. A node before 0.5.0 does not name the CIDs, which are then empty.
+        """
+        answer = self._ask(items, confirm=True)
+        roots = answer.get("roots") or [""] * len(items)
+        return [root if is_stored is True else None for is_stored, root in zip(answer["stored"], roots, strict=True)]
+
+    def current_root(self, item: Item, advance: Callable[[int], None]) -> str:
+        """Read a file again, and return the CID that this add would give it now. `advance` gets each count of bytes
+        done. Raise RalnodeError if it cannot be read.
+        """
+        hashing, params = load("ralnode.cli.local_cid"), self._params
+        overrides = [params.get(name) for name in ("chunk_size", "max_links", "raw_leaves")]
+        profile = hashing.choose_profile(params["profile"], *overrides)
+        built = hashing.hash_path(Path(item.origin), profile, advance, hidden=True)
+        return str(load("ralnode.dag.cid").to_text(built.cid))
 
     def _offsets(self, items: Sequence[Item]) -> Sequence[int]:
-        """Ask the node how many bytes of each file it has already. For small files, first ask about one of each folder."""
+        """Ask the node how many bytes of each file it has already. For small files, first ask about one of each folder.
+
+        The node goes by the stamps, so a file whose stamp proves nothing is sent from its start.
+        """
         if not self._is_known:
-            samples = {item.path[:-1]: item for item in items if item.stamp.size_bytes < SMALL_BYTES_MAX}
+            trusted = (item for item in items if item.is_stamp_trusted)
+            samples = {item.path[:-1]: item for item in trusted if item.stamp.size_bytes < SMALL_BYTES_MAX}
             answers = map(self._ask, batches(samples.values()))
             self._is_known = any(answer.get("knows_folders", True) for answer in answers)  # 0.2.0 does not say
-        are_asked = [self._is_known or item.stamp.size_bytes >= SMALL_BYTES_MAX for item in items]
+        are_asked = [
+            item.is_stamp_trusted and (self._is_known or item.stamp.size_bytes >= SMALL_BYTES_MAX) for item in items
+        ]
         found = (offset for batch in batches(compress(items, are_asked)) for offset in self._ask(batch)["offsets"])
         return [int(next(found)) if is_asked else 0 for is_asked in are_asked]
 

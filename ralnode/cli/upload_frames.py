@@ -21,6 +21,7 @@ from ralnode.control.protocol.frames import FRAME_BYTES_MAX, Entry, Frame, Tag, 
 from ralnode.control.protocol.small_files import SmallFile, encode_small_files
 from ralnode.localfs.file_identity import is_coarse, with_lineage
 from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, Item
+from ralnode.localfs.stamp_trust import expose_mapped_writes
 from ralnode.localfs.walk import Selection, brief_reason, has_stamp, scan
 
 BATCH_ITEMS: Final = 256
@@ -196,6 +197,7 @@ def _read_small(item: Item, offset: int) -> bytes:
         descriptor = os.open(item.local_path, os.O_RDONLY | os.O_NONBLOCK)  # it may have become a pipe since the scan
         try:
             _check_unchanged(descriptor, item)
+            expose_mapped_writes(descriptor, offset, size_bytes)
             while piece := os.pread(descriptor, size_bytes + 1 - len(content), offset + len(content)):
                 content += piece
                 if len(content) >= size_bytes:
@@ -253,6 +255,7 @@ def _content(file: FileIO, item: Item, offset: int) -> Iterator[bytes]:
     """Yield the DATA frames of a file from `offset` on. Raise LocalError if the file has changed since the scan."""
     file.seek(offset)
     left = item.stamp.size_bytes - offset
+    expose_mapped_writes(file.fileno(), offset, left)
     while left and (data := file.read(min(left, FRAME_BYTES_MAX))):
         left -= len(data)
         _check_unchanged(file.fileno(), item)  # before the last piece goes: an older node knows no withdrawal

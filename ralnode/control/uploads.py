@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
@@ -165,19 +165,21 @@ class Uploads:
         that the node has already.
 
         A file can count as unchanged since an earlier add only if the request also has `"stamps": [[path, inode,
-        ctime_ns, lineage], …]`. With `confirm`, the answer is `{"stored": [true, …]}`, once the copies from before
-        the add have been read back. `"age_ms"` says how long ago the add began. Without `confirm`, the answer also has
-        `"knows_folders"`, which is false if the node has no finished file from the folders of these files.
+        ctime_ns, lineage], …]`. With `confirm`, the answer is `{"stored": [true, …], "roots": [CID, …]}`, once the copies
+        from before the add have been read back. `"age_ms"` says how long ago the add began. Without `confirm`, the answer
+        also has `"knows_folders"`, which is false if the node has no finished file from the folders of these files.
         """
         params = parse_query(AddQuery, query, "add-offsets")
         files, age_seconds = _files(await _read_body(body))
         ingest, options = self._node.ingest, await resolve_options(self._node, params)
         if params.confirm:
-            found: Sequence[int] = await ingest.release(files, options, age_seconds)
-        else:
-            found = await ingest.resume_offsets(files, options)
-        more = {} if params.confirm else {"knows_folders": any(found) or await ingest.knows_folders(files, options)}
-        await answer.json({"stored" if params.confirm else "offsets": found, **more})
+            roots = await ingest.release(files, options, age_seconds)
+            texts = [cid.to_text(root) if root else "" for root in roots]
+            await answer.json({"stored": list(map(bool, roots)), "roots": texts})
+            return
+        offsets = await ingest.resume_offsets(files, options)
+        knows_folders = any(offsets) or await ingest.knows_folders(files, options)
+        await answer.json({"offsets": offsets, "knows_folders": knows_folders})
 
     async def room(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
         """Answer `{"fits": true}` if the write with this query fits even if all of its content is new. Otherwise the

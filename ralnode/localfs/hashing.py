@@ -20,6 +20,7 @@ from ralnode.dag import cid as cids
 from ralnode.dag.build import Built, Leaf, make_leaf
 from ralnode.dag.profile import Profile
 from ralnode.localfs.model import FILE, Item, PassedFile, PoolContent
+from ralnode.localfs.stamp_trust import expose_mapped_writes
 from ralnode.localfs.walk import stamp_of
 
 JOB_BYTES: Final = 2 * MIB
@@ -155,6 +156,7 @@ class _CheckedFile:
     """
 
     def __init__(self, span: Span) -> None:
+        self._span = span
         self._item = span.item
         self._lent = span.lent
         self.descriptor = -1
@@ -163,6 +165,7 @@ class _CheckedFile:
         try:
             self.descriptor = self._open()
             if stat.S_ISREG(os.fstat(self.descriptor).st_mode):
+                expose_mapped_writes(self.descriptor, self._span.offset, self._span.length)
                 return self
         except OSError as error:
             raise LocalError(f"cannot read {self._item.display_name}: {error.strerror or error}") from error

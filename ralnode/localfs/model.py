@@ -36,7 +36,7 @@ class Stamp(NamedTuple):
     mtime_ns: int
     inode: int = 0
     ctime_ns: int = 0
-    """The inode's change time, which no program can set back. It is 0 if a client has not sent it."""
+    """The inode's change time. It is 0 if a client has not sent it."""
 
 
 @dataclass(slots=True, unsafe_hash=True)
@@ -72,6 +72,10 @@ class Item:
     opener: Callable[[], int] | None = field(default=None, compare=False)
     """A function that returns a new descriptor of the file, used instead of opening `local_path`. It may raise OSError
     or LocalError.
+    """
+    is_stamp_trusted: bool = field(default=False, compare=False)
+    """Whether an equal stamp proves that the file is unchanged; see stamp_trust.py. An upload does not carry this field,
+    since its client decides what to skip.
     """
 
     @property

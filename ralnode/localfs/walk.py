@@ -23,6 +23,7 @@ from ralnode.localfs.excludes import IGNORE_FILE, Excludes, is_data_folder
 from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, Item, Stamp
 from ralnode.localfs.pool_mounts import pool_mount_points
 from ralnode.localfs.posix_acl import plain_mode
+from ralnode.localfs.stamp_trust import FileSystems
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,10 +104,11 @@ def scan(top: Path, *, hidden: bool, selection: Selection | None = None) -> Iter
     `selection`, only `top` itself raises.
     """
     try:
-        first = local_item(os.fsencode(top), (), top.stat())
+        walker = _Scan(hidden, selection)
+        first = walker.describe(os.fsencode(top), (), top.stat())
         if selection and is_data_folder(first.local_path):
             raise UsageError(f"{top} is the data folder of a node, and cannot be added; see `ralnode backup`")
-        yield from _Scan(hidden, selection).walk(first, selection.excludes if selection else Excludes())
+        yield from walker.walk(first, selection.excludes if selection else Excludes())
     except OSError as error:
         raise LocalError(f"cannot read {os.fsdecode(error.filename or top)}: {_reason(error)}") from error
 
@@ -116,6 +118,12 @@ class _Scan:
     hidden: bool
     selection: Selection | None
     pool_mounts: frozenset[bytes] = field(default_factory=pool_mount_points)
+    file_systems: FileSystems = field(default_factory=FileSystems)
+
+    def describe(self, local_path: bytes, path: tuple[bytes, ...], found: os.stat_result) -> Item:
+        item = local_item(local_path, path, found)
+        item.is_stamp_trusted = item.kind == FILE and self.file_systems.is_stamp_trusted(local_path, found)
+        return item
 
     def walk(self, item: Item, excludes: Excludes) -> Iterator[Item]:
         names = []
@@ -134,7 +142,7 @@ class _Scan:
                 is_plain = len(name) <= unchecked_bytes_max and not is_folder and name[:1] != b"."
                 skipped = None if is_plain else self._reason_to_skip(path, local_path, excludes, is_folder=is_folder)
                 if skipped is None:
-                    child = local_item(local_path, path, os.lstat(local_path))
+                    child = self.describe(local_path, path, os.lstat(local_path))
                     if child.target or not is_plain:
                         self._check_storable(child)
                     if child.kind == DIRECTORY:

@@ -1,11 +1,13 @@
 """`ralnode add` never loses, skips or overwrites a file silently. The command runs in this process, against a real node."""
 
 import json
+import mmap
 import os
 import shutil
 from types import SimpleNamespace
 
 import pytest
+from file_systems import Disks
 
 from ralnode.cli import upload_frames
 from ralnode.cli.client import NodeClient
@@ -53,6 +55,24 @@ def lab(node, tmp_path, monkeypatch, capsys):
     return SimpleNamespace(folder=folder, write=write, run=run, add=add, stored=stored)
 
 
+@pytest.fixture
+def card(lab, tmp_path):
+    """Put the lab's folder on a real exFAT disk, whose change times are the modification times."""
+    (tmp_path / "disks").mkdir()
+    with Disks(tmp_path / "disks") as disks:
+        (disk := disks.mount("exfat-fuse") / lab.folder.name).mkdir()
+        lab.folder.symlink_to(disk)
+        yield disk
+
+
+def write_unnoticed(path, text):
+    """Write into a file and keep its date, as VeraCrypt does."""
+    before = path.stat()
+    with path.open("r+") as file:
+        file.write(text)
+    os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+
 def kinds(answer):
     return {each["path"]: each["kind"] for each in answer["left_out"]}
 
@@ -95,6 +115,48 @@ def test_cards_that_look_alike_replace_nothing(lab, monkeypatch):
         lab.write({"1": text})
         lab.add()
     assert sorted(lab.stored().values()) == ["a", "b"]
+
+
+@pytest.mark.parametrize("options", [(), ("--link",)])
+def test_other_content_with_the_same_stamp_on_a_card_is_stored_beside_the_earlier_one(lab, card, options):
+    lab.write({"1": "one"})
+    os.utime(card / "1", (1e9, 1e9))
+    lab.add()
+    lab.add(*options)
+    write_unnoticed(card / "1", "two")
+    assert len(lab.add(*options)["moved_aside"]) == 1
+    assert sorted(lab.stored().values()) == ["one", "two"]
+    again = lab.add(*options)
+    assert (again["same_count"], again["changed_count"], again["moved_aside"]) == (1, 0, [])
+
+
+def test_move_from_a_card_keeps_a_file_that_has_changed_under_the_same_stamp(lab, card, monkeypatch):
+    lab.write({"edited": "one", "same": "same"})
+    for each in card.iterdir():
+        os.utime(each, (1e9, 1e9))
+    await_copies = add_command.await_copies
+
+    def disturbed(*arguments):
+        await_copies(*arguments)
+        write_unnoticed(card / "edited", "two")
+
+    monkeypatch.setattr(add_command, "await_copies", disturbed)
+    answer = lab.run("add", card, "--copies", "1", "--move", code=74)
+    assert [each["reason"] for each in answer["originals_kept"]] == ["it changed after it was read"]
+    assert [each.name for each in card.iterdir()] == ["edited"]
+
+
+@pytest.mark.parametrize("size_bytes", [3, 100_000, 300_000], ids=["small", "sent", "lent"])
+def test_a_second_write_to_a_mapped_page_is_stored(lab, tmp_path, size_bytes):
+    (tmp_path / "disks").mkdir()
+    with Disks(tmp_path / "disks") as disks:
+        lab.folder.symlink_to(disks.mount("ext4"))
+        lab.write({"db": "." * size_bytes})
+        with (lab.folder / "db").open("r+b") as file, mmap.mmap(file.fileno(), 0) as pages:
+            for text in ("one", "two"):
+                pages[:3] = text.encode()
+                lab.add("--name", lab.folder.name)
+                assert lab.stored()["db"][:3] == text
 
 
 def test_saving_by_rename_makes_a_version_and_a_mode_changes_no_content(lab):

@@ -6,6 +6,7 @@ import dataclasses
 import re
 import time
 from collections.abc import Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any, Final
 
@@ -193,8 +194,10 @@ class _LocalAdd:
             await_copies(self.ctx, node_client(self.ctx), answer, self.params.get("copies"))
         except UnavailableError as error:
             raise UnavailableError(f"no original of {answer.path} was removed: {error}") from error
-        originals = Originals(sender.stored)
-        originals.remove(sender.are_stored)
+        untrusted_bytes = sum(item.stamp.size_bytes for item in sender.stored if not item.is_stamp_trusted)
+        with Meter(self.ctx, f"checking {answer.path}", untrusted_bytes or None) as meter:
+            originals = Originals(sender.stored, partial(sender.current_root, advance=meter.advance))
+            originals.remove(sender.stored_roots)
         for each in originals.kept:
             typer.echo(clean(f"not removed: {each.path or answer.path} ({each.reason})"), err=True)
         return dataclasses.replace(

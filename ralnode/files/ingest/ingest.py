@@ -224,14 +224,17 @@ class Ingest:
                 return True
         return False
 
-    async def release(self, files: Sequence[UploadFile], options: AddOptions, age_seconds: float = 0.0) -> list[bool]:
-        """Tell for each file whether its local original may be deleted; see `PreviousAdds.release`.
+    async def release(
+        self, files: Sequence[UploadFile], options: AddOptions, age_seconds: float = 0.0
+    ) -> list[Root | None]:
+        """Return the stored content of each file whose local original may be deleted, and None for any other file; see
+        `PreviousAdds.release`.
 
         The copies that are older than the add, which began `age_seconds` ago, are read back first.
         """
         previous_adds = self.previous_adds(options)
         if previous_adds is None:
-            return [False] * len(files)
+            return [None] * len(files)
         items, since = list(map(_item_of_upload, files)), time.monotonic() - age_seconds
         contents, top = await previous_adds.contents(items), options.target.path
         paths = [f"{top}/{item.pool_path}" if item.path else top for item in items]
@@ -239,7 +242,7 @@ class Ingest:
         sound = await self._with_sound_copies(stored, options, since)
         # The check may take long, so `release` makes sure that the files are still in the pool.
         return [
-            is_stored and content is not None and content.root in sound
+            content.root if is_stored and content is not None and content.root in sound else None
             for content, is_stored in zip(contents, await previous_adds.release(items), strict=True)
         ]
 

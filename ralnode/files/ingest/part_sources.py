@@ -29,6 +29,7 @@ from ralnode.files.ingest.resume import Checkpoints
 from ralnode.localfs.dag_assembly import leaves_per_checkpoint
 from ralnode.localfs.hashing import JOB_BYTES, JOB_ITEMS, Part, Span
 from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, Item, PassedFile, Stamp
+from ralnode.localfs.stamp_trust import FileSystems
 from ralnode.localfs.walk import stamp_of
 from ralnode.namespace.model.rows import check_path
 
@@ -77,9 +78,10 @@ async def linked_work(
     Content is read from the descriptor, not from the path, so the node reads nothing that the client may not read
     itself. `failed` collects the files that the node may not open.
     """
+    file_systems = FileSystems()
     async for entry in entries:
         try:
-            item = await asyncio.to_thread(_verified_item, entry)
+            item = await asyncio.to_thread(_verified_item, entry, file_systems)
         except LocalError as error:
             failed[item_of(entry)] = LocalError(str(error))  # without the traceback, which keeps the lent file open
             continue
@@ -92,12 +94,12 @@ async def _work_for(
     item: Item, profile: Profile, checkpoints: Checkpoints | None, lent: PassedFile | None = None
 ) -> Iterable[Span | Part]:
     """Return the known parts of an item, and then the spans of the rest. The spans are made lazily, since they may be many."""
-    known = await _known(item, checkpoints)
+    known = await _known(item, checkpoints) if item.is_stamp_trusted else []
     offset = sum(part.content_bytes for part in known)
     return known if known and known[-1].is_last else chain(known, _spans(item, offset, _job_bytes(profile), lent))
 
 
-def _verified_item(entry: UploadEntry) -> Item:
+def _verified_item(entry: UploadEntry, file_systems: FileSystems) -> Item:
     """Return the item for an entry that is added by reference. Raise UsageError if the passed descriptor is not of the
     named file, and LocalError if the node cannot open that file.
     """
@@ -120,7 +122,8 @@ def _verified_item(entry: UploadEntry) -> Item:
         raise UsageError(
             f"cannot add {entry.origin} by reference: the node did not receive the file. Nothing was added; try again"
         )
-    return replace(item, stamp=stamp_of(found), local_path=local_path)
+    is_trusted = file_systems.is_stamp_trusted(local_path, found)
+    return replace(item, stamp=stamp_of(found), local_path=local_path, is_stamp_trusted=is_trusted)
 
 
 async def uploaded_work(entries: AsyncIterator[UploadEntry], profile: Profile, checkpoints: Checkpoints) -> WorkSource:

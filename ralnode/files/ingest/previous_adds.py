@@ -28,6 +28,7 @@ from ralnode.api import LocalError, Root
 from ralnode.api.filenames import escape_path
 from ralnode.files.ingest.file_index import FileIndex, IndexEntry, split_local
 from ralnode.files.ingest.model import Added, AddOptions
+from ralnode.localfs.file_identity import is_coarse
 from ralnode.localfs.model import DIRECTORY, FILE, IngestedFile, Item
 from ralnode.namespace.model.add_target import AddOutcome, AddTarget
 from ralnode.namespace.model.rows import NEVER, Content
@@ -166,7 +167,9 @@ class PreviousAdds:
         is_indexed = bool(self._state)
         try:
             lineages = {
-                entry.path: entry.birth_ns for _, entry in self._indexed(files) if not self._is_refilled(entry.path)
+                entry.path: entry.birth_ns
+                for file, entry in self._indexed(files)
+                if not (self._is_refilled(entry.path) or self._is_from_another_card(file, entry))
             }
         except LocalError:
             is_indexed, lineages = False, {}
@@ -175,6 +178,15 @@ class PreviousAdds:
             for item in (file.item for file in files)
             if item.lineage and lineages.get(b"/".join(item.path)) != item.lineage
         }
+
+    def _is_from_another_card(self, file: IngestedFile, entry: IndexEntry) -> bool:
+        """Tell whether a file has a rounded stamp in common with its entry, but not its content. A camera without a clock
+        repeats the stamp, and so the lineage, on each card.
+        """
+        stamp = file.item.stamp
+        if file.item.kind != FILE or stamp != entry.stamp or not is_coarse(stamp.ctime_ns):
+            return False
+        return self._state.get("profile") == self._profile and _root_of(file) != entry.digest
 
     def record(
         self, pages: Iterable[tuple[Sequence[IngestedFile], AddOutcome]], target: AddTarget, *, is_last: bool = True
@@ -212,10 +224,10 @@ class PreviousAdds:
             if self._is_refilled(path) or not (is_same_profile and target.leaves_out(escape_path(path)))
         ]
 
-    def _indexed(self, files: Iterable[IngestedFile]) -> Iterator[tuple[Item, IndexEntry]]:
-        """Yield the items that the index had before this add, each with its entry."""
-        items = (file.item for file in files)
-        while self._state and (page := {b"/".join(item.path): item for item in islice(items, _LOOKUP_ENTRIES)}):
+    def _indexed(self, files: Iterable[IngestedFile]) -> Iterator[tuple[IngestedFile, IndexEntry]]:
+        """Yield the files that the index had before this add, each with its entry."""
+        left = iter(files)
+        while self._state and (page := {b"/".join(file.item.path): file for file in islice(left, _LOOKUP_ENTRIES)}):
             yield from ((page[path], entry) for path, entry in self._index.with_paths(self._key, page).items())
 
     def _refilled_folders(self, added: Added) -> set[bytes]:
@@ -225,8 +237,10 @@ class PreviousAdds:
         """
         with_survivor = {
             split_local(entry.path)[0]
-            for item, entry in self._indexed(added.files)
-            if entry.kind == FILE and item.stamp.inode == entry.stamp.inode and item.birth_ns <= entry.stamp.ctime_ns
+            for file, entry in self._indexed(added.files)
+            if entry.kind == FILE
+            and file.item.stamp.inode == entry.stamp.inode
+            and file.item.birth_ns <= entry.stamp.ctime_ns
         }
         lost = Counter(
             parent
@@ -264,9 +278,16 @@ def _entries_of(files: Sequence[IngestedFile], target: AddTarget, outcome: AddOu
             is_renamed = outcome.path != target.path or (
                 outcome.stored_as and f"{outcome.path}/{item.pool_path}" in outcome.stored_as
             )
-            root = ingested.unchanged.root if ingested.unchanged else ingested.built.cid if ingested.built else b""
             lineage = -item.lineage if is_renamed else item.lineage
-            yield IndexEntry(b"/".join(item.path), item.kind, item.stamp, lineage, root)
+            yield IndexEntry(b"/".join(item.path), item.kind, item.stamp, lineage, _root_of(ingested))
+
+
+def _root_of(file: IngestedFile) -> Root:
+    """Return the root of a file's content, which is empty for a link or a directory."""
+    if file.built is not None:
+        return file.built.cid
+    content = file.unchanged or file.stored
+    return content.root if content else b""
 
 
 def _live_contents(txn: ReadTransaction, roots: Iterable[Root]) -> dict[Root, Content]:

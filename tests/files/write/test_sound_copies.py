@@ -271,9 +271,9 @@ async def test_an_original_stays_if_its_only_copy_has_rotted(tmp_path, monkeypat
         files = [
             UploadFile(item.origin, stamp.size_bytes, stamp.mtime_ns, "", stamp.inode, stamp.ctime_ns, item.lineage)
         ]
-        await until(lambda: node.ingest.release(files, AddOptions(**options)), equals=[True])
+        await until(lambda: node.ingest.release(files, AddOptions(**options)), equals=[added.files[0].built.cid])
         rot(node.data.path, photo.read_bytes())
-        assert await node.ingest.release(files, AddOptions(**options)) == [False]
+        assert await node.ingest.release(files, AddOptions(**options)) == [None]
 
 
 def test_move_removes_an_original_only_when_the_rotten_copy_is_replaced():
