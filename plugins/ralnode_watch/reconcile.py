@@ -18,6 +18,7 @@ from ralnode.namespace.model import folders
 from ralnode.namespace.model.attributes import Write, facts_after
 from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, decode_facts, entry_of, folders_above, split
 from ralnode.namespace.write.add_rules import NewFile
+from ralnode.namespace.write.add_wins import note_added
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.keep_both import free_path, has_content, move_aside
 
@@ -47,6 +48,16 @@ class LocalFile(NamedTuple):
     move: Move | None = None
     is_empty_folder: bool = False
 
+    @property
+    def may_be_written(self) -> bool:
+        """Tell whether a program may have written the file since it was indexed. Otherwise it was only read again, as
+        after a mount. An entry that is marked for rereading has a negative change time.
+        """
+        if self.before is None:
+            return True
+        old, new = self.before.stamp, self.now.stamp
+        return old.mtime_ns != new.mtime_ns or 0 <= old.ctime_ns != new.ctime_ns
+
 
 class Reconciler:
     """Applies one batch of local files to the namespace. `to` is the target folder in the pool. `origin` identifies
@@ -65,6 +76,8 @@ class Reconciler:
         self._vacated: set[str] = set()
         self._notes: dict[str, str] = {}
         """Messages about files that got another name, by that name."""
+        self._reused: dict[str, Dot] = {}
+        """The rows that had the content of a written file already, by the file's path."""
         self._set_aside: dict[Dot, str] = {}
         """The new path of each version that this batch has moved out of the way. In a chain of renames, the version
         moves on from there.
@@ -80,6 +93,8 @@ class Reconciler:
                 self._batch.unlink(folder)
         for top in filter(self._table.exists, new_tops if "/" not in self._to else ()):
             self._batch.set_origin(top, self._origin if self._to else f"{self._origin}/{top}")
+        if self._reused:  # so that they outlive an earlier removal of which this machine has not heard
+            note_added(self._batch, min(self._reused), set(self._reused.values()))
         if self._notes:
             more = f"; likewise for {len(self._notes) - 1:,} more" if len(self._notes) > 1 else ""
             self._batch.touched.notes.append(next(iter(self._notes.values())) + more)
@@ -120,7 +135,10 @@ class Reconciler:
             return moved
         own = self._published(before, file.path) if before else None
         if before is not None and (before.kind, before.digest) == (local.now.kind, local.now.digest):
-            return self._update_mode(own, file) if own else before.version
+            if own is not None:
+                return self._update_mode(own, local)
+            if not self._was_put_back(local, before):
+                return before.version
         if before is None and self._is_adopting:
             same = [row for row in self._table.ever_at(file.path) if has_content(row, file.content, file.facts)]
             if same:
@@ -128,11 +146,24 @@ class Reconciler:
         if own is not None and before is not None and before.presence is Presence.HERE:
             existing = self._table.shown_at(file.path)
             if existing is not None and has_content(existing, file.content, file.facts):
-                return existing.id
+                return self._reuse(local, existing)
             return self._overwrite(own[0], file)
         self._clear_way(file.path)
         written = self._batch.put_if_unused(file.path, file.content, file.facts)
-        return written or self._put(self._make_room(local, own), file)
+        return written or self._put(self._make_room(local, own), local)
+
+    def _was_put_back(self, local: LocalFile, before: IndexEntry) -> bool:
+        """Tell whether a file has left the disk and was created again, while the pool has another version in its place.
+
+        A file whose name the pool lacks is reported as removed instead.
+        """
+        return before.presence is not Presence.HERE and local.may_be_written and self._table.exists(local.file.path)
+
+    def _reuse(self, local: LocalFile, row: Row) -> Dot:
+        """Let a row that has a file's content stand for that file, and return its dot."""
+        if local.may_be_written:
+            self._reused[local.file.path] = row.id
+        return row.id
 
     def _published(self, entry: IndexEntry, path: str) -> tuple[str, Row] | None:
         """Return the visible path and the row of the version that was published for an index entry, or None if the pool
@@ -148,15 +179,17 @@ class Reconciler:
                 return place, existing
         return None
 
-    def _update_mode(self, own: tuple[str, Row], file: NewFile) -> Dot:
+    def _update_mode(self, own: tuple[str, Row], local: LocalFile) -> Dot:
         """Write a new version of an unchanged file if its mode has changed, and return the current row."""
         path, row = own
-        old, new = decode_facts(row.facts), decode_facts(file.facts)
+        old, new = decode_facts(row.facts), decode_facts(local.file.facts)
         if old.is_executable == new.is_executable and old.mode == new.mode:
-            return row.id
+            return self._reuse(local, row)
         stated = checked_facts(replace(old, mtime_ms=new.mtime_ms, is_executable=new.is_executable, mode=new.mode))
         facts = facts_after(Write.AMEND, stated, row.content.kind, row, has_mode=True)
-        return self._batch.put(path, row.content, facts, keeps=True, may_amend=True)
+        # A chmod leaves the size, the date and the inode as they were.
+        is_chmod = local.before is not None and local.before.stamp[:3] == local.now.stamp[:3]
+        return self._batch.put(path, row.content, facts, keeps=True, may_amend=is_chmod or not local.may_be_written)
 
     def _move(self, local: LocalFile, move: Move) -> Dot | None:
         """Move the pool's file as the disk's has moved. Return None if the pool has changed or removed it."""
@@ -173,7 +206,7 @@ class Reconciler:
         own = self._published(local.before, file.path) if local.before else None
         new = own[0] if own and move.replaces else self._make_room(local, own)
         if new == old:
-            return self._put(new, file)
+            return self._put(new, local)
         self._batch.check_name(new)
         self._batch.carry_options(old, new)
         self._batch.put(new, row.content, row.facts, keeps=True)  # may be refused, so before the old name ends
@@ -214,11 +247,11 @@ class Reconciler:
         self._notes[path] = f"the pool has another {file.path}; the one from {self._machine} is called {path}"
         return path
 
-    def _put(self, path: str, file: NewFile) -> Dot:
+    def _put(self, path: str, local: LocalFile) -> Dot:
         """Write a file unless the path already has its content, and return the row."""
-        existing = self._table.shown_at(path)
+        file, existing = local.file, self._table.shown_at(path)
         if existing is not None and has_content(existing, file.content, file.facts):
-            return existing.id
+            return self._reuse(local, existing)
         return self._batch.put(path, file.content, file.facts, keeps=True)
 
     def _clear_way(self, path: str) -> None:

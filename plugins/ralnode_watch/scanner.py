@@ -21,6 +21,7 @@ from ralnode.localfs.excludes import IGNORE_FILE, Excludes
 from ralnode.localfs.file_identity import is_coarse
 from ralnode.localfs.model import DIRECTORY, FILE, Item
 from ralnode.localfs.pool_mounts import POOL_MOUNT_TYPES
+from ralnode.localfs.stamp_trust import FileSystems
 from ralnode.localfs.walk import stamp_of
 from ralnode_watch.events import InotifyMonitor
 from ralnode_watch.files import FolderFiles
@@ -35,6 +36,8 @@ _LITTER_PREFIXES: Final = (b".Trash-", b".~lock.")
 """The names, and the prefixes of names, of the litter that an operating system or NAS creates by itself."""
 _CARD_TYPES: Final = ("vfat", "msdos", "exfat", "fuseblk")
 """The file system types of memory cards."""
+_DOUBTED_FILES: Final = 256
+"""The number of doubted files that are enough for one batch. A new file has to wait for that batch."""
 
 
 @dataclass(slots=True)
@@ -84,9 +87,14 @@ class Scanner:
     """The directories that are still to be listed, with all below them, as an ordered set."""
     is_first: bool = field(default=True, init=False)
     """Whether the first full scan is still under way."""
+    doubted: set[bytes] = field(default_factory=set, init=False)
+    """The directories in which the first scan has passed over files although their stamps prove nothing. Those files are
+    read afterwards, so that they do not hold up the new ones.
+    """
     _known: dict[bytes, _Directory] = field(default_factory=dict, init=False)
-    _types: dict[int, str] = field(default_factory=dict, init=False)
-    """The file system of each device."""
+
+    def __post_init__(self) -> None:
+        self._file_systems = FileSystems(self.files.file_system_type)
 
     def scan(self, paths: Iterable[bytes], gone: Collection[bytes], entries_max: int) -> ScanResult:
         """Examine `paths`, and then queued directories until `entries_max` entries were seen. The directories in `gone`
@@ -103,6 +111,14 @@ class Scanner:
         self._forget([*found.missing, *(each.path for each in found.left_out)], found)
         self.is_first &= bool(self.queue)
         return found
+
+    def take_doubted(self) -> list[bytes]:
+        """Return the files of the next few `doubted` directories, to be given to `scan` as paths. Raises LocalError."""
+        paths: list[bytes] = []
+        while self.doubted and len(paths) < _DOUBTED_FILES:
+            entries = self.index.children(self.folder.index_key, self.doubted.pop())
+            paths += [path for path, entry in entries.items() if entry.kind == FILE and entry.presence is Presence.HERE]
+        return paths
 
     def _examine_paths(self, paths: Iterable[bytes], found: ScanResult) -> None:
         for path in paths:
@@ -175,11 +191,13 @@ class Scanner:
             mounts.remove(name)
 
     def _examine(self, path: bytes, entry: IndexEntry | None, found: ScanResult, *, recurses: bool) -> None:
-        """Compare one entry with the index, or queue it if it is a directory that has to be listed."""
+        """Compare one entry with the index, or queue it if it is a directory that has to be listed. `recurses` is set
+        while a directory is listed. Otherwise there is a reason to look at this entry, such as a reported write.
+        """
         try:
             status = self._stat(path)
             if not stat.S_ISDIR(status.st_mode):
-                self._compare(path, status, entry, found)
+                self._compare(path, status, entry, found, is_suspect=not recurses)
             elif recurses or self._known.get(path, ())[:3] != (status.st_dev, status.st_ino, status.st_mode):
                 self.queue[path] = None
             else:
@@ -218,12 +236,27 @@ class Scanner:
         if is_excluded is None and not self.folder.includes_hidden and name.startswith(b"."):
             raise WithheldError(Reason.HIDDEN, "its name begins with a dot")
 
-    def _compare(self, path: bytes, status: os.stat_result, entry: IndexEntry | None, found: ScanResult) -> None:
-        """Add an entry to the candidates unless it matches its index entry."""
+    def _compare(
+        self,
+        path: bytes,
+        status: os.stat_result,
+        entry: IndexEntry | None,
+        found: ScanResult,
+        *,
+        is_suspect: bool = False,
+    ) -> None:
+        """Add an entry to the candidates unless it matches its index entry. A suspect file matches only if its stamp is
+        trusted.
+        """
         if entry is not None and entry.presence is not Presence.HERE:
             entry = None
-        if entry and entry.kind == FILE and entry.stamp == stamp_of(status) and not self._may_be_swapped(path, status):
-            return
+        if entry and entry.kind == FILE and entry.stamp == stamp_of(status):
+            if self._file_systems.is_stamp_trusted(path, status):
+                return
+            if not (is_suspect or self._may_be_swapped(path, status)):
+                if self.is_first:
+                    self.doubted.add(split_local(path)[0])
+                return
         candidate = self._describe(path, status)
         item = candidate.item
         if entry is not None and item.kind == entry.kind != FILE and entry.digest == digest_of(item):
@@ -238,9 +271,7 @@ class Scanner:
         """Tell whether a file may be on another FAT card: a camera without a clock repeats the whole stamp."""
         if not (self.is_first and is_coarse(status.st_ctime_ns)):
             return False
-        if status.st_dev not in self._types:
-            self._types[status.st_dev] = self.files.file_system_type(path)
-        return self._types[status.st_dev] in _CARD_TYPES
+        return self._file_systems.type_of(path, status) in _CARD_TYPES
 
     def _is_another(self, candidate: Candidate, entry: IndexEntry) -> bool:
         """Tell whether a candidate is another file than the indexed one, rather than an edit of it."""
@@ -263,6 +294,7 @@ class Scanner:
             raise WithheldError(Reason.SPECIAL, "it is a pipe, a socket or a device") from None
         except ValueError as error:
             raise WithheldError(Reason.BAD_NAME, str(error)) from None
+        item.is_stamp_trusted = item.kind == FILE and self._file_systems.is_stamp_trusted(path, status)
         return Candidate(path, item, birth_ns)
 
 

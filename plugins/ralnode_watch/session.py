@@ -90,6 +90,9 @@ class WatchSession:
         await self._publish()
         if not self._scanner.queue and self.backlog.next_due() > self._clock.seconds():
             await self._run_idle_checks()
+            if self._scanner.doubted and self.state.waiting_count < _WAITING_MAX:
+                await self._queue_doubted()
+                return 0
         if self._scanner.queue and self.state.waiting_count < _WAITING_MAX:
             return 0
         longest = GATHER_SECONDS if self.monitor.dirty or self.monitor.vanished else MOUNT_SECONDS
@@ -158,6 +161,13 @@ class WatchSession:
             await self._save()
         self._count()
 
+    async def _queue_doubted(self) -> None:
+        """Have the next scan examine some files whose stamps prove nothing, so that they are read again."""
+        paths = await self._run(self._scanner.take_doubted)
+        self.monitor.dirty.update(paths)
+        if not paths:  # otherwise the next scan counts them
+            self._count()
+
     async def _publish(self) -> None:
         """Publish the batch that is due, and postpone the entries that fail."""
         if not (batch := self.backlog.due(self._clock.seconds())):
@@ -223,4 +233,5 @@ class WatchSession:
         deleted = (path for path in self.removals.accepted_paths if not self.backlog.covers(path))
         self.deleted = [LeftOut(path, Reason.DELETED, "it was deleted on the page") for path in deleted]
         counts.update(each.reason for each in (*self.never_copied, *self.removed, *self.deleted))
-        self.state = FolderState(self._scanner.is_first, waiting_count, counts, polling_reason=self.monitor.failure)
+        is_scanning = self._scanner.is_first or bool(self._scanner.doubted)
+        self.state = FolderState(is_scanning, waiting_count, counts, polling_reason=self.monitor.failure)

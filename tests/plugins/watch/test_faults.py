@@ -6,7 +6,7 @@ import random
 import threading
 
 import pytest
-from home_nodes import states
+from home_nodes import states, whole
 from waits import until
 from watch_lab import watch_lab
 
@@ -95,7 +95,9 @@ async def test_a_disk_that_hangs_inside_the_folder_is_reported(lab, monkeypatch)
     assert not lab.watcher.state().problem
 
 
-async def test_another_fat_card_with_the_same_names_sizes_and_dates_is_stored(lab, monkeypatch, tmp_path):
+def freeze_stamp(lab, monkeypatch, name, file_system):
+    """Put the watched folder on a file system that has no birth times, and on which this file's times never change."""
+
     def without_clock(call):
         def stat(path, **options):
             found = call(path, **options)
@@ -105,17 +107,50 @@ async def test_another_fat_card_with_the_same_names_sizes_and_dates_is_stored(la
 
         return stat
 
-    lab.write("1.raw", b"card 1")
-    inode = (lab.path / "1.raw").stat().st_ino
-    (tmp_path / "mounts").write_text(f"/dev/sdb1 {lab.path} exfat rw 0 0\n")
-    monkeypatch.setattr("ralnode.api.filesystem.MOUNTS", tmp_path / "mounts")
+    lab.write(name, b"")
+    inode = (lab.path / name).stat().st_ino
+    (lab.base / "mounts").write_text(f"/dev/sdb1 {lab.path} {file_system} rw 0 0\n")
+    monkeypatch.setattr("ralnode.api.filesystem.MOUNTS", lab.base / "mounts")
     monkeypatch.setattr("ralnode.localfs.birth_time._STATX", None)
-    for name in ("stat", "lstat", "fstat"):
-        monkeypatch.setattr(os, name, without_clock(getattr(os, name)))
+    for call in ("stat", "lstat", "fstat"):
+        monkeypatch.setattr(os, call, without_clock(getattr(os, call)))
+
+
+@pytest.mark.parametrize("size_bytes", [6, 300_000], ids=["copied", "linked"])
+async def test_another_fat_card_with_the_same_names_sizes_and_dates_is_stored(lab, monkeypatch, size_bytes):
+    monkeypatch.setattr("ralnode.files.ingest.ingest.CHECKPOINT_BYTES", 1)  # as if the file were large
+    freeze_stamp(lab, monkeypatch, "1.raw", "exfat")
     for content in (b"card 1", b"card 2", b"card 2"):
         lab.start()
-        await lab.store({"1.raw": content})
-    assert sorted((await lab.pool()).values()) == [b"card 1", b"card 2"]
+        await lab.store({"1.raw": content.ljust(size_bytes)})
+        await until(lab.watcher.count_uncopied, equals=0)
+    rows = await lab.rows()
+    assert len({row.content.root for row in rows.values()}) == len(rows) == 2
+    assert (await whole(lab.node, "1.raw")).strip() == b"card 2"
+
+
+@pytest.mark.parametrize("file_system", ["exfat", "cifs"])
+async def test_a_reported_write_that_keeps_an_untrusted_stamp_is_stored(lab, monkeypatch, file_system):
+    freeze_stamp(lab, monkeypatch, "safe.hc", file_system)
+    for content in (b"one", b"two", b"two"):
+        await lab.store({"safe.hc": content})
+        assert await lab.pool() == {"safe.hc": content}
+    assert len(await lab.versions("safe.hc")) == 2
+
+
+async def test_files_with_untrusted_stamps_are_read_after_a_start_once_the_new_files_are_stored(lab, monkeypatch):
+    freeze_stamp(lab, monkeypatch, "a/safe.hc", "cifs")
+    await lab.store({"a/safe.hc": b"one"})
+    lab.stop()
+    lab.write("a/safe.hc", b"two")
+    lab.write("z/new", b"new")
+    for _ in range(2):
+        lab.start()
+        await lab.settle()
+        await lab.settle()
+        assert await lab.pool() == {"a/safe.hc": b"two", "z/new": b"new"}
+        assert not lab.watcher.state().is_scanning
+    assert len(await lab.versions("a/safe.hc")) == 2
 
 
 @pytest.mark.parametrize("how", ["written", "moved"])
