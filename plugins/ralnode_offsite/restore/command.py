@@ -127,7 +127,9 @@ def _format_report(report: procedure.RestoreReport) -> str:
     restored = f"{count(files.restored_count, 'file')}, {format_size(files.restored_bytes)}"
     lines = [f"Restored {restored}, from snapshot {report.snapshot}."]
     if files.present_count:
-        lines.append(f"Skipped {count(files.present_count, 'file')} that the pool already had.")
+        lines.append(
+            f"Skipped {count(files.present_count, 'file')} that the pool already had, with the same size and date."
+        )
     if files.kept_count:
         lines.append(f"The pool has kept its own version of {count(files.kept_count, 'item')}.")
     lines += [*report.notes, *(report.access.lines() if report.access else ())]
