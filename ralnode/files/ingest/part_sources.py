@@ -133,6 +133,8 @@ async def uploaded_work(entries: AsyncIterator[UploadEntry], profile: Profile, c
     job_bytes = _job_bytes(profile)
     async for entry in entries:
         item = item_of(entry)
+        if not entry.offset:
+            await checkpoints.begin_again(item)
         known = _up_to(entry, await _known(item, checkpoints), profile) if entry.offset else []
         for part in known:
             yield part

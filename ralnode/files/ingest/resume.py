@@ -129,6 +129,13 @@ class Checkpoints:
             names, self._small = [*(self._file_name(item.origin) for item in some), *self._small], set()
             await self.storage.save_state(dict.fromkeys(names))
 
+    async def begin_again(self, item: Item) -> None:
+        """Drop the checkpoints of an unfinished file that a client sends from its start, since it may have changed."""
+        if not item.origin or item.stamp.size_bytes < self._checkpoint_bytes:
+            return
+        if await self.storage.load_state(HEAD_PREFIX + self._file_hash(item.origin)):
+            await self.forget([item])
+
     async def forget(self, items: Iterable[Item]) -> None:
         """Drop the checkpoints of these files, so that they are read again."""
         documents: dict[bytes, bytes | None] = {}
@@ -163,6 +170,8 @@ class Checkpoints:
             key = self._file_hash(item.origin)
             documents[HEAD_PREFIX + key] = encode_head(item.stamp)
             documents[PART_PREFIX + key + b"%08x" % checkpoint.number] = encode_leaves(checkpoint.leaves)
+            # An earlier add of other content may have got further. The gap keeps its leaves from following these.
+            documents[PART_PREFIX + key + b"%08x" % (checkpoint.number + 1)] = None
 
     async def _parts_to_drop(self, item: Item) -> Mapping[bytes, bytes | None]:
         if not item.origin or item.stamp.size_bytes < self._checkpoint_bytes:

@@ -10,13 +10,16 @@ import cbor2
 import pytest
 from described import root_of
 
-from ralnode.api import Held, StorageError, UsageError
+from ralnode.api import Block, Held, StorageError, UsageError
 from ralnode.api.limits import MIB
 from ralnode.dag import cid as cids
+from ralnode.dag.build import Leaf
 from ralnode.dag.profile import V0_2015, V1_2025, Profile
 from ralnode.files.ingest import AddOptions, UploadEntry, UploadFile
 from ralnode.files.ingest.ingest import uploaded_totals
-from ralnode.files.ingest.resume import forget_stale_checkpoints
+from ralnode.files.ingest.resume import Checkpoints, forget_stale_checkpoints
+from ralnode.localfs import dag_assembly
+from ralnode.localfs.model import FILE, Item, Stamp
 from ralnode.testing.content import build_file, build_tree, content, key_stream
 from ralnode.testing.memory_storage import MemoryStorage
 
@@ -120,6 +123,22 @@ async def test_mismatched_checkpoint_is_not_used(failing_bench, tmp_path: Path, 
     added = await failing_bench.again().ingest.add_path(tmp_path / "big", options)
     assert added.reused_bytes == 0
     assert root_of(added) == expected(options.profile, seed)
+
+
+async def test_the_checkpoints_of_a_changed_file_are_not_followed_by_those_of_its_old_content(
+    failing_bench, monkeypatch
+):
+    monkeypatch.setattr(dag_assembly, "CHECKPOINT_BYTES", MIB)
+    checkpoints = Checkpoints(failing_bench.storage, V1_2025, link=False)
+    for mtime_ns, leaf_count in ((1, 3), (2, 1)):
+        item, leaves = Item((), FILE, Stamp(4 * MIB, mtime_ns), "desk:/vault"), []
+        for number in range(leaf_count):
+            data = content(f"{mtime_ns} {number}", MIB)
+            leaves.append(Leaf(cids.make(cids.RAW, data), MIB, MIB))
+            await failing_bench.storage.put([Block(leaves[-1].cid, data)])
+            output = dag_assembly.AssemblerOutput(checkpoints=[dag_assembly.Checkpoint(item, number, leaves[-1:])])
+            await failing_bench.storage.save_state(await checkpoints.documents([output]))
+        assert await checkpoints.leaves(item) == leaves
 
 
 async def test_checkpoint_of_evicted_blocks_is_detected(failing_bench, tmp_path: Path) -> None:
