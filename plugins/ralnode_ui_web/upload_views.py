@@ -5,12 +5,17 @@ multipart form with one file, which `multipart.py` parses. Both wait their turn 
 
 The script repeats an upload until it gets an answer, perhaps from another machine. For that it adds to the query:
 
-    id          a random name for the file's upload; see `upload_attempts.py`
-    since_ms    the value from the first answer of the GET; see `NodeApi.add`
+    id          a random name for the file's upload; see `upload_attempts.py`. Only this upload resumes what it has sent
+    since_ms    the value from the first answer of the GET; see `NodeApi.add`. A GET without it says that no attempt
+                can have been stored so far
     base        the folder that the page shows, which an upload never creates again once it is gone
     shown_ms    the time at which `base` had that name
 
 If an admin has renamed `base`, the GET answers only `renamed_to` and a new `shown_ms`, and the script continues there.
+
+The header `Ralnode-Instance` of the answers tells the script of a restart or a change of machine. It then repeats the
+GET for its latest uploads, with the `version`, the `root` and, as `stored_as`, the file name from the PUT's answer.
+`is_there` says that the file need not be sent again; see `upload_receipts.py`.
 """
 
 from __future__ import annotations
@@ -18,10 +23,11 @@ from __future__ import annotations
 import asyncio
 import secrets
 import time
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import suppress
-from dataclasses import replace
-from typing import Any, Final
+from dataclasses import asdict, replace
+from functools import wraps
+from typing import Any, Final, TypeAlias
 
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
@@ -43,7 +49,9 @@ from ralnode.api import (
 from ralnode.api.filenames import escape_typed, is_equivalent
 from ralnode.api.limits import FORBIDDEN_IN_NAMES
 from ralnode.api.quantities import format_size
+from ralnode.dag import cid
 from ralnode_ui_web.bounds import DRAIN_BYTES_MAX, DRAIN_SECONDS_MAX, UPLOAD_QUEUE_SECONDS, UPLOAD_STALL_SECONDS
+from ralnode_ui_web.hashing import digest
 from ralnode_ui_web.multipart import MultipartReader, boundary_of
 from ralnode_ui_web.replies import (
     ErrorReply,
@@ -59,6 +67,7 @@ from ralnode_ui_web.replies import (
     wants_json,
 )
 from ralnode_ui_web.upload_attempts import Attempt, Attempts
+from ralnode_ui_web.upload_receipts import Receipt, Receipts, is_needed_again
 from ralnode_ui_web.upload_slots import UploadSlots
 from ralnode_ui_web.visitors import Visitor
 
@@ -71,10 +80,10 @@ _GONE: Final = "the folder {} was moved, renamed or deleted. Nothing was stored"
 _BUSY: Final = ErrorReply(
     503, "other uploads are running; try again", {"Retry-After": "1"}, "UnavailableError", UnavailableError.exit_code
 )
-_READ_STALL_SECONDS: Final = 5.0
-"""A stored file whose next block takes longer to read is uploaded again."""
 _CHECKED_BYTES_MIN: Final = 1_000_000
 """The script sends a smaller file in any case, since that costs little more than checking whether it is needed."""
+
+_Handler: TypeAlias = Callable[[Request], Awaitable[Response]]
 
 
 class _BusyError(UnavailableError):
@@ -88,6 +97,7 @@ class UploadViews(Views):
         super().__init__(node, replies)
         self._slots = UploadSlots()
         self._attempts = Attempts()
+        self._receipts = Receipts()
         self._instance = secrets.token_hex(8)
         """A value from which the script learns that the node was restarted, or that another machine answers."""
         self._refusals: dict[tuple[str, int, int], tuple[float, RalnodeError]] = {}
@@ -96,36 +106,55 @@ class UploadViews(Views):
         """
 
     def routes(self) -> list[Route]:
+        offset, put = self._with_instance(self.offset), self._with_instance(self.put)
         return [
-            *(Route(path, self.offset, methods=["GET"]) for path in ("/actions/upload", "/api/v1/upload")),
-            *(Route(path, self.put, methods=["PUT"]) for path in ("/actions/upload", "/api/v1/upload")),
+            *(Route(path, offset, methods=["GET"]) for path in ("/actions/upload", "/api/v1/upload")),
+            *(Route(path, put, methods=["PUT"]) for path in ("/actions/upload", "/api/v1/upload")),
             Route("/actions/upload", self.form, methods=["POST"]),
         ]
 
-    async def offset(self, request: Request) -> Response:
-        """Return how much of an interrupted upload is here (`offset`), and whether all of it is (`is_there`).
+    def _with_instance(self, handler: _Handler) -> _Handler:
+        """Wrap a handler, so that its answers and its refusals name this process."""
 
-        Takes the query of the PUT. `refusal` says why that would be refused: a browser that is cut off while it sends
-        shows no reason.
+        @wraps(handler)
+        async def answer(request: Request) -> Response:
+            try:
+                response = await handler(request)
+            except RalnodeError as error:
+                response = self._replies.error_reply(request, error_reply_of(redacted(request, error)))
+            response.headers["Ralnode-Instance"] = self._instance
+            return response
+
+        return answer
+
+    async def offset(self, request: Request) -> Response:
+        """Return how much of the caller's interrupted upload is here (`offset`).
+
+        Takes the query of the PUT. `refusal` says why that would be refused. Resume only if the file has not changed,
+        since an upload is recognised by its path, `size` and `mtime_ms`. These do not prove that a stored file is
+        equal, so `is_there` is false except for the page's own script.
         """
         query, person = request.query_params, _person(request.state.who)
         if not (upload_id := query.get("id")):
-            return as_json(await self._progress(request, _content(query)))
+            return as_json(await self._progress(request, _content(query, person)))
         if query.get("watch") == "yes":
             return as_json({"state": self._attempts.state_of(person, upload_id)})
         async with self._attempts.begin(person, upload_id):
             if (base := _base(request)) and (renamed := await _renamed_path(request, base)) != base:
                 return as_json({"renamed_to": renamed, "shown_ms": now_ms()})
+            content = _content(query, person)
+            if _since_ms(request) is None:
+                self._receipts.note(content.origin, None)
+            receipt = self._receipts.get(content.origin) or await _presented_receipt(request, content)
+            if receipt is not None and not await is_needed_again(self._node, receipt):
+                stored = {"offset": content.size_bytes, "refusal": "", "is_there": True, **asdict(receipt)}
+                return as_json({**stored, "instance": self._instance})
             await _needed_folder(request)
-            content = _content(query)
+            since_ms = await _last_change_ms(request, content)
             progress = await self._progress(request, content) if content.size_bytes >= _CHECKED_BYTES_MIN else {}
-            return as_json(
-                {**progress, "since_ms": await _last_change_ms(request, content), "instance": self._instance}
-            )
+            return as_json({**progress, "since_ms": since_ms, "instance": self._instance})
 
     async def _progress(self, request: Request, content: Content) -> Mapping[str, Any]:
-        if await self._is_stored(request, content):
-            return {"offset": content.size_bytes, "refusal": "", "is_there": True}
         offset = await node_of(request).resume_offset(content)
         try:
             await self._check_rest(request, content, offset)
@@ -149,8 +178,12 @@ class UploadViews(Views):
         async with self._attempts.begin(_person(request.state.who), query.get("id", "")) as attempt:
             pieces = _pieces(request, attempt)
             try:
-                content = _content({"size": str(_number(query, "offset", 0) + int(length)), **query})
+                content = _content({"size": str(_number(query, "offset", 0) + int(length)), **query}, attempt.person)
                 answer = await self._add(request, attempt, content, pieces)
+                if query.get("id") and not request.state.who.only_adds:
+                    receipt = await _receipt_of(self._node, answer)
+                    self._receipts.note(content.origin, receipt)
+                    answer = {**answer, "version": receipt.version}
             except RalnodeError as error:
                 if not await _drain(pieces) and content is not None and isinstance(error, StorageFullError):
                     now = time.monotonic()
@@ -193,7 +226,7 @@ class UploadViews(Views):
             name = fields.get("name", "").strip() or _base_name(part.filename)
             query = {key: fields.get(key, "") for key in ("copies", "folder", "replace")}
             query |= {"name": name, "size": str(reader.rest_of(int(length)))}
-            added = await self._add(request, attempt, _content(query), _only_file(reader))
+            added = await self._add(request, attempt, _content(query, attempt.person), _only_file(reader))
             if wants_json(request):
                 return as_json({"added": [added]}, 201)
             request.state.who.flash(
@@ -218,18 +251,6 @@ class UploadViews(Views):
                 _no_content(), is_part=True, path=_path(content), size_bytes=content.size_bytes - offset
             )
 
-    async def _is_stored(self, request: Request, content: Content) -> bool:
-        """Tell whether a file with this size and modification time is already stored, under its own name or a numbered
-        name from an earlier upload. A file whose blocks are only on a machine that is off must be sent again.
-        """
-        paths = numbered_paths(_path(content._replace(folder=await node_of(request).tree.resolve(content.folder))))
-        while existing := await self._stat_or_none(request, next(paths)):
-            mtime_ns = existing.facts.mtime_ms * 1_000_000
-            is_same = (existing.size_bytes, mtime_ns) == (content.size_bytes, content.mtime_ns)
-            if is_same or existing.is_folder or not content.keeps_both:
-                return is_same and await _is_readable(node_of(request), existing, _since_ms(request))
-        return False
-
     async def _stat_or_none(self, request: Request, path: str) -> Item | None:
         """Return the item at a path, or None."""
         try:
@@ -246,7 +267,10 @@ class UploadViews(Views):
             _check_allowed(request.state.who, content, await self._stat_or_none(request, _path(content)))
             if request.state.who.only_adds:  # another file may take the name during the upload
                 content = content._replace(keeps_both=True)
-            added = await node_of(request).add(content, pieces, **await _conditions(request))
+            conditions = await _conditions(request)
+            if "since_ms" in conditions:
+                conditions["may_be_repeat"] = self._receipts.may_be_stored(content.origin)
+            added = await node_of(request).add(content, pieces, **conditions)
         finally:
             self._slots.leave(ticket)
         node_of(request).note(
@@ -292,8 +316,8 @@ def _since_ms(request: Request) -> int | None:
     return _number(request.query_params, "since_ms", None)
 
 
-async def _conditions(request: Request) -> Mapping[str, Any]:
-    """Return the keywords of `NodeApi.add` that the request asks for."""
+async def _conditions(request: Request) -> dict[str, Any]:
+    """Return the keywords of `FollowsUploads.add` that the request asks for."""
     conditions = {"since_ms": _since_ms(request), "needed_folder": await _needed_folder(request)}
     return {name: value for name, value in conditions.items() if value is not None}
 
@@ -318,30 +342,34 @@ async def _needed_folder(request: Request) -> str | None:
 async def _last_change_ms(request: Request, content: Content) -> int:
     """Return the value for `since_ms`. It comes from the versions, since the machines' clocks may differ."""
     tree, latest_ms = node_of(request).tree, 0
-    path = await tree.resolve(_path(content))
-    if not request.state.who.grant.may_read(path):  # a key that only adds must not learn of deleted files
-        raise ForbiddenError("you may not read this folder. Nothing was stored")
-    paths = numbered_paths(path)
+    paths = numbered_paths(await _readable_path(request, content))
     while versions := await tree.timeline(next(paths)):
         latest_ms = max(latest_ms, *(each.item.written_ms for each in versions))
     return latest_ms
 
 
-async def _is_readable(node: NodeApi, file: Item, since_ms: int | None) -> bool:
-    """Tell whether the machines that are online have all of a file. A file that an earlier attempt has stored is read
-    to find out, because the pool needs a while to notice what it has lost with a machine.
-    """
-    if (await node.tree.damaged(file.path, "", 1)).count:
-        return False
-    if since_ms is None or file.written_ms <= since_ms:
-        return True
-    try:
-        async with asyncio.timeout(_READ_STALL_SECONDS) as timeout:
-            async for _piece in (await node.open(file.path)).read():
-                timeout.reschedule(asyncio.get_running_loop().time() + _READ_STALL_SECONDS)
-    except (RalnodeError, TimeoutError):
-        return False
-    return True
+async def _receipt_of(node: NodeApi, added: Mapping[str, Any]) -> Receipt:
+    """Return the receipt for the answer to a PUT. It has no version id if that version has been erased already."""
+    root = cid.parse(added["root"])
+    versions = (each.item.version for each in await node.tree.timeline(added["name"]) if each.item.cid == root)
+    return Receipt(added["name"], added["root"], next(versions, ""), added["note"])
+
+
+async def _presented_receipt(request: Request, content: Content) -> Receipt | None:
+    """Return the receipt in a query, or None. Raises ForbiddenError if the visitor may not read its file."""
+    query = request.query_params
+    if "version" not in query:
+        return None
+    stored = content._replace(name=_base_name(query.get("stored_as", "")))
+    return Receipt(await _readable_path(request, stored), query.get("root", ""), query["version"])
+
+
+async def _readable_path(request: Request, content: Content) -> str:
+    """Return the stored spelling of an upload's path. Raises ForbiddenError if the visitor may not read it."""
+    path = await node_of(request).tree.resolve(_path(content))
+    if not request.state.who.grant.may_read(path):  # a key that only adds must not learn of deleted files
+        raise ForbiddenError("you may not read this folder. Nothing was stored")
+    return path
 
 
 def _check_allowed(who: Visitor, content: Content, existing: Item | None) -> None:
@@ -409,13 +437,18 @@ async def _drain(pieces: AsyncIterator[bytes]) -> bool:
     return False
 
 
-def _content(query: Mapping[str, str]) -> Content:
+def _content(query: Mapping[str, str], person: str) -> Content:
     """Build the description of an upload from its query parameters. Raises UsageError for a missing size or an invalid
     number.
+
+    The origin names the upload's checkpoints. It differs between people and between ids, and from every origin of
+    release 0.4.0, whose page and scripts shared their checkpoints.
     """
     name, folder = _base_name(query.get("name", "")), escape_typed(query.get("folder", "").strip("/"))
     size_bytes, mtime_ms = _number(query, "size", None), _number(query, "mtime_ms", 0)
-    origin = f"upload of {folder}/{name} ({size_bytes} bytes, dated {mtime_ms}) to the page" if mtime_ms else ""
+    upload_id, origin = query.get("id", ""), ""
+    if upload_id or mtime_ms:
+        origin = f"upload {digest(repr((person, upload_id, folder, name, size_bytes, mtime_ms)))}/file"
     copies = _number(query, "copies", 0)
     return Content(
         name, size_bytes, origin, mtime_ms * 1_000_000, _number(query, "offset", 0), copies or None,

@@ -53,9 +53,10 @@ from ralnode.engine.replication import have
 from ralnode.files.ingest import Added, AddOptions, UploadFile
 from ralnode.files.ingest.ingest import uploaded_totals
 from ralnode.files.ingest.model import UploadEntry
+from ralnode.files.tree.item_rows import version_of
 from ralnode.localfs.model import FILE
 from ralnode.namespace.model.pool_settings import read_settings, write_settings
-from ralnode.namespace.model.rows import Row, split
+from ralnode.namespace.model.rows import Dot, Row, split
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service import peer_sync
@@ -68,11 +69,13 @@ if TYPE_CHECKING:
 
 _ORDERED_ON_PURPOSE_KEYS: Final = 8
 """The number of sorted keys that rules out chance. Eight keys of a file are in order once in 40,320 times."""
+_NUMBER_DIGITS_MAX: Final = 19
+"""The most digits of a row's number, which has 63 bits."""
 
 
 class Api:
     """The `NodeApi` of a node. Plugins receive it before the node is open, and calls raise UnavailableError
-    until then.
+    until then. For the page it is also a `ralnode.internal.repeated_uploads.FollowsUploads`.
     """
 
     def __init__(self, node: Node) -> None:
@@ -190,7 +193,13 @@ class Api:
         return await self._node.finder.stored(keys)
 
     async def add(
-        self, content: Content, pieces: AsyncIterator[bytes], *, since_ms: int | None = None, needed_folder: str = ""
+        self,
+        content: Content,
+        pieces: AsyncIterator[bytes],
+        *,
+        since_ms: int | None = None,
+        needed_folder: str = "",
+        may_be_repeat: bool = True,
     ) -> Mapping[str, Any]:
         node, options = self._node, await self._options(content)
         existing = await node.namespace.read(partial(ReadTransaction.stat, path=options.target.path))
@@ -207,8 +216,31 @@ class Api:
         )
         announced = uploaded_totals(content.size_bytes, 1, options.profile, content.offset)
         added = await node.ingest.add_tree(content.name, _single_entry(entry), announced, options)
-        target = replace(added.target, keeps_both=content.keeps_both, since_ms=since_ms, needed_folder=needed_folder)
+        target = replace(
+            added.target,
+            keeps_both=content.keeps_both,
+            is_upload=True,
+            since_ms=since_ms,
+            may_be_repeat=may_be_repeat,
+            needed_folder=needed_folder,
+        )
         return await self._publish(replace(added, target=target))
+
+    async def has_heard_of(self, version: str) -> bool:
+        seen = await self._node.namespace.read(lambda names: names.table.version_vector())
+        number = version.rpartition("-")[2]
+        if not (number.isascii() and number.isdigit() and len(number) <= _NUMBER_DIGITS_MAX):
+            return False
+        dots = (Dot(writer, int(number)) for writer, last in seen.items() if int(number) <= last)
+        return version in map(version_of, dots)
+
+    async def shown_path_of(self, path: str, root: str) -> str:
+        def find(names: ReadTransaction) -> str:
+            rows = [row for row in names.table.live_at(path) if row.content.root]
+            equal = [row for row in rows if cid.to_text(row.content.root) == root]
+            return names.table.shown_path(equal[0]) if equal else ""
+
+        return await self._node.namespace.read(find)
 
     async def resume_offset(self, content: Content) -> int:
         if not content.origin:

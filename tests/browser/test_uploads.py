@@ -169,7 +169,8 @@ def test_a_stalled_upload_continues_and_starts_again_if_its_checkpoint_is_gone(p
 
     def promise_a_checkpoint(route):
         if route.request.method == "GET":
-            route.fulfill(json={**route.fetch().json(), "offset": 1 << 20})
+            answer = route.fetch()
+            route.fulfill(response=answer, json={**answer.json(), "offset": 1 << 20})
         else:
             route.continue_()
 

@@ -1,6 +1,6 @@
 // Uploads dropped or chosen files and folders, a few at a time. An upload continues by itself after a stall, a restart or a change
-// of machine, and a refused one is listed with its reason. upload_views.py describes the requests. Without this script, the form
-// posts one file.
+// of machine, and a refused one is listed with its reason. After such a change, the latest uploads are checked on the successor.
+// upload_views.py describes the requests. Without this script, the form posts one file.
 (() => {
   "use strict";
   const form = document.getElementById("add");
@@ -13,13 +13,14 @@
   const ANSWER_SECONDS = 5;
   const RETRY_SECONDS = 2;
   const SETBACKS_MAX = 8; // the failures in a row, on a machine that answers, after which an upload is given up
-  const COPIED_BYTES_MAX = 2 ** 20; // a file up to this size is on a second machine before the answer; see second_copy.py
-  const RECHECK_SECONDS = 300; // a larger file that arrived this recently may have no second copy yet
+  const RECHECK_SECONDS = 300; // a file that arrived this recently may have no second copy yet
+  const POLL_SECONDS = 5; // the time between the questions which machine answers, while there are such files
   const NO_CONNECTION = "No connection. The upload will continue by itself.";
   const waiting = [];
   const failures = new Set();
-  const arrived = new Set();
-  const total = { files: 0, done: 0, renamed: 0, bytes: 0, sent: 0, startedAt: 0 };
+  const recent = new Set(); // the finished uploads that a successor must check
+  const checks = new Set(); // the finished uploads whose check is waiting or running
+  const total = { round: 0, files: 0, done: 0, renamed: 0, bytes: 0, sent: 0, startedAt: 0 }; // each new count is a round
   let busy = 0;
   let base = here; // the path of this page's folder, which an admin may rename
   let shownMs = form.dataset.shownMs; // the node's time at which the folder had that path
@@ -56,6 +57,7 @@
   const whole = bar(1, "progress of all files");
   const retryAll = button("Retry all", "Retry all", () => retry([...failures]));
   const renameNote = make("li", "", "new-folder");
+  const resendNote = make("li", "The pool has changed machines or restarted. Files that it lacks are sent again.");
   summary.append(summed);
 
   const showInSummary = (element, isShown) => {
@@ -75,10 +77,11 @@
     const isMoving = sent && seconds > 2 && !list.querySelector(".paused");
     const left = isMoving ? ", about " + time((bytes - sent) * seconds / sent) + " left" : "";
     const failed = failures.size ? `, ${failures.size.toLocaleString()} failed` : "";
-    summed.textContent = ended < files
-      ? `Adding ${ended + 1} of ${files.toLocaleString()}: ${size(sent)} of ${size(bytes)}${left}${failed}`
-      : `${done.toLocaleString()} added${renamed ? `, ${renamed} under a new name` : ""}${failed}`;
-    summary.classList.toggle("done", done === files);
+    const added = `${done.toLocaleString()} added${renamed ? `, ${renamed} under a new name` : ""}${failed}`;
+    const adding = `Adding ${ended + 1} of ${files.toLocaleString()}: ${size(sent)} of ${size(bytes)}${left}${failed}`;
+    const checking = `Checking that the latest files are still there${failed}`;
+    summed.textContent = ended < files ? adding : checks.size ? checking : added;
+    summary.classList.toggle("done", done === files && !checks.size);
   };
 
   const time = (seconds) => seconds < 90 ? Math.ceil(seconds) + " s" : seconds < 5400 ? Math.round(seconds / 60) + " min"
@@ -89,7 +92,7 @@
 
   const showLine = (upload) => {
     upload.line = make("li", "");
-    upload.state = make("span", size(upload.file.size));
+    upload.state = make("span", checks.has(upload) ? "checking" : size(upload.file.size));
     upload.bar = bar(upload.file.size, "progress of " + upload.file.name);
     upload.line.append(make("span", pathOf(upload), "name"), upload.state, upload.bar);
     summary.after(upload.line);
@@ -111,8 +114,15 @@
 
   const showEnd = (upload, { problem, note }) => {
     const { line } = upload;
-    showProgress(upload, upload.file.size);
     line.remove();
+    if (checks.has(upload) && !problem) {
+      checks.delete(upload);
+      sum();
+      return;
+    }
+    reopen(upload);
+    showProgress(upload, upload.file.size);
+    upload.round = total.round;
     if (problem) {
       failures.add(upload);
       const again = button("Retry", "Retry " + pathOf(upload), () => retry([upload]));
@@ -129,11 +139,23 @@
     sum();
   };
 
+  // Counts a finished upload as unfinished again, if its check has not confirmed it. It may belong to an earlier choice.
+  const reopen = (upload) => {
+    if (!checks.delete(upload)) return;
+    if (upload.round === total.round) total.done--;
+    else total.files++;
+    total.bytes += upload.file.size;
+    upload.sent = upload.offset = 0;
+    if (!resendNote.isConnected) list.append(resendNote);
+    sum();
+  };
+
   // --- one upload ---
 
   const pause = (seconds) => new Promise((resolve) => { setTimeout(resolve, 1000 * seconds); });
 
   // Starts a request. Its `answer` has the fields of the JSON and the `status`, which is 0 if no complete answer came.
+  // `isOld` marks an answer of release 0.4.0, which takes any file of the same size and date for this one.
   const start = (method, query, { body, onprogress = null, seconds = 0 }) => {
     const request = new XMLHttpRequest();
     request.open(method, form.action + "?" + new URLSearchParams(query));
@@ -145,7 +167,11 @@
       request.onloadend = () => {
         const { status, response } = request;
         const isOk = status >= 200 && status < 300 && response !== null; // a hotel's portal also answers 200
-        resolve({ ...response, status, isOk, mayRetry: request.getResponseHeader("Retry-After") !== null });
+        const named = request.getResponseHeader("Ralnode-Instance");
+        const answerer = named ?? response?.instance ?? (isOk ? "unnamed" : "");
+        const mayRetry = request.getResponseHeader("Retry-After") !== null;
+        resolve({ ...response, status, isOk, mayRetry, answerer, isOld: named === null });
+        if (answerer) noteInstance(answerer);
       };
     });
     request.send(body);
@@ -159,12 +185,14 @@
     const folder = upload.base + upload.folder.slice(here.length);
     const mtime_ms = Math.max(0, file.lastModified);
     const query = { id, name: file.name, size: file.size, mtime_ms, folder, base: upload.base, shown_ms: upload.shownMs, replace, offset };
-    if (since !== undefined) query.since_ms = since;
+    if (method === "PUT" || upload.mayBeStored) query.since_ms = since;
+    if (method === "GET") Object.assign(query, upload.receipt);
     const body = method === "PUT" ? file.slice(offset) : null;
     const missesMax = body ? 3 : 1; // abandoning a body loses everything after its last checkpoint
-    let [hasMoved, wasQueued, misses] = [false, false, 0];
+    let [hasMoved, wasQueued, misses, isPartial] = [false, false, 0, false];
     const onprogress = ({ loaded }) => {
       hasMoved = true;
+      if (loaded) isPartial = offset + loaded < file.size;
       showProgress(upload, Math.min(file.size, offset + loaded));
     };
     const { request, answer } = start(method, query, { body, onprogress });
@@ -180,7 +208,7 @@
       if (hasMoved) [hasMoved, wasQueued, misses] = [false, false, 0];
       if (misses >= missesMax) request.abort();
     }
-    return { ...await answer, wasQueued, wasAbandoned: misses >= missesMax };
+    return { ...await answer, wasQueued, isPartial, wasAbandoned: misses >= missesMax };
   };
 
   const followRename = ({ renamed_to: path, shown_ms }) => {
@@ -201,15 +229,16 @@
       followRename(found);
       return attempt(upload);
     }
-    noteInstance(found.instance);
     upload.since ??= found.since_ms ?? 0;
-    if (found.is_there) return found;
-    const offset = upload.distrustsCheckpoint ? 0 : found.offset || 0;
+    if (found.is_there && !found.isOld) return found;
+    reopen(upload);
+    const offset = upload.distrustsCheckpoint || found.isOld ? 0 : found.offset || 0;
     if (offset > upload.offset) upload.setbacks = 0;
     upload.offset = offset;
     const answer = await ask(upload, "PUT", offset);
     upload.distrustsCheckpoint = offset > 0 && Boolean(answer.error) && !answer.mayRetry && [400, 500].includes(answer.status);
-    if (answer.isOk && upload.file.size > COPIED_BYTES_MAX) arrived.add(Object.assign(upload, { arrivedAt: performance.now() }));
+    if (answer.isOk && answer.isOld) upload.askedOf.add(found.answerer); // that release names itself only in the GET
+    upload.mayBeStored ||= answer.isOk || !answer.isPartial;
     return answer;
   };
 
@@ -229,7 +258,8 @@
       const answer = await attempt(upload);
       const { status } = answer;
       if (answer.isOk) return answer;
-      if (!await isReadable(upload.file)) return { problem: "the file was changed or removed on your device. Choose it again" };
+      const hasGone = !checks.has(upload) && !await isReadable(upload.file);
+      if (hasGone) return { problem: "the file was changed or removed on your device. Choose it again" };
       if (status === 401) {
         const link = Object.assign(make("a", "Sign in to continue"), { href: form.dataset.signInUrl, target: "_blank" });
         showPause(upload, "You are no longer signed in. ", link);
@@ -251,33 +281,81 @@
     busy++;
     for (let upload = waiting.shift(); upload; upload = waiting.shift()) {
       showLine(upload);
-      showEnd(upload, await bring(upload));
+      const answer = await bring(upload);
+      const wasSent = !checks.has(upload);
+      showEnd(upload, answer);
+      if (!answer.problem) remember(upload, answer, wasSent);
     }
     busy--;
     if (!busy && total.done) document.dispatchEvent(new Event("folderchange")); // listing.js fetches the entries again
   };
 
-  const enqueue = (uploads) => {
-    if (!busy) Object.assign(total, { bytes: 0, sent: 0, startedAt: performance.now() });
-    for (const upload of uploads) {
-      waiting.push(Object.assign(upload, { sent: 0, offset: 0 }));
-      total.bytes += upload.file.size;
-    }
+  const startWork = () => {
     sum();
     while (busy < AT_ONCE && waiting.length) work();
   };
 
-  // The machine that has gone may have held the only copy of the latest files, so those are offered to its successor.
-  const noteInstance = (answering) => {
-    if (answering === instance) return;
-    instance = answering;
-    const latestAt = [...arrived].at(-1)?.arrivedAt;
-    const recent = [...arrived].filter((upload) => !upload.isRechecked && latestAt - upload.arrivedAt < 1000 * RECHECK_SECONDS);
-    for (const upload of recent) upload.isRechecked = true; // only once, since a proxy may alternate between machines
-    arrived.clear();
-    total.done -= recent.length;
-    enqueue(recent);
+  const resetBytesIfIdle = () => {
+    if (!busy) Object.assign(total, { bytes: 0, sent: 0, startedAt: performance.now() });
   };
+
+  // Each choice and each Retry is an upload with a new id, which resumes nothing: the file may have changed meanwhile.
+  const enqueue = (uploads) => {
+    resetBytesIfIdle();
+    for (const upload of uploads) {
+      const id = crypto.getRandomValues(new Uint32Array(3)).join("-");
+      waiting.push(Object.assign(upload, { id, sent: 0, offset: 0, mayBeStored: false, receipt: null, askedOf: new Set() }));
+      total.bytes += upload.file.size;
+    }
+    startWork();
+  };
+
+  // --- after a change of machine ---
+
+  // The machine that has gone may have held the only copy of the latest files. Each process is asked about a file only once,
+  // since a proxy may alternate between machines.
+  const check = (uploads) => {
+    const unasked = uploads.filter((upload) => !upload.askedOf.has(instance));
+    if (!unasked.length) return;
+    resetBytesIfIdle();
+    for (const upload of unasked.reverse()) {
+      upload.askedOf.add(instance);
+      recent.delete(upload);
+      checks.add(upload);
+      waiting.unshift(upload);
+    }
+    startWork();
+  };
+
+  const noteInstance = (answerer) => {
+    if (answerer === instance) return;
+    instance = answerer;
+    check([...recent]);
+  };
+
+  const remember = (upload, { answerer, name, root, version = "" }, wasSent) => {
+    if (wasSent) {
+      upload.arrivedAt = performance.now();
+      upload.receipt = { version, root, stored_as: name.split("/").at(-1) };
+    }
+    upload.askedOf.add(answerer);
+    recent.add(upload);
+    check([upload]); // another machine may have answered meanwhile
+  };
+
+  // Only the answer of a machine that knows an upload lets it be forgotten, so the time without a connection does not count.
+  const poll = async () => {
+    if (recent.size) {
+      const { isOk } = await start("GET", { id: "none", watch: "yes" }, { seconds: ANSWER_SECONDS }).answer;
+      const oldestAt = performance.now() - 1000 * RECHECK_SECONDS;
+      for (const upload of recent) {
+        if (isOk && upload.arrivedAt < oldestAt) recent.delete(upload);
+      }
+    }
+    setTimeout(poll, 1000 * POLL_SECONDS);
+  };
+
+  // --- retries and new choices ---
 
   const retry = async (uploads) => {
     for (const upload of uploads) {
@@ -296,7 +374,7 @@
   const append = (found) => {
     const replace = form.elements.replace?.checked ? "yes" : "";
     total.files += found.length;
-    enqueue(found.map((each) => ({ ...each, replace, id: crypto.getRandomValues(new Uint32Array(3)).join("-") })));
+    enqueue(found.map((each) => ({ ...each, replace })));
   };
 
   // A new choice starts a new count, but earlier failures stay listed unless their files are chosen again.
@@ -309,9 +387,8 @@
       total.files--;
     }
     if (!busy) {
-      Object.assign(total, { files: failures.size, done: 0, renamed: 0 });
+      Object.assign(total, { round: total.round + 1, files: failures.size, done: 0, renamed: 0 });
       list.replaceChildren(...(base === here ? [] : [renameNote]), ...[...failures].map((upload) => upload.line));
-      arrived.clear();
     }
     append(found);
   };
@@ -385,4 +462,5 @@
     dropped(event.dataTransfer);
   });
   window.addEventListener("beforeunload", (event) => { if (busy) event.preventDefault(); });
+  poll();
 })();

@@ -43,8 +43,12 @@ class AddTarget:
     """Relative paths, each with a time. A row at that path from before that time is another file, not an earlier
     version.
     """
+    is_upload: bool = False
+    """Whether a client has sent the bytes of a single file. They get a row of their own even if an equal one is there."""
     since_ms: int | None = None
     """For a single file whose upload may be repeated, the `since_ms` of `NodeApi.add`."""
+    may_be_repeat: bool = True
+    """Whether equal content that has arrived after `since_ms` may come from an earlier attempt of this upload."""
     needed_folder: str = ""
     """A folder that must still exist when the add is committed."""
 

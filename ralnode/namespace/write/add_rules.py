@@ -11,6 +11,7 @@ import stat
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from itertools import takewhile
 from typing import Final
 
 from ralnode.api import ChangedError, NodeInfo, OccupiedError, RefusedError, numbered_paths
@@ -97,7 +98,8 @@ def add(batch: WriteBatch, files: Sequence[NewFile], target: AddTarget) -> AddOu
         raise ChangedError(f"the folder {needed} has gone during the upload. Nothing was stored")
     if target.since_ms is not None:
         (file,) = files
-        if path := _path_of_earlier_attempt(batch.table, target.path, file.content, target.since_ms):
+        path = _path_of_earlier_attempt(batch.table, target.path, file.content, target.since_ms)
+        if path and target.may_be_repeat:
             return AddOutcome(path, same_count=1)
         if any(step.time_ms > target.since_ms for step in timeline(batch.table, target.path)):
             target = replace(target, keeps_both=True)
@@ -127,7 +129,7 @@ class _Add:
     def __init__(self, batch: WriteBatch, files: Sequence[NewFile], target: AddTarget) -> None:
         self._batch, self._table, self._files, self._target = batch, batch.table, files, target
         self._is_single = len(files) == 1 and not files[0].path and files[0].content.kind is not Kind.FOLDER
-        self._path = next(filter(self._is_free, numbered_paths(target.path))) if target.keeps_both else target.path
+        self._path = self._free_path() if target.keeps_both else target.path
         self._named = [(joined(self._path, file.path) if file.path else self._path, file) for file in files]
         self._rows = dict(batch.shown_below(self._path))
         if (top := self._table.shown_at(self._path)) is not None:
@@ -162,6 +164,17 @@ class _Add:
             note_added(batch, path, self._unchanged | folder_rows)
         numbers = counts["new"], counts["changed"], counts["same"], counts["missing"], counts["removed"]
         return AddOutcome(path, *numbers, self._moved_aside, self._stored_as)
+
+    def _free_path(self) -> str:
+        """Return the first numbered path that can take the add. A single file whose own name is taken prefers a
+        numbered path that has its content, even if a lower number has become free again.
+        """
+        path = self._target.path
+        if self._is_single and not self._is_free(path):
+            for numbered in takewhile(self._table.ever_at, numbered_paths(path)):
+                if has_content(self._table.shown_at(numbered), self._files[0].content, self._files[0].facts):
+                    return numbered
+        return next(filter(self._is_free, numbered_paths(path)))
 
     def _is_free(self, path: str) -> bool:
         """Tell whether a path can take a folder or, for a single file, is unused or already has that content."""
@@ -251,7 +264,12 @@ class _Add:
             kind = file.content.kind
             has_mode = bool(file.facts) or kind is Kind.FOLDER  # a file that is named by its CID has no facts
             file = replace(file, facts=facts_after(Write.OVERWRITE, file.facts, kind, row, has_mode=has_mode))
-        if row is not None and row.content == file.content and self._has_facts(row, file):
+        if (
+            row is not None
+            and row.content == file.content
+            and self._has_facts(row, file)
+            and not self._target.is_upload
+        ):
             self._unchanged.add(row.id)
         else:
             self._batch.put(name, file.content, file.facts, keeps=True)

@@ -133,7 +133,6 @@ async def test_files_of_one_name_are_all_kept_and_none_twice(tmp_path: Path, fol
             for answer, data in zip(answers, photos, strict=True):
                 assert (await client.get(address("content", answer.json["name"]))).body == data
                 assert bool(answer.json["note"]) == ("(" in answer.json["name"])
-                assert (await client.get(f"/actions/upload?{query}&size={len(data)}")).json["is_there"]
         replaced = await send(client, f"{query}&replace=yes", b"four")
         assert (await client.get(address("content", replaced.json["name"]))).body == b"four"
         assert [each.name for each in await attic.tree.list(folder)] == ["image (2).jpg", "image (3).jpg", "image.jpg"]

@@ -152,16 +152,15 @@ async def test_an_upload_that_was_cut_off_goes_on_where_it_stopped(web: Web) -> 
     assert other.json["offset"] == 0
 
 
-async def test_a_file_that_is_there_already_is_not_sent_again(web: Web) -> None:
+async def test_a_stored_file_of_the_same_size_and_date_is_not_taken_for_the_upload(web: Web) -> None:
     admin, tree = await web.admin(), web.node.tree
 
     async def pieces() -> AsyncIterator[bytes]:
         yield DATA
 
     await tree.put("album/film", [await tree.stage(pieces())], Facts(mtime_ms=5))
-    same = f"/actions/upload?folder=album&name=film&size={len(DATA)}&mtime_ms="
-    assert (await admin.get(f"{same}5")).json["is_there"]
-    assert not (await admin.get(f"{same}6")).json["is_there"]
+    answer = await admin.get(f"/actions/upload?folder=album&name=film&size={len(DATA)}&mtime_ms=5")
+    assert answer.json == {"offset": 0, "refusal": "", "is_there": False}
 
 
 async def test_a_file_goes_into_the_folder_that_is_seen_and_never_in_the_place_of_one(web: Web) -> None:
@@ -262,9 +261,9 @@ def test_boundaries_are_found_quoted_or_not() -> None:
 def test_an_upload_goes_on_only_in_its_own_folder() -> None:
     """Unpacked archives have many files of one name, size and date."""
     asked = {"name": "model.bin", "size": "5", "mtime_ms": "1000"}
-    assert len({_content({**asked, "folder": folder}).origin for folder in ("a", "b", "")}) == 3
+    assert len({_content({**asked, "folder": folder}, "ann").origin for folder in ("a", "b", "")}) == 3
 
 
 def test_an_upload_never_goes_on_with_parts_of_another_file_of_its_name() -> None:
     others = ({"name": "film", "size": size, "mtime_ms": date} for size in "12" for date in "12")
-    assert len({_content(each).origin for each in others}) == 4
+    assert len({_content(each, "ann").origin for each in others}) == 4

@@ -1,0 +1,79 @@
+"""Decides whether an upload with an `id` has to be sent again, from the receipt of the save that it has made.
+
+A file's size and date never count, since different files can agree in both. The receipt comes from this process if it
+has stored the upload, and otherwise from the script, which got it from an earlier machine.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass
+from typing import Final, cast
+
+from ralnode.api import NodeApi, RalnodeError
+from ralnode.internal.repeated_uploads import FollowsUploads
+
+_UPLOADS_MAX: Final = 2000
+"""The number of uploads that are remembered. Only those whose answer has not reached the browser need it."""
+_READ_STALL_SECONDS: Final = 5.0
+"""A stored file whose next block takes longer to read is uploaded again."""
+
+
+@dataclass(frozen=True, slots=True)
+class Receipt:
+    """The path, the CID and the version id under which an upload was saved, and the note about a changed name."""
+
+    name: str
+    root: str
+    version: str
+    note: str = ""
+
+
+class Receipts:
+    """What this process knows about the latest uploads, by their `Content.origin`. A forgotten upload is sent again."""
+
+    def __init__(self) -> None:
+        self._by_origin: dict[str, Receipt | None] = {}
+
+    def note(self, origin: str, receipt: Receipt | None) -> None:
+        """Remember the receipt of an upload. None means that no machine has stored the upload so far."""
+        self._by_origin.pop(origin, None)
+        self._by_origin[origin] = receipt
+        if len(self._by_origin) > _UPLOADS_MAX:
+            del self._by_origin[next(iter(self._by_origin))]
+
+    def get(self, origin: str) -> Receipt | None:
+        return self._by_origin.get(origin)
+
+    def may_be_stored(self, origin: str) -> bool:
+        """Tell whether an earlier attempt may have stored this upload, here or on another machine."""
+        return origin not in self._by_origin or self._by_origin[origin] is not None
+
+
+async def is_needed_again(node: NodeApi, receipt: Receipt) -> bool:
+    """Tell whether this node has never heard of a save, or still shows its content and cannot read it.
+
+    A file that somebody has deleted, renamed or replaced since is not needed. The caller must have checked that the
+    visitor may read the receipt's path.
+    """
+    uploads = cast("FollowsUploads", node)
+    if not await uploads.has_heard_of(receipt.version):
+        return True
+    shown_path = await uploads.shown_path_of(receipt.name, receipt.root)
+    return bool(shown_path) and not await _is_readable(node, shown_path)
+
+
+async def _is_readable(node: NodeApi, path: str) -> bool:
+    """Tell whether the machines that are online have all of a file. The file is read to find out, because the pool
+    needs a while to notice what it has lost with a machine.
+    """
+    try:
+        if (await node.tree.damaged(path, "", 1)).count:
+            return False
+        async with asyncio.timeout(_READ_STALL_SECONDS) as timeout:
+            reading = await node.open(path)
+            async for _piece in reading.read():
+                timeout.reschedule(asyncio.get_running_loop().time() + _READ_STALL_SECONDS)
+    except (RalnodeError, TimeoutError):
+        return False
+    return True

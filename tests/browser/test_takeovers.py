@@ -1,0 +1,185 @@
+"""In Chromium over plain HTTP, the page stores what was chosen, and checks its latest uploads on a successor."""
+
+import os
+import random
+import shutil
+import signal
+import socket
+import socketserver
+import threading
+from contextlib import suppress
+from urllib.parse import parse_qs, urlsplit
+
+import pytest
+from waits import wait_for
+
+from ralnode_command_demo import processes
+
+PASSWORD = "a long password"
+NAME = "pool.test"
+FAILOVER_MS = 180_000
+UNCOPIED_BYTES = 60_000_000
+"""The size of a file whose second copy takes two minutes."""
+
+
+class Relay(socketserver.ThreadingTCPServer):
+    """The pool's address, which leads new connections to the page of `node`."""
+
+    daemon_threads = True
+    request_queue_size = 64
+
+    def __init__(self, node):
+        super().__init__(("127.0.0.1", 0), None)
+        self.node = node
+
+    def finish_request(self, browser, _address):
+        with suppress(OSError), socket.create_connection(("127.0.0.1", self.node.ports.page)) as node:
+            threading.Thread(target=self._copy, args=(node, browser), daemon=True).start()
+            self._copy(browser, node)
+
+    def _copy(self, source, target):
+        with suppress(OSError):
+            while data := source.recv(1 << 18):
+                target.sendall(data)
+        with suppress(OSError):
+            target.shutdown(socket.SHUT_RDWR)
+
+
+class Scene:
+    """Two machines that copy very slowly, and a user's open page. `sent` has the file name of each PUT."""
+
+    def __init__(self, demo, relay, page, folder):
+        self.old, self.new = demo.nodes
+        self.relay, self.page, self.folder = relay, page, folder
+        self.sent = []
+        page.on("request", self._note)
+
+    def _note(self, request):
+        if request.method == "PUT":
+            self.sent += parse_qs(urlsplit(request.url).query)["name"]
+
+    def write(self, name, size_bytes=1_500_000, seed=""):
+        path = self.folder / name
+        path.write_bytes(random.Random(name + seed).randbytes(size_bytes))
+        os.utime(path, (1_700_000_000, 1_700_000_000))
+        return path
+
+    def upload(self, *paths):
+        with self.page.expect_request(lambda request: request.method == "PUT"):
+            self.page.set_input_files("#add-files", paths)
+        self.wait_for_summary(f"{len(paths)} added")
+
+    def wait_for_summary(self, text):
+        self.page.locator(".uploads .done", has_text=text).wait_for(timeout=FAILOVER_MS)
+
+    def get(self, node, path):
+        cookies = "; ".join(f"{each['name']}={each['value']}" for each in self.page.context.cookies())
+        return self.page.request.get(f"http://127.0.0.1:{node.ports.page}{path}", headers={"Cookie": cookies})
+
+    def names_on(self, node):
+        return [entry["path"] for entry in self.get(node, "/api/v1/files/ann").json()["entries"]]
+
+    def has(self, path):
+        return self.get(self.relay.node, f"/content/ann/{path.name}").body() == path.read_bytes()
+
+    def take_over(self):
+        self.relay.node = self.new
+        self.old.kill()
+
+
+@pytest.fixture(scope="module")
+def browser(chromium):
+    """A browser that finds the pool's name on this machine."""
+    arguments = ["--no-sandbox", "--no-proxy-server", f"--host-resolver-rules=MAP {NAME} 127.0.0.1"]
+    executable = shutil.which("chromium") or shutil.which("chromium-browser")
+    with chromium.browser_type.launch(executable_path=executable, args=arguments) as made:
+        yield made
+
+
+@pytest.fixture
+def demo(tmp_path, monkeypatch):
+    config = processes.CONFIG.replace("[use]", f'bandwidth_limit = "500kB/s"\n[ui.web]\nhosts = ["{NAME}"]\n[use]')
+    monkeypatch.setattr(processes, "CONFIG", config)
+    handlers = {each: signal.getsignal(each) for each in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)}
+    try:
+        with processes.DemoCluster(tmp_path) as made:
+            made.start((400_000_000, 400_000_000))
+            wait_for(lambda: all(len(node.client.command("status")["nodes"]) == 2 for node in made.nodes))
+            yield made
+    finally:
+        for each, handler in handlers.items():
+            signal.signal(each, handler)
+
+
+@pytest.fixture
+def scene(browser, watch, demo, tmp_path):
+    old, new = demo.nodes
+    wait_for(lambda: old.client.command("user_add", {"name": "ann", "password": PASSWORD, "write": ["ann"]}))
+    with Relay(old) as relay, watch.follow(browser.new_context()) as context:
+        threading.Thread(target=relay.serve_forever, daemon=True).start()
+        page = context.new_page()
+        page.goto(f"http://{NAME}:{relay.server_address[1]}/files/ann")
+        page.fill("#name", "ann")
+        page.fill("#password", PASSWORD)
+        page.click("main button")
+        page.wait_for_selector("#add-folder", state="attached")
+        assert page.evaluate("crypto.subtle === undefined")
+        (cookie,) = context.cookies()  # its name has the node's port, which real machines have in common
+        context.add_cookies([{**cookie, "name": f"ralnode-{new.ports.page}"}])
+        made = Scene(demo, relay, page, tmp_path)
+        wait_for(lambda: made.get(new, "/api/v1/files/ann").ok)
+        yield made
+        relay.shutdown()
+    # Chromium remarks that it ignores this header over plain HTTP.
+    watch.complaints = [each for each in watch.complaints if "Cross-Origin-Opener-Policy" not in each]
+
+
+def test_an_idle_page_stores_a_changed_file_and_sends_a_successor_only_what_it_needs(scene):
+    scene.upload(scene.write("vault", UNCOPIED_BYTES))
+    scene.page.check("input[name=replace]")
+    scene.upload(vault := scene.write("vault", UNCOPIED_BYTES, "changed"))
+    assert scene.has(vault)
+    scene.upload(*map(scene.write, ("deleted", "erased", "renamed")))
+    scene.old.client.command("rm", {"path": "ann/deleted"})
+    scene.old.client.command("rm", {"path": "ann/erased", "now": True})
+    scene.old.client.command("mv", {"old": "ann/renamed", "new": "ann/new name"})
+    wait_for(lambda: scene.names_on(scene.new) == ["new name", "vault"])
+    scene.sent.clear()
+    with scene.page.expect_request(lambda request: request.method == "PUT", timeout=FAILOVER_MS):
+        scene.take_over()
+    scene.wait_for_summary("4 added")
+    assert scene.sent == ["vault"]
+    assert scene.has(vault)
+    assert scene.names_on(scene.new) == ["new name", "vault"]
+
+
+def test_the_answer_to_a_put_alone_shows_the_change_of_machine(scene):
+    def take_over_before_the_put(route):
+        if route.request.method == "PUT" and scene.old.is_running:
+            scene.take_over()
+        route.continue_()
+
+    scene.upload(first := scene.write("first", UNCOPIED_BYTES))
+    scene.page.route(lambda url: "id=none" in url, lambda route: route.abort())
+    scene.page.route(lambda url: "name=second" in url, take_over_before_the_put)
+    scene.page.set_input_files("#add-files", second := scene.write("second"))
+    scene.wait_for_summary("2 added")
+    assert scene.has(first) and scene.has(second)
+    assert scene.names_on(scene.new) == ["first", "second"]
+
+
+def test_a_successor_gets_the_uploads_that_it_never_heard_of_even_if_they_are_small(scene):
+    scene.upload(scene.write("note", 1000))
+    wait_for(lambda: scene.names_on(scene.new) == ["note"])
+    os.kill(scene.new.pid, signal.SIGSTOP)
+    try:
+        wait_for(lambda: any(each["liveness"] != "alive" for each in scene.old.client.command("status")["nodes"]))
+        scene.page.check("input[name=replace]")
+        scene.upload(note := scene.write("note", 1000, "changed"))
+        scene.upload(photo := scene.write("photo"))
+        scene.take_over()
+    finally:
+        os.kill(scene.new.pid, signal.SIGCONT)
+    scene.page.get_by_text("Files that it lacks are sent again").wait_for(timeout=FAILOVER_MS)
+    wait_for(lambda: scene.has(note) and scene.has(photo))
+    assert scene.names_on(scene.new) == ["note", "photo"]
