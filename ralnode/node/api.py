@@ -250,7 +250,7 @@ class Api:
         return offset
 
     async def name(self, root: Root, path: str, *, replace: bool = False) -> bool:
-        target = AddTarget(path, replaces=replace)
+        target = AddTarget(path, replaces=replace, is_explicit=True)
 
         def rows_with_root(table: Table) -> list[Row]:
             return [row for form in _cid_forms(root) for row in table.rows("r.root = :root LIMIT 1", root=form)][:1]
