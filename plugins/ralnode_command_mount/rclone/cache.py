@@ -17,6 +17,8 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from ralnode.localfs.birth_time import birth_ns
+
 _FINGERPRINT: Final = re.compile(r"(\d+),(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d)(?:\.\d+)? ([+-]\d{4})")
 """The size and the modification time with which rclone's note of a remote file begins."""
 
@@ -28,6 +30,8 @@ class Unsaved(NamedTuple):
     written_unix_ms: int
     base: tuple[int, int] | None
     """The size and the modification time, in seconds, of the version that was edited. None if that is not known."""
+    begun_unix_ms: int
+    """The time at which the file came into the cache, or `written_unix_ms` if that is earlier or the only one known."""
 
 
 class Cache:
@@ -59,7 +63,9 @@ class Cache:
                 info, base = (self.files / name).stat(), _base(metadata.get("Fingerprint") or "")
                 # A program can set the modification time back, but without a base the earlier time is the safer guess.
                 written_ns = info.st_ctime_ns if base else min(info.st_ctime_ns, info.st_mtime_ns)
-                found.append(Unsaved(name, max(0, written_ns // 1_000_000), base))
+                written_ms = max(0, written_ns // 1_000_000)
+                born_ms = birth_ns(os.fsencode(self.files / name)) // 1_000_000
+                found.append(Unsaved(name, written_ms, base, min(born_ms or written_ms, written_ms)))
         return found
 
     def size_bytes(self, names: Iterable[str]) -> int:

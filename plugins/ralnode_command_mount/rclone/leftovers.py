@@ -39,12 +39,15 @@ def prepare_upload(client: NodeClient, cache: Cache, folder: str) -> None:
 
 
 def _has_changed_since(client: NodeClient, path: str, file: Unsaved) -> bool:
-    """Tell whether the pool has something at `path` that the writer of `file` cannot have seen."""
+    """Tell whether the pool has something at `path` that the writer of `file` may not have seen.
+
+    A version that came after the edit began counts even if it has the size and the date of the edited one.
+    """
     try:
         found = client.ask(FileAnswer, "show", {"path": path})
     except NotFoundError:
         return False
-    if found.is_folder or found.changed_unix_ms > file.written_unix_ms:
+    if found.is_folder or found.changed_unix_ms > file.begun_unix_ms:
         return True
     if file.base is None:
         return False

@@ -92,6 +92,24 @@ def test_what_a_killed_rclone_has_left_is_stored_first_and_replaces_no_newer_ver
     assert not cache.folder.exists() and not key_names(nas)
 
 
+def test_a_leftover_replaces_no_version_that_came_under_the_same_size_and_date_while_it_was_open(nas):
+    def save_elsewhere(content):
+        source = write_tree(nas.folder / "in", {"safes/safe.hc": content}) / "safes"
+        os.utime(source / "safe.hc", (1e9, 1e9))
+        nas.run("add", source)
+
+    mount = Mount(nas, "--folder", "safes", name="safes")
+    cache = cache_of(mount, "safes")
+    note = {"Dirty": True, "Size": 3, "Fingerprint": "3,2001-09-09 01:46:40 +0000 UTC,", "Rs": [{"Pos": 0, "Size": 3}]}
+    save_elsewhere(b"old")
+    write_tree(cache.folder, {"vfs/ralnode/safe.hc": b"old", "vfsMeta/ralnode/safe.hc": json.dumps(note).encode()})
+    save_elsewhere(b"new")
+    (cache.files / "safe.hc").write_bytes(b"own")
+    with mount:
+        assert (mount / "safe.hc").read_bytes() == b"new"
+    assert sorted(nas.read("safes").values()) == [b"new", b"own"]
+
+
 @pytest.mark.release
 def test_a_file_that_the_pool_refuses_stays_in_the_cache_and_the_pool_is_mounted(nas):
     mount, name = Mount(nas, name="refused"), "no" + "\u202e" * 30  # too long once it is escaped
