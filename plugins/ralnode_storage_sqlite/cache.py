@@ -12,6 +12,10 @@ Each block has a number `until` in the index, in minutes:
 The minutes count how long the store has been open in its whole life, so a wrong wall clock can neither pin a block nor
 expire it early. They stand still while blocks are being staged, so that an add may take longer than a day. Each start
 skips a day, so that uploads abandoned by the last run do not keep space from their retries.
+
+The blocks that the last run has staged may belong to a file that is still open in a mount. They are therefore *spared*
+until the node ends the grace (ralnode/blocks/staging_grace.py). The index learns of the skipped day only then, so a
+further restart spares them again.
 """
 
 from __future__ import annotations
@@ -31,6 +35,9 @@ hour.
 
 _PAUSE_SECONDS: Final = 600.0
 """The time for which the clock stands still after each staging. An add may have to wait that long for space."""
+
+_AHEAD_MINUTES_MAX: Final = 1000 * STAGED_MINUTES
+"""The furthest that a start moves the clock. Each restart within the grace may add a day; a larger `until` is damage."""
 
 _READ_MAX: Final = 32_768
 """The most keys in one generation of recently read blocks. The two generations take about 8 MiB."""
@@ -55,8 +62,12 @@ class Cache:
     it, except through `note_read` and `take_read`.
     """
 
-    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, clock: Callable[[], float] = time.monotonic, *, has_grace: bool = False) -> None:
         self._clock = clock
+        self._has_grace = has_grace
+        self._is_loaded = False
+        self.spared = range(0)
+        """The values of `until` that are neither evicted nor deleted during the grace. It is empty afterwards."""
         self._opened_at = clock()
         self._staged_at: float | None = None
         self._paused_seconds = 0.0
@@ -69,10 +80,30 @@ class Cache:
         self._read_before: set[BlockKey] = set()
 
     def load(self, minute: int, cached: Iterable[tuple[int, int]]) -> None:
-        """Resume the clock `STAGED_MINUTES` after the index's `minute`. `cached` pairs each `until` with its bytes."""
-        self._first_minute, self.saved_minute, self._opened_at = max(1, minute) + STAGED_MINUTES, minute, self._clock()
-        self._staged_at, self._paused_seconds = None, 0.0
-        self._bytes_by_until, self._bytes = Counter(dict(cached)), 0
+        """Take over the index's `minute`, and its pairs of an `until` and the bytes that have it.
+
+        A start resumes the clock after the time of every staged block. If the index is only reopened for a repair, the
+        clock goes on, because the writes of this run still rely on their blocks.
+        """
+        self.saved_minute = minute
+        self._bytes_by_until = Counter(dict(cached))
+        self._bytes = 0
+        if self._is_loaded:
+            return
+        self._is_loaded = True
+        staged = [until for until in self._bytes_by_until if minute < until <= minute + _AHEAD_MINUTES_MAX]
+        self._first_minute = max([max(1, minute) + STAGED_MINUTES, *staged])
+        self._opened_at = self._clock()
+        if staged and self._has_grace:
+            self._first_minute += 1  # a block that is released from now on is not spared
+            self.spared = range(minute + 1, self._first_minute)
+
+    def end_grace(self) -> None:
+        self.spared = range(0)
+
+    def minute_to_save(self, minute: int) -> int:
+        """Return the minute that the index should have at this minute of the clock."""
+        return self.spared.start - 1 if self.spared else minute
 
     @property
     def minute(self) -> int:
@@ -94,9 +125,20 @@ class Cache:
 
     @property
     def bytes(self) -> int:
+        """Return how many bytes give way to a write, either now or at the end of the grace."""
+        return self.evictable_bytes + self.spared_bytes
+
+    @property
+    def spared_bytes(self) -> int:
+        if not self.spared:
+            return 0
+        return sum(size_bytes for until, size_bytes in self._bytes_by_until.items() if until in self.spared)
+
+    @property
+    def evictable_bytes(self) -> int:
         """Return how many bytes may be evicted now."""
         minute = self.minute
-        for until in [until for until in self._bytes_by_until if until <= minute]:
+        for until in [until for until in self._bytes_by_until if until <= minute and until not in self.spared]:
             self._bytes += self._bytes_by_until.pop(until)
         return self._bytes
 

@@ -281,9 +281,9 @@ class DeleteBlocks(_KeysChange):
 
     def apply(self, transaction: Transaction) -> int:
         held = transaction.entries(self._keys)
-        staged = [key for key, entry in held.items() if abs(entry.until) > transaction.minute]
+        staged = [key for key, entry in held.items() if transaction.is_relied_on(entry.until)]
         transaction.update_until(staged, abs)
-        deleted = [(key, entry.place) for key, entry in held.items() if abs(entry.until) <= transaction.minute]
+        deleted = [(key, entry.place) for key, entry in held.items() if not transaction.is_relied_on(entry.until)]
         transaction.remove(deleted, may_be_cache=any(entry.until > 0 for entry in held.values()))
         transaction.drop_quarantined(self._keys)
         return len(held)

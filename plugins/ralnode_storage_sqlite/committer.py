@@ -111,16 +111,19 @@ class Committer:
             await self.checkpoint()
         cache = self._account.cache
         minute = cache.minute
-        transaction = Transaction(self._index.writer, group.places, time.time_ns() // 1_000_000, minute)
+        saved_minute = cache.minute_to_save(minute)
+        transaction = Transaction(self._index.writer, group.places, time.time_ns() // 1_000_000, minute, cache.spared)
         is_synced = self._must_sync_index(group, entries)
-        answers, sizes = await self._threads.sync(self._make_durable, group, entries, transaction, is_synced)
+        answers, sizes = await self._threads.sync(
+            self._make_durable, group, entries, transaction, is_synced, saved_minute
+        )
         if group.ends:  # any other group may have changed no row, and SQLite then syncs nothing
             self._unsynced_bytes = 0 if is_synced else self._unsynced_bytes + group.size_bytes
         self._key_filter.add(transaction.added)
         for entry, answer in zip(entries, answers, strict=True):
             if isinstance(answer, StorageError):
                 entry.fail(answer)
-        cache.saved_minute = minute
+        cache.saved_minute = saved_minute
         self._segments.commit(group.tail, group.ends)
         if any(isinstance(entry.change, SealTail) for entry in entries):
             self._segments.seal()
@@ -146,7 +149,12 @@ class Committer:
         )
 
     def _make_durable(
-        self, group: Group, entries: Sequence[PendingChange], transaction: Transaction, is_synced: bool
+        self,
+        group: Group,
+        entries: Sequence[PendingChange],
+        transaction: Transaction,
+        is_synced: bool,
+        saved_minute: int,
     ) -> tuple[list[Any], _Sizes | None]:
         """Sync the segments and run the transaction. This blocks, and is one call because a trip to a thread costs more
         than a statement.
@@ -155,8 +163,8 @@ class Committer:
         try:
             transaction.begin(is_synced=is_synced)
             answers = [_apply(entry, transaction) for entry in entries]
-            if transaction.minute != self._account.cache.saved_minute:
-                transaction.rows("UPDATE meta SET value = ? WHERE name = 'minutes'", (transaction.minute,))
+            if saved_minute != self._account.cache.saved_minute:
+                transaction.rows("UPDATE meta SET value = ? WHERE name = 'minutes'", (saved_minute,))
             transaction.commit(group.ends)
         except BaseException:
             transaction.rollback()

@@ -24,6 +24,9 @@ _AHEAD_DIVISOR: Final = 256
 """The divisor of the capacity that gives how much more is evicted than is lacking (up to `_AHEAD_BYTES_MAX`), so that
 the next write is not refused first.
 """
+_GRACE_WAIT_SECONDS_MAX: Final = 45.0
+"""The longest that a write waits for the room of spared blocks (cache.py). The grace is usually shorter than this."""
+_GRACE_POLL_SECONDS: Final = 0.25
 
 
 class Evictor:
@@ -40,22 +43,29 @@ class Evictor:
 
     async def with_eviction(self, attempt: Callable[[], Awaitable[T]]) -> T:
         """Run `attempt`, evicting and retrying whenever it raises `SpaceShortageError`. Re-raise that error if eviction
-        cannot help.
+        cannot help. If only spared blocks can make the room, wait for the end of the grace.
         """
+        waited_seconds = 0.0
         while True:
             round_count = self._round_count
             try:
                 return await attempt()
             except SpaceShortageError as error:
-                if not await self._evict(error.shortfall_bytes, round_count):
+                was_in_grace = bool(self._account.cache.spared)
+                if await self._evict(error.shortfall_bytes, round_count):
+                    continue
+                would_fit = was_in_grace and 0 < error.shortfall_bytes <= self._account.cache.bytes
+                if not would_fit or waited_seconds >= _GRACE_WAIT_SECONDS_MAX:
                     raise
+            await asyncio.sleep(_GRACE_POLL_SECONDS)
+            waited_seconds += _GRACE_POLL_SECONDS
 
     async def evict_for_room(self, needed_bytes: int = 0) -> None:
         """Evict until the space account has `needed_bytes` of room beside what it always keeps free, or no cache is
         left.
         """
         if (shortfall_bytes := needed_bytes - self._account.room_bytes()) > 0:
-            await self._evict(min(shortfall_bytes, self._account.cache.bytes), self._round_count)
+            await self._evict(min(shortfall_bytes, self._account.cache.evictable_bytes), self._round_count)
 
     async def _evict(self, shortfall_bytes: int, round_count: int) -> bool:
         """Evict for `shortfall_bytes`, and tell whether a retry may succeed. Nothing is evicted if all of the cache would
@@ -64,7 +74,7 @@ class Evictor:
         async with self._lock:
             if self._round_count != round_count:
                 return True
-            if not 0 < shortfall_bytes <= self._account.cache.bytes:
+            if not 0 < shortfall_bytes <= self._account.cache.evictable_bytes:
                 return False
             used_bytes = self._account.used_bytes
             aim_bytes = shortfall_bytes + min(_AHEAD_BYTES_MAX, self._account.capacity_bytes // _AHEAD_DIVISOR)

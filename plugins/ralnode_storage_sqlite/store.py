@@ -86,6 +86,7 @@ class SqliteStorage:
         self._progress = context.progress
         self._disk = disk or Disk()
         self._clock = clock
+        self._has_grace = False
         self._dir = StoreDir(context.settings.data_dir, context.identity.id, self._disk)
         self._capacity_bytes = context.settings.capacity_bytes
         self._opened: OpenStore | None = None
@@ -98,7 +99,8 @@ class SqliteStorage:
 
     def _new_state(self) -> tuple[room.SpaceAccount, DiskMonitor]:
         length = segment_length_bytes(self._options.segment_bytes, self._capacity_bytes)
-        account = room.SpaceAccount(self._capacity_bytes, self._settings.disk_floor_bytes, length, Cache(self._clock))
+        cache = Cache(self._clock, has_grace=self._has_grace)
+        account = room.SpaceAccount(self._capacity_bytes, self._settings.disk_floor_bytes, length, cache)
         return account, DiskMonitor(account.faults, self._settings.disk_timeout_seconds)
 
     @property
@@ -114,6 +116,20 @@ class SqliteStorage:
     def report_recovery(self, on_recovered: OnBlocks, on_rebuilt: Callable[[], None]) -> None:
         """Set the callbacks for recovered blocks and for a rebuilt index (`RecoveringStorage`)."""
         self._listeners.on_recovered, self._listeners.on_rebuilt = on_recovered, on_rebuilt
+
+    def begin_grace(self) -> None:
+        """Spare the staged blocks that `open` finds (`SparesStagedBlocks`)."""
+        self._has_grace = True
+
+    def spared_bytes(self) -> int:
+        return self._account.cache.spared_bytes
+
+    async def end_grace(self) -> None:
+        """Turn the spared blocks into ordinary cache, and evict them if the capacity is exceeded."""
+        self._has_grace = False
+        if self._account.cache.spared:
+            self._account.cache.end_grace()
+            await self._monitor.abort_on_hang(self._open.evictor.evict_for_room())
 
     async def open(self, on_lost: OnBlocks) -> None:
         if self._repair is not None:

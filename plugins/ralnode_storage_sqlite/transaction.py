@@ -27,7 +27,12 @@ class Transaction:
     """One write transaction on the index. All methods block, and leave sqlite3.Error to the writer."""
 
     def __init__(
-        self, connection: sqlite3.Connection, appended: Mapping[BlockKey, Place], unix_ms: int = 0, minute: int = 0
+        self,
+        connection: sqlite3.Connection,
+        appended: Mapping[BlockKey, Place],
+        unix_ms: int = 0,
+        minute: int = 0,
+        spared: range = range(0),
     ) -> None:
         self._connection = connection
         self.appended = appended
@@ -35,6 +40,7 @@ class Transaction:
         self.unix_ms = unix_ms
         self.minute = minute
         """The store's current minute (see cache.py)."""
+        self._spared = spared
         self.delta = CountDelta()
         self.added: list[BlockKey] = []
         """The blocks whose rows this transaction has inserted."""
@@ -113,10 +119,18 @@ class Transaction:
                 self.rows(f"UPDATE blocks SET until = CASE until {cases} END WHERE {where} AND {changed}", piece)  # noqa: S608
         return in_segments
 
+    def is_relied_on(self, until: int) -> bool:
+        """Tell whether an unfinished write of this run, or perhaps of an earlier one, needs a block with this `until`."""
+        return abs(until) > self.minute or abs(until) in self._spared
+
     def oldest_cache(self, limit: int) -> list[tuple[BlockKey, Place]]:
         """Return blocks that may be evicted now, in the order of eviction."""
-        sql = "SELECT key, file, offset, length FROM blocks WHERE until > 0 AND until <= ? ORDER BY until LIMIT ?"
-        return [(row[0], Place(*row[1:])) for row in self.rows(sql, (self.minute, limit))]
+        sql = (
+            "SELECT key, file, offset, length FROM blocks "
+            "WHERE until > 0 AND until <= ? AND NOT (until >= ? AND until < ?) ORDER BY until LIMIT ?"
+        )
+        rows = self.rows(sql, (self.minute, self._spared.start, self._spared.stop, limit))
+        return [(row[0], Place(*row[1:])) for row in rows]
 
     def link(self, rows: Sequence[tuple[BlockKey, Place]]) -> None:
         """Record blocks whose bytes are in their places already. None of them may be held."""

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from ralnode.api import BlockKey, ClusterStatus, Gateway, Metric, NodeApi, NodeCommand, Storage
     from ralnode.api.problems import Problem
     from ralnode.blocks.dag_index import DagIndex
+    from ralnode.blocks.staging_grace import StagingGrace
     from ralnode.core.config.effective import Config
     from ralnode.core.plugins.construction import Named
     from ralnode.engine.pool_view import PoolView
@@ -52,6 +53,7 @@ class NodeAccess(Protocol):
     store: Storage
     """The storage plugin's own object, for testing which optional protocols it implements."""
     dag: DagIndex
+    staging_grace: StagingGrace
     namespace_db: NamespaceDb
     namespace: NamespaceAccess
     folders: FolderDags

@@ -36,6 +36,7 @@ from ralnode.blocks.peer_reads import PeerReads
 from ralnode.blocks.recoveries import Recoveries, missed_blocks
 from ralnode.blocks.scrub import VerifyJob
 from ralnode.blocks.small_blocks import SmallBlocks
+from ralnode.blocks.staging_grace import StagingGrace
 from ralnode.compat.format1.readd import make_way
 from ralnode.compat.format1.upgrade import Format1Upgrade
 from ralnode.compat.node.adapter import ControlAdapter
@@ -134,6 +135,7 @@ async def open_node(node: Node, stack: AsyncExitStack, on_open: OnOpen | None) -
     await _start_services(node, stack)
     if on_open is not None:
         await on_open(stack)
+    node.core_tasks.spawn("grace for staged blocks", node.staging_grace.run())
     _start_reporting(node, stack)
 
 
@@ -195,6 +197,7 @@ async def open_store(node: Node, stack: AsyncExitStack) -> None:
     node.meters, node.recoveries, node.heap = Meters(node.store), Recoveries(), HeapTrimmer()
     node.storage = node.meters.storage
     node.dag = DagIndex(node.storage)
+    node.staging_grace = StagingGrace(node.store)
 
     async def when_idle() -> None:
         await asyncio.to_thread(node.heap.trim)
@@ -213,6 +216,9 @@ async def _fit_capacity(node: Node) -> None:
     usage, wanted_bytes = await node.storage.measure(), node.data.wanted_capacity(None)
     is_lost = wanted_bytes is None and not node.data.is_first_start
     capacity_bytes = fitting_capacity(usage, 0 if is_lost else wanted_bytes)
+    if wanted_bytes:  # a file that is open in a mount must still fit; the disk's floor holds in any case
+        widened_bytes = capacity_bytes + node.staging_grace.wanted_room_bytes(usage)
+        capacity_bytes = max(capacity_bytes, min(wanted_bytes, widened_bytes))
     if wanted_bytes is None and not is_lost and node.data.is_laptop():
         capacity_bytes = min(capacity_bytes, LAPTOP_CAPACITY_BYTES)
     if capacity_bytes != usage.capacity_bytes:

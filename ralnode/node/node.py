@@ -45,6 +45,7 @@ from ralnode.blocks.list_cache import ListCache
 from ralnode.blocks.peer_calls import PeerCalls
 from ralnode.blocks.recoveries import Recoveries
 from ralnode.blocks.scrub import VerifyJob
+from ralnode.blocks.staging_grace import StagingGrace
 from ralnode.control.access import RequestAdapter
 from ralnode.control.commands.registry import COMMANDS
 from ralnode.core.clock import clock
@@ -132,6 +133,7 @@ class Node:
     """The block store, wrapped so that its operations are counted for the metrics."""
     meters: Meters
     dag: DagIndex
+    staging_grace: StagingGrace
     usage: UsageWatch
     recoveries: Recoveries
     heap: HeapTrimmer

@@ -1,8 +1,8 @@
 """Stores what programs write through a mount. A draft is the open `WriteTransaction` of one file, and a commit makes a
 new version of it.
 
-The mount remembers which leaves it has staged. A restart of the node turns them into cache, so the mount reclaims them
-as soon as it has connected again. A mount of 0.3.0 reserves nothing, and its draft ends at the first error.
+The mount remembers which leaves it has staged. A restart of the node turns them into cache after a short grace, so the
+mount reclaims them as soon as it has connected again. A mount of 0.3.0 reserves nothing, and its draft ends at the first error.
 """
 
 from __future__ import annotations
@@ -111,10 +111,11 @@ class Drafts:
         """Protect the leaves of these drafts again, and then renew their room as far as it is free."""
         drafts = [(each, self._draft(each.draft)) for each in opened]
         async with self._reclaiming:
-            for each, draft in drafts:
-                destination = await self._writes.destinations.resolve(AddTarget(each.path))
-                draft.transaction = draft.transaction or self._writes.begin_unchecked(destination, draft.options)
-                draft.uses.update(await draft.transaction.reclaim(each.staged))
+            with self._node.staging_grace.reclaiming():
+                for each, draft in drafts:
+                    destination = await self._writes.destinations.resolve(AddTarget(each.path))
+                    draft.transaction = draft.transaction or self._writes.begin_unchecked(destination, draft.options)
+                    draft.uses.update(await draft.transaction.reclaim(each.staged))
             for each, draft in drafts:
                 if draft.transaction is not None:
                     await draft.transaction.reserved_room.reserve(each.unstaged_bytes, 0, may_wait=False)

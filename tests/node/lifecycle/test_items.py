@@ -272,7 +272,8 @@ async def test_a_file_keeps_its_blocks_when_its_upload_is_cancelled_while_the_na
     assert set(await node.storage.held([*dag.interior, *dag.leaves])) == {Held.COPY}
 
 
-async def test_an_add_goes_on_after_a_restart_where_it_does_not_fit_twice(tmp_path: Path) -> None:
+async def test_an_add_goes_on_after_a_restart_where_it_does_not_fit_twice(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("ralnode.blocks.staging_grace.GRACE_SECONDS", 1.0)
     home, film = Home(tmp_path / "home"), Content("film", 104 * MIB, "camera", 5)
     async with home.node("attic", "150 MB") as node:
         with pytest.raises(UsageError):
