@@ -18,6 +18,7 @@ from ralnode.dag.drive import drive, read_file
 from ralnode.dag.errors import DagError, PathError
 from ralnode.dag.path import Crossing, Resolved, next_link
 from ralnode.dag.trustless import GatewayError
+from ralnode.internal.known_damage import known_damage_of
 
 _WINDOW_BYTES: Final = 4 * MIB
 """The bytes of a file that one request fetches at a time. It is small, because many requests run at once."""
@@ -54,6 +55,12 @@ class BlockSource:
             return await self.get_one(key)
         except UnavailableError:
             return None
+
+    async def check_readable(self, cid: bytes) -> None:
+        """Raise UnavailableError if this is a file of the pool that is known to be unreadable."""
+        content = self._node.find(cid)
+        if content is not None:
+            await known_damage_of(self._node.tree).check_readable(content.root)
 
     def read(self, found: Resolved, span: Span) -> AsyncGenerator[bytes, None]:
         """Stream a byte span of a file. Raises DagError for a malformed block, and UnavailableError for a

@@ -56,6 +56,8 @@ async def answer_file(
     size = found.node.size_bytes
     headers = {**headers, "accept-ranges": "bytes", "content-type": await _content_type(source, found, name)}
     spans = wanted_spans(request.headers, size, headers["etag"])
+    if request.is_head:
+        await source.check_readable(found.cid)
     if request.is_head and not spans:
         return Answer(200, {**headers, "content-length": str(size)})
     if not spans:

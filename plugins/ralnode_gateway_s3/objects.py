@@ -36,6 +36,7 @@ from ralnode.api import (
 )
 from ralnode.api.filenames import wants_exact_names
 from ralnode.api.httpconditions import condition_of
+from ralnode.internal.known_damage import known_damage_of
 from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.buckets import Buckets, stat_or_none
 from ralnode_gateway_s3.call import Call, Streamed, answer
@@ -80,6 +81,7 @@ class Objects:
     def __init__(self, tree: VersionedTree, buckets: Buckets) -> None:
         self._tree = tree
         self._buckets = buckets
+        self._damage = known_damage_of(tree)
 
     # --- reading ----------------------------------------------------------------------------------------------------
 
@@ -87,6 +89,8 @@ class Objects:
         """Answer GetObject or HeadObject, for the whole object, a range or a part."""
         item = await self.find_requested(call)
         status, about, span = download_of(call.request, item)
+        if call.request.method == "HEAD" and status != 304:
+            await self._damage.check_readable(item.cid)
         if call.request.method == "HEAD" or span.start == span.stop:
             return Response(None, status, about)
         pieces = await self._tree.open(item, span.start, span.stop)
@@ -99,6 +103,7 @@ class Objects:
     async def attributes(self, call: Call) -> Response:
         """Answer GetObjectAttributes."""
         item = await self.find_requested(call)
+        await self._damage.check_readable(item.cid)
         checksums = {name: value.partition("-")[0] for name, value in checksums_of(item.facts).items()}
         checksums = with_type(checksums_of(item.facts)) | checksums  # here S3 leaves out the number of parts
         known: dict[str, str | int | Sequence[xml.Node]] = {

@@ -53,6 +53,7 @@ def _created(item: Item) -> str | None:
     return datetime.fromtimestamp(item.facts.mtime_ms // 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
+_CHECKSUMS: Final = f"{OWNCLOUD}checksums"
 _KNOWN: Final[Mapping[str, Callable[[Item], str | None]]] = {
     f"{DAV}resourcetype": lambda item: "<D:collection/>" if item.is_folder else "",
     f"{DAV}displayname": lambda item: escape(item.name),
@@ -62,7 +63,7 @@ _KNOWN: Final[Mapping[str, Callable[[Item], str | None]]] = {
     f"{DAV}getcontenttype": lambda item: None if item.is_folder else escape(content_type(item)),
     f"{DAV}getetag": lambda item: None if item.is_folder else escape(f'"{item.facts.etag}"'),
     f"{DAV}supportedlock": lambda _: _LOCKS,
-    f"{OWNCLOUD}checksums": _checksum,
+    _CHECKSUMS: _checksum,
 }
 """The computed properties. Each function returns the value as XML, or None if the item lacks the property."""
 _LOCKDISCOVERY: Final = f"{DAV}lockdiscovery"
@@ -70,8 +71,13 @@ QUOTA: Final = (f"{DAV}quota-available-bytes", f"{DAV}quota-used-bytes")
 """The quota properties, which are sent only when a client asks for them by name (RFC 4331)."""
 
 
-def described(item: Item, wanted: PropfindRequest, locks: str, room: Room | None) -> dict[int, list[str]]:
-    """Return an item's requested property elements, by HTTP status. `locks` is the XML of its active locks."""
+def described(
+    item: Item, wanted: PropfindRequest, locks: str, room: Room | None, *, is_damaged: bool
+) -> dict[int, list[str]]:
+    """Return an item's requested property elements, by HTTP status. `locks` is the XML of its active locks.
+
+    A damaged file has no checksum, because a client would take that as proof of a good copy.
+    """
     others = own_properties(item.facts)
     names: Iterable[str] = wanted.names
     if wanted.with_all or wanted.names_only:
@@ -83,6 +89,8 @@ def described(item: Item, wanted: PropfindRequest, locks: str, room: Room | None
             continue
         if name == _LOCKDISCOVERY:
             value: str | None = locks
+        elif name == _CHECKSUMS and is_damaged:
+            value = None
         elif name in QUOTA and room is not None and item.is_folder:
             value = str(room.free_bytes if name == QUOTA[0] else room.used_bytes)
         else:

@@ -5,17 +5,18 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Container, Sequence
 from contextlib import aclosing
 from typing import Final
 
 from starlette.responses import PlainTextResponse, Response, StreamingResponse
 from starlette.types import Send
 
-from ralnode.api import Item, NodeApi, NotFoundError, Room
+from ralnode.api import Item, NodeApi, NotFoundError, Room, Root
 from ralnode.api.access import Right
 from ralnode.api.httpconditions import http_date
 from ralnode.api.httprange import Span, wanted_spans
+from ralnode.internal.known_damage import known_damage_of
 from ralnode_gateway_webdav import documents
 from ralnode_gateway_webdav.call import Call
 from ralnode_gateway_webdav.documents import DavError, PropfindRequest
@@ -80,6 +81,7 @@ class ReadMethods:
         if is_part:
             headers["content-range"] = span.text(size)
         if call.method == "HEAD":
+            await known_damage_of(self._node.tree).check_readable(item.cid)
             return Response(status_code=206 if is_part else 200, headers=headers)
         return Streamed(await self._node.tree.open(item, span.start, span.stop), 206 if is_part else 200, headers)
 
@@ -151,19 +153,21 @@ class ReadMethods:
         """Yield the multistatus document page by page, so that a large folder needs little memory."""
         room = await self._room(call) if set(QUOTA) & set(wanted.names) else None
 
-        def one(item: Item) -> str:
+        damage = known_damage_of(self._node.tree)
+
+        def one(item: Item, damaged: Container[Root]) -> str:
             locks = "".join(
                 lock.described(call.href_of(lock.path, is_folder=lock.path != item.path or item.is_folder))
                 for lock in self._locks.covering(item.path)
                 if call.grant.may_read(item.path)
             )
-            return documents.response(
-                call.href_of(item.path, is_folder=item.is_folder), described(item, wanted, locks, room)
-            )
+            properties = described(item, wanted, locks, room, is_damaged=item.cid in damaged)
+            return documents.response(call.href_of(item.path, is_folder=item.is_folder), properties)
 
-        yield documents.MULTISTATUS + one(item)
+        yield documents.MULTISTATUS + one(item, damage.roots())
         while page:
-            yield "".join(one(each) for each in page if call.grant.sees(each.path))
+            damaged = damage.roots()
+            yield "".join(one(each, damaged) for each in page if call.grant.sees(each.path))
             last = page[-1].name + ("/" if page[-1].is_folder else "")
             page = await self._node.tree.list(item.path, last + "\0", PAGE) if len(page) == PAGE else []
         yield documents.MULTISTATUS_END

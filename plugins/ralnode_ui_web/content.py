@@ -24,6 +24,7 @@ from ralnode.api.httprange import UnsatisfiableError, wanted_spans
 from ralnode.dag import cid
 from ralnode.dag.errors import DagError
 from ralnode.dag.tar import write_tar
+from ralnode.internal.known_damage import known_damage_of
 from ralnode_ui_web.bounds import SMALL_PICTURE_BYTES_MAX, TEXT_BYTES_MAX
 from ralnode_ui_web.damaged import readable_part
 from ralnode_ui_web.media import DECODED, HEIC, PDF, TEXT, type_of
@@ -50,6 +51,7 @@ class Contents:
     """The routes under /content and /api/v1/content, and the thumbnails under /small."""
 
     def __init__(self, node: NodeApi) -> None:
+        self._node = node
         self.thumbnails = Thumbnails(node)
 
     def routes(self) -> list[Route]:
@@ -92,7 +94,10 @@ class Contents:
             with suppress(UnavailableError):
                 if data := await self.thumbnails.get(found, request.is_disconnected, is_large=True):
                     return Response(data, 200, headers, "image/webp")
-        return await send_file(request, found, tag)
+        response = await send_file(request, found, tag)
+        if request.method == "HEAD" and response.status_code in (200, 206):
+            await known_damage_of(self._node.tree).check_readable(found.cid)
+        return response
 
     async def small(self, request: Request) -> Response:
         """Return the thumbnail of a picture, or redirect to an icon."""

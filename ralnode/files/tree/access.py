@@ -58,7 +58,7 @@ class NamespaceAccess:
         self.check_clock = check_clock
         self.read = namespace_db.read
         self.reader = Reader(finder, engine, namespace_db, now)
-        self.damaged = DamageIndex(namespace_db, engine, self.reader, now)
+        self.damaged = DamageIndex(namespace_db, engine, finder, self.reader, now)
         self.expander = DagExpander(finder, namespace_db)
         self.copies = ReplicaCounter(engine, finder)
         self.former_names = FormerNames(namespace_db, engine, finder)

@@ -1,7 +1,8 @@
 """Finds the paths of the files that cannot be read now.
 
 The engine reports damage by content root. `DamageIndex` maps those roots to paths in the namespace, for the list of
-damaged files and for the counts in folder listings. It reads no blocks and changes nothing.
+damaged files and for the counts in folder listings. It also tells the gateways whether one content can be read
+(`ralnode.internal.known_damage`). It changes nothing.
 """
 
 from __future__ import annotations
@@ -9,17 +10,28 @@ from __future__ import annotations
 import asyncio
 import heapq
 from bisect import bisect_left
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from operator import itemgetter
 from typing import Final, NamedTuple
 
-from ralnode.api import Instant, Root, UsageError
+import numpy as np
+
+from ralnode.api import Instant, Keys, Root, UnavailableError, UsageError
 from ralnode.api.damaged import PAGE_FILES_MAX, DamagedFile, DamagedPage
+from ralnode.api.limits import KEYS_MAX
+from ralnode.blocks.dag_index import bounds_of
 from ralnode.blocks.fallbacks import reference_of
+from ralnode.blocks.finder import BlockFinder, WantedBlocks
 from ralnode.blocks.reader import Reader, imported_folder_above
+from ralnode.dag import cid as cids
+from ralnode.dag.drive import drive
+from ralnode.dag.errors import DagError
+from ralnode.dag.walk import enumerate_dag
+from ralnode.engine.blockmap.block_rows import ABSENT
 from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.engine.blockmap.key_sets import distinct
 from ralnode.engine.health.unreadable_contents import Damage
 from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.model.rows import Kind, joined
@@ -74,7 +86,10 @@ class DamageIndex:
     changes.
     """
 
-    def __init__(self, db: NamespaceDb, engine: PoolView, reader: Reader, now: Callable[[], Instant]) -> None:
+    def __init__(
+        self, db: NamespaceDb, engine: PoolView, finder: BlockFinder, reader: Reader, now: Callable[[], Instant]
+    ) -> None:
+        self._finder = finder
         self._db = db
         self._engine = engine
         self._reader = reader
@@ -83,6 +98,48 @@ class DamageIndex:
         self._known = DamagedPaths({})
         self._known_change_count = -1
         self._known_at_seconds = 0.0
+
+    def roots(self) -> Container[Root]:
+        """Return the contents that were last found to be unreadable. The result is valid until the next `await`."""
+        damage = self._engine.damage(self._now())
+        return damage if len(damage) else ()
+
+    async def check_readable(self, root: Root) -> None:
+        """Raise UnavailableError if a content is known to be unreadable.
+
+        The engine learns only after some seconds that a file was repaired on another machine. So the peers are asked
+        again before a content is refused.
+        """
+        if root in self.roots() and not await self._is_whole(root):
+            raise UnavailableError(
+                "this file cannot be read now: a part of it is on no machine that is online. Switch on the other "
+                "machines, or upload the file again"
+            )
+
+    async def _is_whole(self, root: Root) -> bool:
+        """Tell whether this node or a responding peer can send each leaf of a content."""
+        try:
+            leaves = await self._leaves_of(root)
+        except (UnavailableError, DagError):
+            return False
+        absent = leaves[self._engine.table.held_of(leaves) == ABSENT]
+        for start in range(0, len(absent), KEYS_MAX):
+            part = absent[start : start + KEYS_MAX]
+            are_there = np.zeros(len(part), bool)
+            for answer in (await self._finder.who_has(part)).values():
+                are_there |= answer.there
+            if not are_there.all():
+                return False
+        return True
+
+    async def _leaves_of(self, root: Root) -> Keys:
+        """Return the ascending leaves of a content. Raise UnavailableError if its interior nodes cannot be fetched."""
+        source = self._engine.content_set.get(root)
+        if source is None or root in self._engine.table:
+            return self._engine.table.leaves_of(root)
+        walk = enumerate_dag(root, bounds_of(source))
+        dag = await drive(walk, lambda keys: self._finder.get(WantedBlocks(source, keys)))
+        return distinct(await asyncio.to_thread(cids.short_keys, dag.leaves))
 
     async def paths(self, *, names_age_seconds_max: float = 0.0) -> DamagedPaths:
         """Return the files that cannot be read now. A cached result younger than `names_age_seconds_max` is used even

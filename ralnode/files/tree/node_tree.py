@@ -113,6 +113,7 @@ class NodeTree:
         self.folder_sizes = names.folder_sizes
         self.count_later = names.count_later
         self.damaged = namespace.damaged.page
+        self.known_damage = namespace.damaged
         self.history = history.history
         self.trash = history.trash
         self.remove = history.remove
