@@ -1,12 +1,15 @@
 """Keeps `ralnode uninstall --purge-data` from erasing a machine whose drain is incomplete.
 
 A drain empties one node, but a purge erases every disk of the machine. An owner who has begun a drain wants to keep the
-files. Only a running node can report a drain, so a machine whose nodes are all stopped is erased as confirmed.
+files. Only a running node can report a drain, so a machine whose nodes are all stopped is erased as confirmed,
+after the warning of purge_warning.py.
 """
 
 from __future__ import annotations
 
 import shlex
+from collections.abc import Mapping
+from dataclasses import dataclass
 
 from ralnode.api import RalnodeError, RefusedError
 from ralnode.cli.client import NodeClient
@@ -14,12 +17,37 @@ from ralnode.control.protocol.answers import DrainAnswer, NodesAnswer
 from ralnode.internal.layout import Layout
 
 
-def refuse_incomplete_drain(layout: Layout) -> None:
+@dataclass(frozen=True, slots=True)
+class LocalNode:
+    """The node of one of this machine's units."""
+
+    client: NodeClient
+    id: str = ""
+    """The node's id, or an empty string if it does not answer."""
+    knows_of_drain: bool = False
+    """Whether it answers that it, or another node of its machine, has begun or finished a drain."""
+
+
+def find_local_nodes(layout: Layout) -> dict[str, LocalNode]:
+    """Ask the node of each unit who it is, and return the nodes by their units."""
+    return {layout.unit_of(config): _greet(NodeClient([layout.control_socket(config)])) for config in layout.configs}
+
+
+def _greet(client: NodeClient) -> LocalNode:
+    try:
+        nodes = client.ask(NodesAnswer, "nodes").nodes
+    except RalnodeError:
+        return LocalNode(client)
+    own_id = next((node.id for node in nodes if node.is_me), "")
+    own_hosts = {node.host for node in nodes if node.is_me and node.host}
+    return LocalNode(client, own_id, any(node.draining for node in nodes if node.is_me or node.host in own_hosts))
+
+
+def refuse_incomplete_drain(nodes: Mapping[str, LocalNode]) -> None:
     """Raise RefusedError if a drain has begun on this machine, and any of its nodes may still hold needed copies."""
-    clients = {layout.unit_of(config): NodeClient([layout.control_socket(config)]) for config in layout.configs}
-    if not any(map(_knows_of_local_drain, clients.values())):
+    if not any(node.knows_of_drain for node in nodes.values()):
         return
-    remedies = [remedy for unit, client in clients.items() if (remedy := _find_remedy(unit, client))]
+    remedies = [remedy for unit, node in nodes.items() if (remedy := _find_remedy(unit, node.client))]
     if remedies:
         sentences = (
             "this machine is only partly drained, so it may have the last copy of a file. Nothing was changed",
@@ -27,16 +55,6 @@ def refuse_incomplete_drain(layout: Layout) -> None:
             "To erase it anyway, first stop its nodes: sudo systemctl stop ralnode 'ralnode@*'",
         )
         raise RefusedError(". ".join(sentences))
-
-
-def _knows_of_local_drain(client: NodeClient) -> bool:
-    """Tell whether a node answers that it, or another node of its machine, has begun or finished a drain."""
-    try:
-        nodes = client.ask(NodesAnswer, "nodes").nodes
-    except RalnodeError:
-        return False
-    own_hosts = {node.host for node in nodes if node.is_me and node.host}
-    return any(node.draining for node in nodes if node.is_me or node.host in own_hosts)
 
 
 def _find_remedy(unit: str, client: NodeClient) -> str:

@@ -6,6 +6,8 @@ from __future__ import annotations
 
 import platform
 import sys
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
@@ -20,7 +22,8 @@ from ralnode.cli.text import clean
 from ralnode.internal.layout import Layout
 from ralnode_install.command import refuse_without_root
 from ralnode_install.plan import carry_out_and_print
-from ralnode_install.purge_guard import refuse_incomplete_drain
+from ralnode_install.purge_guard import find_local_nodes, refuse_incomplete_drain
+from ralnode_install.purge_warning import Loss, describe_offsite_secrets, find_loss
 from ralnode_install.uninstall_steps import check, kept_folders, purged_folders, uninstall_steps
 
 
@@ -37,8 +40,9 @@ def command(
         Path, typer.Option(metavar="FOLDER", parser=file_path, help="Uninstall from this folder, as in install.")
     ] = Path("/"),
 ) -> None:
-    """Stops the nodes on this machine and removes the program. --purge-data also deletes blocks, keys and configuration, after
-    asking for this machine's name. The user ralnode is kept, since files on other disks may belong to it.
+    """Stops the nodes on this machine and removes the program. --purge-data also deletes blocks, keys and configuration. It
+    first says how many files only this machine has, and asks for the machine's name. The user ralnode is kept, since files on
+    other disks may belong to it.
 
     \b
     Examples:
@@ -51,11 +55,9 @@ def command(
     layout = Layout(root.absolute())
     check(layout)
     if purge_data:
-        refuse_incomplete_drain(layout)
-    if not dry_run:
+        _warn_and_confirm(layout, confirm, dry_run=dry_run)
+    elif not dry_run:
         refuse_without_root("uninstalling", "uninstall")
-        if purge_data:
-            _ask_for_the_name(layout, confirm)
     kept = kept_folders(layout, purge_data=purge_data)
     is_json = global_options(ctx).json
     reports = carry_out_and_print(uninstall_steps(layout, purge_data=purge_data), dry_run=dry_run, is_json=is_json)
@@ -66,15 +68,38 @@ def command(
         typer.echo(f"kept: {clean(', '.join(map(str, kept)))}; {then}")
 
 
-def _ask_for_the_name(layout: Layout, confirm: str | None) -> None:
-    """Raise RefusedError unless the user gives this machine's name, with --confirm or at a prompt."""
+def _warn_and_confirm(layout: Layout, confirm: str | None, *, dry_run: bool) -> None:
+    """Say on standard error what a purge would destroy. Unless this is a dry run, raise RefusedError if the user does
+    not give this machine's name, with --confirm or at a prompt.
+    """
+    nodes = find_local_nodes(layout)
+    refuse_incomplete_drain(nodes)
+    if not dry_run:
+        refuse_without_root("uninstalling", "uninstall")
+    loss = find_loss(layout, nodes)
+    folders = ", ".join(map(str, purged_folders(layout)))
+    for line in (f"This deletes {folders} for good.", loss.text, *describe_offsite_secrets(layout)):
+        typer.echo(clean(line), err=True)
+    if dry_run:
+        return
     name = platform.node()
     if confirm is None and sys.stdin.isatty():
-        folders = ", ".join(map(str, purged_folders(layout)))
-        typer.echo(f"This deletes {folders} for good. Files without a copy on another machine are lost.", err=True)
-        confirm = typer.prompt(f"Type this machine's name ({name}) to continue", err=True)
+        confirm = _prompt_for_name(name, loss, partial(find_loss, layout, nodes))
     if confirm != name:
         raise RefusedError(
             f"--purge-data deletes data and keys for good. To confirm, type this machine's name ({name}) when asked, or add "
             f"--confirm {name}. Nothing was changed"
         )
+
+
+def _prompt_for_name(name: str, shown: Loss, find_again: Callable[[], Loss]) -> str:
+    """Return the name that the user types. Ask again if more would be lost by then than the user was shown."""
+    while True:
+        typed: str = typer.prompt(f"Type this machine's name ({name}) to continue", err=True)
+        if typed != name:
+            return typed
+        loss = find_again()
+        if not loss.is_worse_than(shown):
+            return typed
+        typer.echo(clean(f"That has changed meanwhile. {loss.text}"), err=True)
+        shown = loss

@@ -48,5 +48,5 @@ def test_a_partly_drained_machine_is_not_purged(new_node, cli):
 
     drain(disk)
     drain(attic)
-    cli.ok(*purge)
+    assert "No file exists only on this machine." in cli.ok(*purge).err
     assert not any(folder.exists() for folder in folders)

@@ -19,6 +19,7 @@ from ralnode.control.access import ControlAccess
 from ralnode.control.commands import (  # noqa: F401
     clock,
     departure,
+    last_copies,
     links,
     moves,
     paths,

@@ -1,0 +1,115 @@
+"""Says what `ralnode uninstall --purge-data` would destroy: the files that only this machine has, and the off-site
+password. The files are counted only if every node of the machine can take part, so that the count is never too low.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from ralnode.api import NotFoundError, RalnodeError
+from ralnode.control.protocol.last_copies import LastCopiesAnswer
+from ralnode.identity.move_marker import is_occupied
+from ralnode.internal.layout import Layout
+from ralnode_install.purge_guard import LocalNode
+
+_CANNOT_TELL: Final = "ralnode cannot tell how many files only this machine has"
+
+
+class _CannotTellError(Exception):
+    """The files cannot be counted. The message says why."""
+
+
+@dataclass(frozen=True, slots=True)
+class Loss:
+    """The warning about this machine's files."""
+
+    text: str
+    total_count: int | None
+    """The number of files, folders and versions that the text counts, or None if it says that it cannot tell."""
+
+    def is_worse_than(self, earlier: Loss) -> bool:
+        if earlier.total_count is None:
+            return False
+        return self.total_count is None or self.total_count > earlier.total_count
+
+
+def find_loss(layout: Layout, nodes: Mapping[str, LocalNode]) -> Loss:
+    """Ask this machine's nodes, which are given by their units, for the files that only they have."""
+    try:
+        answers = _ask_all(layout, nodes)
+    except _CannotTellError as error:
+        return Loss(f"{_CANNOT_TELL}: {error}. If you go on, any such file will be lost.", None)
+    return _describe(answers)
+
+
+def describe_offsite_secrets(layout: Layout) -> list[str]:
+    """Return a warning for each file of the off-site copy that a purge deletes."""
+    warnings = []
+    password, settings = layout.config_dir / "offsite.password", layout.config_dir / "offsite.env"
+    if os.path.lexists(password):
+        warnings.append(
+            f"This deletes the off-site password, {password}. Without it nobody can read the off-site copy."
+        )
+    if os.path.lexists(settings):
+        warnings.append(
+            f"This deletes {settings}, which says where the off-site copy is, and may hold or name its password."
+        )
+    return warnings
+
+
+def _ask_all(layout: Layout, nodes: Mapping[str, LocalNode]) -> list[LastCopiesAnswer]:
+    """Return the answer of each node. Raise _CannotTellError if a node or a data folder cannot be asked."""
+    if silent := [unit for unit, node in nodes.items() if not node.id]:
+        raise _CannotTellError(f"no answer came from {', '.join(silent)}. Start it, and run this again with sudo")
+    asked_folders = set(map(layout.state_dir, nodes))
+    for folder in layout.data_dirs:
+        if folder not in asked_folders and is_occupied(folder):
+            raise _CannotTellError(f"{folder} holds a node that is no longer configured")
+    params = {"nodes": [node.id for node in nodes.values()]}
+    answers = []
+    for unit, node in nodes.items():
+        try:
+            answers.append(node.client.ask(LastCopiesAnswer, "last_copies", params))
+        except NotFoundError:
+            raise _CannotTellError(
+                f"the unit {unit} still runs an earlier release. Restart it, and run this again"
+            ) from None
+        except RalnodeError as error:
+            raise _CannotTellError(f"{unit} could not count them ({error})") from None
+    return answers
+
+
+def _describe(answers: Sequence[LastCopiesAnswer]) -> Loss:
+    """Word the nodes' answers. Nodes that know the same files have counted the same ones; other counts add up."""
+    groups: dict[str, list[LastCopiesAnswer]] = {}
+    for answer in answers:
+        groups.setdefault(answer.files_digest, []).append(answer)
+    file_count = sum(max(each.file_count for each in group) for group in groups.values())
+    folder_count = sum(max(each.imported_folder_count for each in group) for group in groups.values())
+    old_count = sum(max(each.old_count for each in group) for group in groups.values())
+    total_count = file_count + folder_count + old_count
+    if not total_count:
+        return Loss("No file exists only on this machine.", 0)
+
+    things = []
+    if file_count:
+        things.append(_counted(file_count, "file", "files"))
+    if folder_count:
+        things.append(_counted(folder_count, "folder that came by its CID", "folders that came by their CID"))
+    if old_count:
+        things.append(_counted(old_count, "deleted file or old version", "deleted files or old versions"))
+    unconfirmed = sorted({name for answer in answers for name in answer.unconfirmed})
+    bound = "up to " if unconfirmed or len(groups) > 1 else ""
+    text = f"Only this machine has {bound}{', and '.join(things)}, which will be lost."
+    if unconfirmed:
+        text += f" It cannot tell what is on {', '.join(unconfirmed)} (offline, busy or faulty). See: ralnode status"
+    else:
+        text += " To keep the files, first drain this machine (ralnode drain) or save them (ralnode get)."
+    return Loss(text, total_count)
+
+
+def _counted(count: int, one: str, many: str) -> str:
+    return f"{count:,} {one if count == 1 else many}"
