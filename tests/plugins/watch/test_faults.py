@@ -116,7 +116,7 @@ def freeze_stamp(lab, monkeypatch, name, file_system):
         monkeypatch.setattr(os, call, without_clock(getattr(os, call)))
 
 
-@pytest.mark.parametrize("size_bytes", [6, 300_000], ids=["copied", "linked"])
+@pytest.mark.parametrize("size_bytes", [6, pytest.param(300_000, marks=pytest.mark.slow)], ids=["copied", "linked"])
 async def test_another_fat_card_with_the_same_names_sizes_and_dates_is_stored(lab, monkeypatch, size_bytes):
     monkeypatch.setattr("ralnode.files.ingest.ingest.CHECKPOINT_BYTES", 1)  # as if the file were large
     freeze_stamp(lab, monkeypatch, "1.raw", "exfat")
