@@ -153,6 +153,7 @@ def test_an_idle_page_stores_a_changed_file_and_sends_a_successor_only_what_it_n
     assert scene.names_on(scene.new) == ["new name", "vault"]
 
 
+@pytest.mark.release
 def test_the_answer_to_a_put_alone_shows_the_change_of_machine(scene):
     def take_over_before_the_put(route):
         if route.request.method == "PUT" and scene.old.is_running:
@@ -168,6 +169,7 @@ def test_the_answer_to_a_put_alone_shows_the_change_of_machine(scene):
     assert scene.names_on(scene.new) == ["first", "second"]
 
 
+@pytest.mark.release
 def test_a_successor_gets_the_uploads_that_it_never_heard_of_even_if_they_are_small(scene):
     scene.upload(scene.write("note", 1000))
     wait_for(lambda: scene.names_on(scene.new) == ["note"])
@@ -175,11 +177,14 @@ def test_a_successor_gets_the_uploads_that_it_never_heard_of_even_if_they_are_sm
     try:
         wait_for(lambda: any(each["liveness"] != "alive" for each in scene.old.client.command("status")["nodes"]))
         scene.page.check("input[name=replace]")
+        scene.upload(scene.write("note", 1000, "a draft that this page replaces"))
         scene.upload(note := scene.write("note", 1000, "changed"))
         scene.upload(photo := scene.write("photo"))
+        scene.sent.clear()
         scene.take_over()
     finally:
         os.kill(scene.new.pid, signal.SIGCONT)
     scene.page.get_by_text("Files that it lacks are sent again").wait_for(timeout=FAILOVER_MS)
-    wait_for(lambda: scene.has(note) and scene.has(photo))
-    assert scene.names_on(scene.new) == ["note", "photo"]
+    scene.wait_for_summary("2 added")
+    assert scene.has(note) and scene.has(photo)
+    assert scene.names_on(scene.new) == sorted(set(scene.sent)) == ["note", "photo"]

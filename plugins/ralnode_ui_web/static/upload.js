@@ -18,7 +18,7 @@
   const NO_CONNECTION = "No connection. The upload will continue by itself.";
   const waiting = [];
   const failures = new Set();
-  const recent = new Set(); // the finished uploads that a successor must check
+  const recent = new Map(); // the finished uploads that a successor must check: the latest one for each stored path
   const checks = new Set(); // the finished uploads whose check is waiting or running
   const total = { round: 0, files: 0, done: 0, renamed: 0, bytes: 0, sent: 0, startedAt: 0 }; // each new count is a round
   let busy = 0;
@@ -312,6 +312,8 @@
 
   // --- after a change of machine ---
 
+  const storedPathOf = ({ folder, receipt }) => `${folder}/${receipt.stored_as}`;
+
   // The machine that has gone may have held the only copy of the latest files. Each process is asked about a file only once,
   // since a proxy may alternate between machines.
   const check = (uploads) => {
@@ -320,7 +322,7 @@
     resetBytesIfIdle();
     for (const upload of unasked.reverse()) {
       upload.askedOf.add(instance);
-      recent.delete(upload);
+      recent.delete(storedPathOf(upload));
       checks.add(upload);
       waiting.unshift(upload);
     }
@@ -330,7 +332,7 @@
   const noteInstance = (answerer) => {
     if (answerer === instance) return;
     instance = answerer;
-    check([...recent]);
+    check([...recent.values()]);
   };
 
   const remember = (upload, { answerer, name, root, version = "" }, wasSent) => {
@@ -339,7 +341,9 @@
       upload.receipt = { version, root, stored_as: name.split("/").at(-1) };
     }
     upload.askedOf.add(answerer);
-    recent.add(upload);
+    const path = storedPathOf(upload);
+    if (recent.get(path)?.arrivedAt > upload.arrivedAt) return; // this page has replaced the file during its check
+    recent.set(path, upload);
     check([upload]); // another machine may have answered meanwhile
   };
 
@@ -348,8 +352,8 @@
     if (recent.size) {
       const { isOk } = await start("GET", { id: "none", watch: "yes" }, { seconds: ANSWER_SECONDS }).answer;
       const oldestAt = performance.now() - 1000 * RECHECK_SECONDS;
-      for (const upload of recent) {
-        if (isOk && upload.arrivedAt < oldestAt) recent.delete(upload);
+      for (const [path, upload] of recent) {
+        if (isOk && upload.arrivedAt < oldestAt) recent.delete(path);
       }
     }
     setTimeout(poll, 1000 * POLL_SECONDS);
