@@ -4,7 +4,7 @@ An add does not rewrite the rows of unchanged files. It lists their dots in a *n
 birth. If a node has a listed row live, and a merge shows that the row ended before the note was written, the node
 writes the file again. A node that has seen a note dates its own changes later, so a later removal wins.
 
-add_rules.py writes the notes, and sync/merge.py runs `AddWinsResolver`. model/encodings.py lists the three kinds of
+Adds, watched folders and restores write the notes, and sync/merge.py runs `AddWinsResolver`. model/encodings.py lists the three kinds of
 note. Older releases relay notes unread.
 """
 

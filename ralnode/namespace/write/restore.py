@@ -7,7 +7,7 @@ else is restored.
 
 from __future__ import annotations
 
-from collections.abc import Sequence, Set
+from collections.abc import Iterable, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -17,6 +17,7 @@ from ralnode.namespace.model.folders import IMPLIED
 from ralnode.namespace.model.rows import DAY_MS, NEVER, Content, Kind, Row, folders_above, is_within, split
 from ralnode.namespace.model.table import BELOW, Table, within
 from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.write.add_wins import note_added
 from ralnode.namespace.write.batch import WriteBatch
 
 
@@ -115,6 +116,7 @@ def restore_as_of(
     if not wanted:
         return Restored((), taken=sorted(taken))
     _bring_back(batch, list(wanted.values()))
+    _note_unchanged(batch, path, wanted)
     present = _files(txn, path).items()
     later = {
         name: row for name, row in present if name not in wanted and skipped.isdisjoint((name, *folders_above(name)))
@@ -192,6 +194,14 @@ def _bring_back(batch: WriteBatch, rows: Sequence[Row]) -> None:
         if (facts := facts_after(Write.AMEND, IMPLIED, Kind.FOLDER, last)) != IMPLIED:
             with batch.restoring():
                 batch.put(folder, Content(Kind.FOLDER), facts, keeps=True)
+
+
+def _note_unchanged(batch: WriteBatch, path: str, restored: Iterable[str]) -> None:
+    """Let the restored paths that needed no new row outlive an earlier removal of which this node has not heard."""
+    current = (batch.table.shown_at(each) for each in restored)
+    unchanged = {row.id for row in current if row is not None and row.born < batch.clock}
+    if unchanged:
+        note_added(batch, path, unchanged)
 
 
 def _files(txn: ReadTransaction, path: str) -> dict[str, Row]:
