@@ -8,9 +8,9 @@ import re
 import shutil
 import subprocess
 import threading
+import time
 from contextlib import closing, suppress
 from dataclasses import asdict
-from datetime import UTC, datetime
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qsl, urlsplit
 
@@ -45,7 +45,7 @@ def _halves(data, halfway):
 
 def signed_for_s3(name, secret, port, method, target, headers):
     """Return the headers of a request with those that sign it for a key."""
-    date, parts = datetime.now(UTC).strftime("%Y%m%dT%H%M%SZ"), urlsplit(target)
+    date, parts = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(time.time())), urlsplit(target)
     required = {"host": f"127.0.0.1:{port}", "x-amz-content-sha256": UNSIGNED, "x-amz-date": date}
     headers = dict(sorted((headers | required).items()))
     claim = Claim(name, f"{date[:8]}/ralnode/s3/aws4_request", tuple(headers), "", date, False)
