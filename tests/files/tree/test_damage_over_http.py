@@ -175,6 +175,11 @@ async def test_rclone_finds_replaces_and_deletes_an_unreadable_file(gateways, rc
     assert (await rclone("copy", folder, target, "--include", "changed"))[0] == 0
     assert await whole(node, "photos/changed") == b"new"
 
+    await put_and_lose_last_leaf(node, "photos/single", single := random.Random("single").randbytes(LARGE_BYTES))
+    (tmp_path / "single").write_bytes(single)
+    assert (await rclone("copyto", "--no-check-dest", tmp_path / "single", f"{target}/single"))[0] == 0
+    assert await whole(node, "photos/single") == single
+
     assert (await rclone("move", "--ignore-times", folder, target))[0] == 0
     assert not list(folder.iterdir())
     assert await whole(node, "photos/same") == random.Random("same").randbytes(LARGE_BYTES)
