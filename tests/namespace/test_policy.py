@@ -140,7 +140,7 @@ def test_a_setting_counts_only_under_the_top_level_name_of_its_path(pool, node, 
     node.delete("other/file")
     node.put(row_path("docs", "keep_seconds"), Content(Kind.FOLDER), row_facts(named, 0))
     pool.meet()
-    assert eviction.overdue(pool.nodes[1].table, pool.now) == []
+    assert eviction.find_overdue(pool.nodes[1].table, pool.now) == []
 
 
 @pytest.mark.parametrize("is_expired", [False, True])

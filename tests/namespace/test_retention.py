@@ -88,10 +88,12 @@ class Life:
         node.release([row for hold in find_holds(node.table) for row in hold.released_by(self.confirmed)])
 
     def room(self, node, path):
-        node.evict([row for each in eviction.victims(node.table, self.pool.now, path)[:2] for row in each.rows], path)
+        node.evict(
+            [row for each in eviction.find_victims(node.table, self.pool.now, path)[:2] for row in each.rows], path
+        )
 
     def tend(self, node, _path):
-        node.evict(eviction.overdue(node.table, self.pool.now))
+        node.evict(eviction.find_overdue(node.table, self.pool.now))
         node.expire(self.pool.now // DAY_MS * DAY_MS)
 
     def explain(self, row, action, path):
@@ -157,7 +159,7 @@ def test_a_moved_folder_does_not_shorten_the_history_at_its_new_path(settings):
         assert node.policy("home/tmp").keep_seconds == 0
         node.delete("home/docs")
         node.move("home/tmp", "home/docs")
-        assert "home/docs/thesis" not in {row.path for row in eviction.overdue(node.table, pool.now)}
+        assert "home/docs/thesis" not in {row.path for row in eviction.find_overdue(node.table, pool.now)}
         assert node.policy("home/docs").copies == 3
         assert "--keep" in node.told.notes[0]
 
@@ -169,11 +171,11 @@ def test_a_hold_outlasts_a_move_under_a_short_keep():
         node.set_policy("docs", {"keep_seconds": 0})
         node.put("docs/plan", content(2))
         node.move("docs/plan", "docs/final")
-        node.evict(eviction.overdue(node.table, pool.now))
+        node.evict(eviction.find_overdue(node.table, pool.now))
         (hold,) = find_holds(node.table)
         assert not hold.released_by(set())
         node.release(hold.released_by({content(2).root}))
-        node.evict(eviction.overdue(node.table, pool.now))
+        node.evict(eviction.find_overdue(node.table, pool.now))
         assert [row.path for row in node.rows().values()] == ["docs/final"]
 
 

@@ -108,9 +108,9 @@ class LabNode:
             self._turn(task(self.names))
         self._expiry.done(self.files, dates)
         now_ms = self.now.unix_ms
-        rows = eviction.overdue(self.table, now_ms)
+        rows = eviction.find_overdue(self.table, now_ms)
         if needs_room:
-            rows = [row for victim in eviction.victims(self.table, now_ms) for row in victim.rows]
+            rows = [row for victim in eviction.find_victims(self.table, now_ms) for row in victim.rows]
         if rows:
             self._turn(self.names.change(lambda batch: batch.evict(rows), now_ms)[1])
 

@@ -152,7 +152,7 @@ class Changes:
                 batch.move(old, new, may_shorten=False)
                 return Written(written_at(batch, new).entry, ())
             was_transient = is_transient(moved, request.transient)
-            stays_transient = self._history.rename(batch, moved, new, replaced, is_transient=was_transient)
+            stays_transient = self._history.rename(batch, moved, new, replaced, is_open=was_transient)
             written = written_at(batch, new)
             return written if stays_transient else Written(written.entry, ())
 

@@ -31,7 +31,7 @@ async def measure_space(node: NodeAccess, request: messages.Space) -> tuple[int,
 
 
 async def _pool_space(node: NodeAccess, path: str) -> tuple[int, int]:
-    victims = await node.namespace.read(lambda txn: eviction.victims(txn.table, clock().unix_ms))
+    victims = await node.namespace.read(lambda txn: eviction.find_victims(txn.table, clock().unix_ms))
     nodes = [_within_disk(node, each) for each in node.writes.admission.recent_offers()]
     if not nodes or node.engine.is_away():
         room = await node.tree.room()

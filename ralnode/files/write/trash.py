@@ -27,7 +27,7 @@ from ralnode.namespace.model.trash import largest_trash, trash_advice
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.retention import eviction, mount_versions
 from ralnode.namespace.retention.expiry import TrashExpiry
-from ralnode.namespace.retention.holds import Hold, find_holds, needless_holds
+from ralnode.namespace.retention.holds import Hold, find_holds, find_needless_holds
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.batch import WriteBatch
 
@@ -111,8 +111,8 @@ class Trash:
                 await self.namespace_db.run_expiry_task(task)
             self._expiry.done(self.engine.content_set, dates)
         await self.release_holds()
-        if await self.namespace_db.read(lambda txn: eviction.overdue(txn.table, now.unix_ms)):
-            await self.namespace_db.remove(lambda batch: batch.evict(eviction.overdue(batch.table, now.unix_ms)))
+        if await self.namespace_db.read(lambda txn: eviction.find_overdue(txn.table, now.unix_ms)):
+            await self.namespace_db.remove(lambda batch: batch.evict(eviction.find_overdue(batch.table, now.unix_ms)))
 
     async def wait_for_release(self, path: str) -> None:
         """Call `expire`, and repeat it for some seconds while a version of this file is held and peers may be
@@ -139,7 +139,7 @@ class Trash:
 
         def find_unthinned(txn: ReadTransaction) -> list[str]:
             policies, now_ms = Policies(txn.table), self.clock().unix_ms
-            return [path for path in checked if mount_versions.superfluous(txn.table, policies, path, now_ms)]
+            return [path for path in checked if mount_versions.find_superfluous(txn.table, policies, path, now_ms)]
 
         if checked and (found := await self.namespace_db.read(find_unthinned)):
             await self.namespace_db.remove(lambda batch: list(map(batch.thin_mount_versions, found)))
@@ -167,7 +167,7 @@ class Trash:
             released = {row.id: row for row in hold.released_by(confirmed)}
             remaining = [row for row in hold.held if row.id not in released]
             lacks_hosts = all(wanted.get(row.content.root, 0) > online for row in remaining)
-            needless = needless_holds(remaining, online_since_ms if lacks_hosts else NEVER)
+            needless = find_needless_holds(remaining, online_since_ms if lacks_hosts else NEVER)
             found += [*released.values(), *(row for row in needless if node_of(row.id.writer) == engine.me.id)]
         return found
 
@@ -194,7 +194,7 @@ class Trash:
             chosen, now_ms = {victim.root for victim in victims[:count]}, self.clock().unix_ms
 
             def evict(batch: WriteBatch) -> bool:
-                still = [each for each in eviction.victims(batch.table, now_ms, path) if each.root in chosen]
+                still = [each for each in eviction.find_victims(batch.table, now_ms, path) if each.root in chosen]
                 if len(still) == len(chosen):  # otherwise one was restored or given a `keep` meanwhile
                     batch.evict([row for victim in still for row in victim.rows], room_for=path or "copies of files")
                 return len(still) == len(chosen)
@@ -233,7 +233,7 @@ class Trash:
             return []  # the shortage is in the laptop's own space, which the trash does not take
         if self.engine.is_freeing_paused:  # the trash would go without freeing any room
             return []
-        return await self.namespace_db.read(lambda txn: eviction.victims(txn.table, now.unix_ms, path))
+        return await self.namespace_db.read(lambda txn: eviction.find_victims(txn.table, now.unix_ms, path))
 
     def _freed_by(self, victims: Sequence[eviction.Victim]) -> np.ndarray[tuple[int], np.dtype[np.int64]]:
         return self.engine.table.freed_by([each.root for each in victims], planned_host_count(self.engine))

@@ -24,7 +24,7 @@ from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import NEVER, Content, Row, decode_facts, is_within
 from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.model.trash import count_rows, trash_advice
-from ralnode.namespace.retention.eviction import Victim, victims
+from ralnode.namespace.retention.eviction import Victim, find_victims
 from ralnode.namespace.retention.holds import held_within
 from ralnode.namespace.retention.mount_versions import kept_only_by_hold
 
@@ -51,7 +51,7 @@ def freeable(
     policies, held_paths = Policies(table), sorted({row.path for row in held_within(table, folder)})
     leaving = (row.content for each in held_paths for row in kept_only_by_hold(table, policies, each))
     found = [Victim(each.root, each.size_bytes, ()) for each in leaving if count_rows(table, each.root, folder, 2) == 1]
-    found += sorted(victims(table, now_ms, path, folder), key=lambda victim: victim.root not in preferred)
+    found += sorted(find_victims(table, now_ms, path, folder), key=lambda victim: victim.root not in preferred)
     credit_bytes, freed_bytes = policies.at(folder).quota_bytes, 0
     if found:
         families = patches.Families(table, folder)

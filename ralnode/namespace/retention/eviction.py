@@ -26,7 +26,7 @@ class Victim(NamedTuple):
     rows: Sequence[Row]
 
 
-def overdue(table: Table, now_ms: int) -> list[Row]:
+def find_overdue(table: Table, now_ms: int) -> list[Row]:
     """Return the rows that have outlived a `keep` of less than a day. The trash date moves in whole days, so it cannot
     expire them in time.
     """
@@ -45,28 +45,28 @@ def overdue(table: Table, now_ms: int) -> list[Row]:
 
 
 def would_shorten(table: Table, path: str, keep_seconds: int) -> bool:
-    """Tell whether giving a path this `keep` would make existing trash at or below it `overdue` earlier."""
+    """Tell whether giving a path this `keep` would make existing trash at or below it overdue earlier."""
     if keep_seconds * 1000 >= DAY_MS or keep_seconds >= Policies(table).at(path).keep_seconds:
         return False
     where, values = within(path)
     return bool(list(table.rows(f"{ENDED} AND {where} LIMIT 1", **values)))
 
 
-def victims(table: Table, now_ms: int, path: str = "", folder: str = "") -> list[Victim]:
+def find_victims(table: Table, now_ms: int, path: str = "", folder: str = "") -> list[Victim]:
     """Return the contents that may be evicted to make room for a write to `path`, in the order of eviction.
 
     With a `folder`, only the rows within it count. A content is left out if a row that must stay also refers to it.
     """
-    policies, due = Policies(table), {row.id for row in overdue(table, now_ms)}
+    policies, due = Policies(table), {row.id for row in find_overdue(table, now_ms)}
     stale_ms = table.ages(now_ms).date_before(STALE_MS)
 
     def rank(row: Row) -> int:
         if row.id in due:
             return 0
-        is_spare = row.path == path and row.is_intermediate
-        if not (is_spare or row.ended <= stale_ms) or has_user_keep(policies, row.path):
+        is_own_intermediate = row.path == path and row.is_intermediate
+        if not (is_own_intermediate or row.ended <= stale_ms) or has_user_keep(policies, row.path):
             return NEVER
-        return 0 if is_spare else row.ended
+        return 0 if is_own_intermediate else row.ended
 
     where, values = within(folder)
     by_root: dict[Root, list[Row]] = {}

@@ -65,7 +65,7 @@ def _hold(table: Table, path: str, held: Sequence[Row]) -> Hold:
     return Hold(held, versions, bool(list(table.rows(later, root=last.content.root, ended=last.ended))))
 
 
-def needless_holds(held: Sequence[Row], uncopied_since_ms: int = NEVER) -> list[Row]:
+def find_needless_holds(held: Sequence[Row], uncopied_since_ms: int = NEVER) -> list[Row]:
     """Return the held versions of one file that may be released although no later version has its replicas.
 
     A hold protects the last version that has its replicas. That is the oldest of the `held` rows, or one that

@@ -14,7 +14,7 @@ from typing import NamedTuple
 from ralnode.namespace.model.encodings import REWRITTEN, until_offset_ms
 from ralnode.namespace.model.mount_marks import is_same_save, mark_of
 from ralnode.namespace.model.rows import NEVER, Row, split
-from ralnode.namespace.retention.mount_versions import is_kept_for_full_time, kept_versions
+from ralnode.namespace.retention.mount_versions import is_kept_for_full_time, versions_with_content
 from ralnode.namespace.retention.saves import BRIEF_MS, is_dated_before, is_saved_over, replaces_own_backup
 from ralnode.namespace.retention.thinning import Thinning, thin
 from ralnode.namespace.write.batch import WriteBatch
@@ -27,7 +27,7 @@ class _Created(NamedTuple):
     """The time at which the name got its file."""
     created_ms: int
     """The time at which that file was created, which is earlier if it had another name first."""
-    origin: Row | None
+    row_before_renames: Row | None
     """The file's row before its recent renames, or None if it was created under this name."""
 
 
@@ -96,12 +96,10 @@ class MountHistory:
         elif moved := _moved_away(batch, vacated):
             _record_as_replaced(batch, moved)
 
-    def rename(
-        self, batch: WriteBatch, source: Row, new_path: str, replaced: Row | None, *, is_transient: bool
-    ) -> bool:
+    def rename(self, batch: WriteBatch, source: Row, new_path: str, replaced: Row | None, *, is_open: bool) -> bool:
         """Rename a file, and return whether its new row is transient. Raises what `WriteBatch.move` raises.
 
-        `replaced` is the row that is shown at the new path. `is_transient` says that the source's save is not over.
+        `replaced` is the row that is shown at the new path. `is_open` says that the source's save is not over.
         """
         target_change = self._names.get(new_path)
         previous = replaced
@@ -117,7 +115,7 @@ class MountHistory:
         created = self._names.take_created(source.path)
         self._names.take(new_path)
         if previous is None:
-            return self._note_moved_to_free_name(batch, source, created, new_path, target_change, is_transient)
+            return self._note_moved_to_free_name(batch, source, created, new_path, target_change, is_open)
         if not is_save:
             # One file has displaced another. Both keep their history, as they do after `ralnode mv --replace`.
             self._names.remember(source.path, _Vacated(source))
@@ -126,7 +124,7 @@ class MountHistory:
             _record_as_replaced(batch, previous)
         else:
             _thin_replaced(batch, replaced, is_open=False)
-        self._leave_source(batch, source, created, previous, is_transient=is_transient)
+        self._leave_source(batch, source, created, previous, is_open=is_open)
         return False  # The new row must stay, because the history links it to the row that it replaced.
 
     def _note_moved_to_free_name(
@@ -136,26 +134,28 @@ class MountHistory:
         created: _Created | None,
         new_path: str,
         target_change: _Created | _Vacated | None,
-        is_transient: bool,
+        is_open: bool,
     ) -> bool:
         """Handle a rename that has replaced nothing, and return whether the file's new row is transient."""
         # A lasting file that takes the name of a deleted one is a new backup, whose name may be temporary again.
         is_new_backup = created is None and target_change == _Vacated(None)
         is_lasting_name = isinstance(target_change, _Vacated) and not is_new_backup
         if not is_lasting_name:
-            self._names.remember(new_path, _after_rename(batch, source, created))
-        has_earlier = _has_kept_earlier_version(batch, source.path)
-        self._leave_source(batch, source, None if has_earlier else created, None, is_transient=is_transient)
-        return is_transient and not has_earlier and not is_lasting_name
+            self._names.remember(new_path, _record_of_new_name(batch, source, created))
+        has_earlier = _has_lasting_earlier_version(batch, source.path)
+        self._leave_source(batch, source, None if has_earlier else created, None, is_open=is_open)
+        return is_open and not has_earlier and not is_lasting_name
 
     def _leave_source(
-        self, batch: WriteBatch, source: Row, created: _Created | None, replaced: Row | None, *, is_transient: bool
+        self, batch: WriteBatch, source: Row, created: _Created | None, replaced: Row | None, *, is_open: bool
     ) -> None:
         """Drop the history of a renamed file's old name if that name was temporary. The new name has the content."""
-        if created is not None and (mark_of(source) is not None or _origin_of(batch, source, created) != source):
-            _drop_passed_content(batch, source, replaced, created.born_ms)
-        elif is_transient and not source.is_held and not _has_kept_earlier_version(batch, source.path):
-            thin(batch, [source], Thinning.DROP)
+        if created is not None and (
+            mark_of(source) is not None or _row_before_renames(batch, source, created) != source
+        ):
+            _drop_temporary_versions(batch, source, replaced, created.born_ms)
+        elif is_open and not source.is_held and not _has_lasting_earlier_version(batch, source.path):
+            thin(batch, [source], Thinning.BLANK_FOR_A_DAY)
         else:
             self._names.remember(source.path, _Vacated(source))
 
@@ -165,32 +165,32 @@ class MountHistory:
         created = self._names.take_created(row.path)
         if created is None:
             self._names.remember(row.path, _Vacated(None))
-        if created is not None and created.origin is not None:
-            if self._keep_at_origin(batch, row, created.origin):
-                _drop_passed_content(batch, row, None, created.born_ms)
-        elif is_fresh and not _has_kept_earlier_version(batch, row.path):
+        if created is not None and created.row_before_renames is not None:
+            if self._ensure_kept_at_former_name(batch, row, created.row_before_renames):
+                _drop_temporary_versions(batch, row, None, created.born_ms)
+        elif is_fresh and not _has_lasting_earlier_version(batch, row.path):
             if row.content.root and not row.content.size_bytes:
-                thin(batch, [row], Thinning.DROP)
+                thin(batch, [row], Thinning.BLANK_FOR_A_DAY)
             elif not is_dated_before(row, row.born):
                 keep_briefly(batch, row)
         batch.thin_mount_versions(row.path)
 
-    def _keep_at_origin(self, batch: WriteBatch, deleted: Row, origin: Row) -> bool:
+    def _ensure_kept_at_former_name(self, batch: WriteBatch, deleted: Row, former: Row) -> bool:
         """Return whether the name from which a deleted file came keeps that file's content in its history.
 
         If that name looked temporary at the rename, but a later version has been saved there, its version is put back.
         """
-        if origin.content != deleted.content or origin.path == deleted.path:
+        if former.content != deleted.content or former.path == deleted.path:
             return False
 
         def is_kept() -> bool:
-            versions = kept_versions(batch.table, origin.path, origin.ended)
-            return any(row.ended == origin.ended and row.content == origin.content for row in versions)
+            versions = versions_with_content(batch.table, former.path, former.ended)
+            return any(row.ended == former.ended and row.content == former.content for row in versions)
 
-        successor = batch.table.shown_at(origin.path)
-        created_ms = self._names.created_ms(origin.path)
-        if successor is not None and not is_kept() and is_saved_over(batch.table, successor, created_ms, origin):
-            _record_as_replaced(batch, origin)
+        successor = batch.table.shown_at(former.path)
+        created_ms = self._names.created_ms(former.path)
+        if successor is not None and not is_kept() and is_saved_over(batch.table, successor, created_ms, former):
+            _record_as_replaced(batch, former)
         return is_kept()
 
 
@@ -207,19 +207,19 @@ def _moved_away(batch: WriteBatch, vacated: _Vacated) -> Row | None:
     return moved if moved is not None and moved.content.root and moved.ended != NEVER else None
 
 
-def _origin_of(batch: WriteBatch, source: Row, created: _Created | None) -> Row:
+def _row_before_renames(batch: WriteBatch, source: Row, created: _Created | None) -> Row:
     """Return the row that had a renamed file's content before its recent renames. That may be the `source` itself."""
-    if created is None or created.origin is None:
+    if created is None or created.row_before_renames is None:
         return source
-    earlier = _reread(batch, created.origin)
+    earlier = _reread(batch, created.row_before_renames)
     return earlier if earlier.content == source.content else source
 
 
-def _after_rename(batch: WriteBatch, source: Row, created: _Created | None) -> _Created:
+def _record_of_new_name(batch: WriteBatch, source: Row, created: _Created | None) -> _Created:
     """Return the record of the temporary name that a file has just got. `created` is the record of its old name."""
     mark = mark_of(source)
     created_ms = min(source.born, mark.save_ms if mark else NEVER, created.created_ms if created else NEVER)
-    return _Created(batch.clock, created_ms, _origin_of(batch, source, created))
+    return _Created(batch.clock, created_ms, _row_before_renames(batch, source, created))
 
 
 def _thin_replaced(batch: WriteBatch, row: Row, *, is_open: bool) -> None:
@@ -228,7 +228,7 @@ def _thin_replaced(batch: WriteBatch, row: Row, *, is_open: bool) -> None:
     if not row.content.root or row.ended == NEVER:
         return
     if is_open and not (row.is_held and row.content.size_bytes):
-        thin(batch, [row], Thinning.DROP)
+        thin(batch, [row], Thinning.BLANK_FOR_A_DAY)
     elif is_open or not is_kept_for_full_time(batch.table, row, batch.clock):
         thin(batch, [row], Thinning.TO_INTERMEDIATE)
         batch.thin_mount_versions(row.path)
@@ -239,27 +239,30 @@ def _record_as_replaced(batch: WriteBatch, moved: Row) -> None:
 
     An ended row cannot become held or rewritten afterwards, so a copy with these flags takes its place.
     """
-    if mark_of(moved) is None or not thin(batch, [moved], Thinning.DROP):
+    if mark_of(moved) is None or not thin(batch, [moved], Thinning.BLANK_FOR_A_DAY):
         return
     until = moved.kept_until + until_offset_ms(is_held=True, is_rewritten=True)
     copy = batch.rows.insert_ended(moved.path, moved.content, moved.facts, moved.born, moved.ended, until)
     _thin_replaced(batch, replace(moved, id=copy), is_open=False)
 
 
-def _drop_passed_content(batch: WriteBatch, last: Row, replaced: Row | None, born_ms: int) -> None:
+def _drop_temporary_versions(batch: WriteBatch, last: Row, replaced: Row | None, born_ms: int) -> None:
     """Drop the versions of a temporary name that belong to its `last` save, are empty, or equal the file it `replaced`."""
-    passed = {last.content, (replaced or last).content}
-    versions = [row for row in kept_versions(batch.table, last.path, born_ms) if born_ms <= row.born < last.born]
+    kept_elsewhere = {last.content, (replaced or last).content}
+    versions = [
+        row for row in versions_with_content(batch.table, last.path, born_ms) if born_ms <= row.born < last.born
+    ]
     dropped = [
         row
         for row in versions
-        if row.ended != NEVER and (row.content in passed or not row.content.size_bytes or is_same_save(row, last))
+        if row.ended != NEVER
+        and (row.content in kept_elsewhere or not row.content.size_bytes or is_same_save(row, last))
     ]
-    thin(batch, dropped, Thinning.DROP)
-    thin(batch, [last], Thinning.DROP_CONTENT if len(dropped) < len(versions) else Thinning.DROP)
+    thin(batch, dropped, Thinning.BLANK_FOR_A_DAY)
+    thin(batch, [last], Thinning.BLANK_FOR_FULL_TIME if len(dropped) < len(versions) else Thinning.BLANK_FOR_A_DAY)
 
 
-def _has_kept_earlier_version(batch: WriteBatch, path: str) -> bool:
+def _has_lasting_earlier_version(batch: WriteBatch, path: str) -> bool:
     """Tell whether a replaced version of a path stays for its full time. The row with which such a file ends must stay
     too, because nothing else records that the file was deleted or renamed.
     """

@@ -17,7 +17,7 @@ from ralnode.namespace.retention.thinning import has_user_keep
 _LATEST_COUNT: Final = 10
 
 
-def kept_versions(table: Table, path: str, ended_since_ms: int = 0) -> list[Row]:
+def versions_with_content(table: Table, path: str, ended_since_ms: int = 0) -> list[Row]:
     """Return the rows of a path that still have content and did not end before a time, oldest first."""
     parent, name = split(path)
     where = "r.parent = :parent AND r.name = :name AND +r.root != x'' AND +r.ended >= :since ORDER BY r.born, r.ended"
@@ -25,19 +25,19 @@ def kept_versions(table: Table, path: str, ended_since_ms: int = 0) -> list[Row]
 
 
 def is_kept_for_full_time(table: Table, row: Row, now_ms: int) -> bool:
-    """Tell whether rule 4 protects a closed version that has just been replaced. An unmarked row is protected too."""
+    """Tell whether rule 4 protects a closed version that has just been replaced. An unmarked row is last_lasting too."""
     mark, ages = mark_of(row), table.ages(now_ms)
     # An earlier release may have set the trash date in the future. A stay of one day would then be over at once.
     if mark is None or ages.has_doubtful_rows or row.born < ages.steady_since_ms or table.value("expired") > now_ms:
         return True
     today_ms = max(row.ended // DAY_MS * DAY_MS, ages.steady_since_ms)
     earlier = _predecessors(table, row, today_ms)
-    protected = next((each for each in earlier if not each.is_intermediate), None)
-    if protected is None or not protected.was_rewritten:
+    last_lasting = next((each for each in earlier if not each.is_intermediate), None)
+    if last_lasting is None or not last_lasting.was_rewritten:
         return True  # this is the first version that is replaced today, or the first since the path was deleted
-    if row.content.size_bytes and not protected.content.size_bytes:
+    if row.content.size_bytes and not last_lasting.content.size_bytes:
         return True
-    previous = next((each for each in earlier if each.content != row.content), protected)
+    previous = next((each for each in earlier if each.content != row.content), last_lasting)
     if is_imported_over(row, previous):
         return True
     with_same_content = takewhile(lambda each: each.is_intermediate and each.content == row.content, earlier)
@@ -59,11 +59,11 @@ def _predecessors(table: Table, row: Row, ended_since_ms: int) -> list[Row]:
     return list(table.rows(where, parent=parent, name=name, since=ended_since_ms, born=row.born))
 
 
-def superfluous(table: Table, policies: Policies, path: str, now_ms: int) -> list[Row]:
+def find_superfluous(table: Table, policies: Policies, path: str, now_ms: int) -> list[Row]:
     """Return the versions of a path that lose their content by rule 4."""
     if has_user_keep(policies, path):
         return []
-    versions = kept_versions(table, path, now_ms - DAY_MS)
+    versions = versions_with_content(table, path, now_ms - DAY_MS)
     intermediate = [row for row in versions if row.is_intermediate and mark_of(row)]
     open_ids = {row.id for row in _open_among(versions)} if intermediate else set()
     closed = [row for row in intermediate if row.id not in open_ids]
@@ -79,7 +79,7 @@ def kept_only_by_hold(table: Table, policies: Policies, path: str) -> list[Row]:
     """Return the held versions of a path that will lose their content once they are released: the open ones, or under
     a `keep` of 0 all that are marked.
     """
-    versions = kept_versions(table, path)
+    versions = versions_with_content(table, path)
     if not policies.at(path).keep_seconds:
         return [row for row in versions if row.is_held and mark_of(row)]
     return [row for row in _open_among(versions) if row.is_held and row.is_intermediate]

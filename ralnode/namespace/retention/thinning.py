@@ -25,9 +25,9 @@ class Thinning(Enum):
     """A replaced version stays for a day, or for as long as it is held."""
     TO_ONE_DAY = auto()
     """The row stays for a day. Unlike an intermediate version, it still records that its file was deleted."""
-    DROP = auto()
+    BLANK_FOR_A_DAY = auto()
     """The version loses its content at once, even if it is held. Its blank row stays for a day."""
-    DROP_CONTENT = auto()
+    BLANK_FOR_FULL_TIME = auto()
     """The version loses its content at once, even if it is held. Its blank row stays for its full time."""
 
 
@@ -41,11 +41,11 @@ def thin(batch: WriteBatch, rows: Iterable[Row], how: Thinning) -> list[Row]:
     thinned = [row for row in rows if not has_user_keep(batch.policies, row.path)]
     if not thinned:
         return []
-    if how in (Thinning.TO_INTERMEDIATE, Thinning.DROP):
+    if how in (Thinning.TO_INTERMEDIATE, Thinning.BLANK_FOR_A_DAY):
         batch.rows.shorten(thinned, INTERMEDIATE_MS)
     if how is Thinning.TO_ONE_DAY:
         batch.rows.shorten(thinned, DAY_MS)
-    if how in (Thinning.DROP, Thinning.DROP_CONTENT):
+    if how in (Thinning.BLANK_FOR_A_DAY, Thinning.BLANK_FOR_FULL_TIME):
         batch.release(thinned)
         batch.evict(thinned)
     return thinned

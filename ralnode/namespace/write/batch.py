@@ -506,7 +506,9 @@ class WriteBatch:
 
     def thin_mount_versions(self, path: str) -> None:
         """Blank the versions of a path that retention/mount_versions.py finds superfluous."""
-        thin(self, mount_versions.superfluous(self.table, self.policies, path, self.clock), Thinning.DROP)
+        thin(
+            self, mount_versions.find_superfluous(self.table, self.policies, path, self.clock), Thinning.BLANK_FOR_A_DAY
+        )
 
     def release(self, rows: Sequence[Row]) -> None:
         """Release the holds on these versions. A released hold never returns."""

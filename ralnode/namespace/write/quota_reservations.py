@@ -97,7 +97,9 @@ def _added_bytes(batch: WriteBatch, version: NewVersion) -> int:
     if current is None or (batch.policies.at(path).keep_seconds and not (version.continues_save and is_thinned)):
         return patches.added_bytes(current, version.content, version.facts)
     leaving = mount_versions.kept_only_by_hold(table, batch.policies, path)
-    staying = [row for row in mount_versions.kept_versions(table, path) if row.ended != NEVER and row not in leaving]
+    staying = [
+        row for row in mount_versions.versions_with_content(table, path) if row.ended != NEVER and row not in leaving
+    ]
     earlier = staying[-1] if staying else None
     is_shared = count_rows(table, current.content.root, path.partition("/")[0], 2) > 1
     freed_bytes = 0 if is_shared else patches.added_bytes(earlier, current.content, current.facts)

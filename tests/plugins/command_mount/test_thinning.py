@@ -10,7 +10,7 @@ from ralnode.files.tree.item_rows import version_of
 from ralnode.namespace.model import folder_quotas
 from ralnode.namespace.model.rows import DAY_MS, HOUR_MS, encode_facts
 from ralnode.namespace.retention import eviction, mount_versions
-from ralnode.namespace.retention.holds import find_holds, needless_holds
+from ralnode.namespace.retention.holds import find_holds, find_needless_holds
 from ralnode.namespace.retention.mount_history import MountHistory
 from ralnode_command_mount.node.history import next_mark
 
@@ -45,12 +45,12 @@ def save(node, *labels, after_ms=1000, is_open=False, is_copied=True, size_bytes
 
 
 def kept(node):
-    return [LABELS[row.content.root] for row in mount_versions.kept_versions(node.table, PATH)]
+    return [LABELS[row.content.root] for row in mount_versions.versions_with_content(node.table, PATH)]
 
 
 def lasting(node):
     """Return the labels of the ended versions that stay for more than a day."""
-    rows = mount_versions.kept_versions(node.table, PATH)
+    rows = mount_versions.versions_with_content(node.table, PATH)
     return [LABELS[row.content.root] for row in rows if row.kept_until - row.ended > 2 * DAY_MS]
 
 
@@ -136,8 +136,8 @@ def test_a_mount_and_a_gateway_do_not_thin_out_each_others_versions(node):
 
 def test_the_other_versions_give_way_only_to_a_write_of_the_same_file(node):
     save(node, 0, 1, 2, 3)
-    assert [LABELS[each.root] for each in eviction.victims(node.table, node.pool.now, PATH)] == [1, 2]
-    assert eviction.victims(node.table, node.pool.now, "top/other") == []
+    assert [LABELS[each.root] for each in eviction.find_victims(node.table, node.pool.now, PATH)] == [1, 2]
+    assert eviction.find_victims(node.table, node.pool.now, "top/other") == []
 
 
 @pytest.mark.parametrize(("is_known", "still_held"), [(True, [5]), (False, list(range(5, 15)))])
@@ -145,7 +145,7 @@ def test_the_last_version_that_has_its_copies_stays_held_and_most_later_ones_do_
     save(node, *range(6))
     since = [node.pool.now] if is_known else []
     save(node, *range(6, 50), is_copied=False)
-    node.release(needless_holds(find_holds(node.table)[0].held, *since))
+    node.release(find_needless_holds(find_holds(node.table)[0].held, *since))
     node.thin_mount_versions(PATH)
     assert kept(node) == [0, 1, *still_held, *range(39, 50)]
     (hold,) = find_holds(node.table)
