@@ -12,7 +12,7 @@ from ralnode.api import Root
 from ralnode.namespace.model.encodings import HELD
 from ralnode.namespace.model.mount_marks import mark_of
 from ralnode.namespace.model.policy import Policies
-from ralnode.namespace.model.rows import DAY_MS, NEVER, STALE_MS, Row
+from ralnode.namespace.model.rows import DAY_MS, NEVER, STALE_MS, Dot, Row
 from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.model.trash import ENDED, count_rows
 from ralnode.namespace.retention.thinning import has_user_keep
@@ -30,7 +30,8 @@ def find_overdue(table: Table, now_ms: int) -> list[Row]:
     """Return the rows that have outlived a `keep` of less than a day. The trash date moves in whole days, so it cannot
     expire them in time.
     """
-    policies, found = Policies(table), {}
+    policies = Policies(table)
+    found: dict[Dot, Row] = {}
     for path, settings in policies.within("").items():
         if settings.get("keep_seconds", NEVER) * 1000 < DAY_MS:
             where, values = within(path)
@@ -39,8 +40,11 @@ def find_overdue(table: Table, now_ms: int) -> list[Row]:
             for row in table.rows(f"{ENDED} AND r.ended <= :since AND {where}", since=since_ms, **values):
                 if not row.is_held and policies.at(row.path).set_at["keep_seconds"] == path:
                     found[row.id] = row
-    # Once an imported folder is expanded, a hold knows of the later version only by the row that has ended.
-    held_since = {row.path: row.ended for row in table.rows(f"{HELD} ORDER BY r.ended DESC")} if found else {}
+    if not found:
+        return []
+    # The rows that followed a held one stay, because their replicas release it. An imported folder that has been
+    # expanded since is known only by such a row. The query's order leaves the earliest end of each path.
+    held_since = {row.path: row.ended for row in table.rows(f"{HELD} ORDER BY r.ended DESC")}
     return [row for row in found.values() if row.born < held_since.get(row.path, NEVER) or mark_of(row)]
 
 

@@ -1,4 +1,5 @@
-"""`TrashExpiry` decides which changes the passing of time calls for in the namespace. It does no IO itself.
+"""`TrashExpiry` decides which changes the passing of time calls for in the namespace, above all the expiry of rule 1 of
+this package. It does no IO itself.
 
 The trash date is the date up to which ended rows have expired. All nodes share it and it never goes back, so it
 advances only to a day that has certainly passed. A machine without peers cannot get its clock gaps confirmed

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from itertools import chain
 from typing import Final, NamedTuple
 
 from ralnode.api import Root
 from ralnode.namespace.model.encodings import HELD, HELD_UNINDEXED, LIVE_OR_HELD
 from ralnode.namespace.model.hide_markers import marked_row
 from ralnode.namespace.model.mount_marks import mark_of
-from ralnode.namespace.model.rows import NEVER, Row, split
+from ralnode.namespace.model.rows import NEVER, Row
 from ralnode.namespace.model.table import Table, within
+from ralnode.namespace.retention.mount_versions import versions_with_content
 
 _HELD_COUNT_MAX: Final = 10
 """The most versions of one file that stay held while it is unknown which of them have their replicas."""
@@ -30,12 +32,12 @@ class Hold(NamedTuple):
         """Return the held rows that may be released: a later version's content is in `confirmed`, or no later version
         is left.
         """
-        last = max((row.born for row in self.versions), default=0)
+        last_born_ms = max((row.born for row in self.versions), default=0)
         # A mount's version that has been released may lose its content at any moment, so it makes no other one safe.
-        reliable = (row for row in self.versions if row.is_held or row.born == last or not mark_of(row))
-        safe = max((row.born for row in reliable if row.content.root in confirmed), default=0)
-        is_waiting = self.was_moved and safe < last
-        return [row for row in self.held if row.ended <= safe or (row.ended > last and not is_waiting)]
+        reliable = (row for row in self.versions if row.is_held or row.born == last_born_ms or not mark_of(row))
+        safe_born_ms = max((row.born for row in reliable if row.content.root in confirmed), default=0)
+        is_waiting = self.was_moved and safe_born_ms < last_born_ms
+        return [row for row in self.held if row.ended <= safe_born_ms or (row.ended > last_born_ms and not is_waiting)]
 
 
 def find_holds(table: Table, paths: Iterable[str] | None = None) -> list[Hold]:
@@ -43,8 +45,10 @@ def find_holds(table: Table, paths: Iterable[str] | None = None) -> list[Hold]:
     and is listed only once that row is released.
     """
     by_path: dict[str, list[Row]] = {}
-    for row in table.rows(HELD) if paths is None else (row for path in paths for row in held_within(table, path)):
-        if not ((marked := marked_row(table, row)) and marked.is_held):
+    held_rows = table.rows(HELD) if paths is None else chain.from_iterable(held_within(table, path) for path in paths)
+    for row in held_rows:
+        marked = marked_row(table, row)
+        if marked is None or not marked.is_held:
             by_path.setdefault(row.path, []).append(row)
     return [_hold(table, path, held) for path, held in by_path.items()]
 
@@ -56,9 +60,7 @@ def held_within(table: Table, path: str) -> list[Row]:
 
 
 def _hold(table: Table, path: str, held: Sequence[Row]) -> Hold:
-    parent, name = split(path)
-    where = "r.parent = :parent AND r.name = :name AND r.root != x'' ORDER BY r.born"
-    versions = list(table.rows(where, parent=parent, name=name))
+    versions = versions_with_content(table, path)
     if not versions or (last := versions[-1]).ended == NEVER:
         return Hold(held, versions, was_moved=False)
     later = f"r.root = :root AND r.root != x'' AND r.born >= :ended AND {LIVE_OR_HELD} LIMIT 1"
@@ -68,8 +70,8 @@ def _hold(table: Table, path: str, held: Sequence[Row]) -> Hold:
 def find_needless_holds(held: Sequence[Row], uncopied_since_ms: int = NEVER) -> list[Row]:
     """Return the held versions of one file that may be released although no later version has its replicas.
 
-    A hold protects the last version that has its replicas. That is the oldest of the `held` rows, or one that
-    followed it before the peers could be asked again. No version from after `uncopied_since_ms` can have its replicas.
+    A hold protects the last version that has its replicas. That is the oldest of the `held` rows, or one of
+    the next few, whose replicas have not been counted yet. No version from after `uncopied_since_ms` can have its replicas.
     """
     later = sorted(held, key=lambda row: row.born)[1:]
     return [

@@ -9,15 +9,18 @@ from __future__ import annotations
 import time
 from collections import OrderedDict
 from dataclasses import replace
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from ralnode.namespace.model.encodings import REWRITTEN, until_offset_ms
 from ralnode.namespace.model.mount_marks import is_same_save, mark_of
 from ralnode.namespace.model.rows import NEVER, Row, split
 from ralnode.namespace.retention.mount_versions import is_kept_for_full_time, versions_with_content
-from ralnode.namespace.retention.saves import BRIEF_MS, is_dated_before, is_saved_over, replaces_own_backup
+from ralnode.namespace.retention.saves import is_dated_before, is_saved_over, replaces_own_backup
 from ralnode.namespace.retention.thinning import Thinning, thin
 from ralnode.namespace.write.batch import WriteBatch
+
+BRIEF_MS: Final = 60_000
+"""The age at which a name is no longer temporary, and a file is no longer taken for a journal."""
 
 
 class _Created(NamedTuple):
@@ -97,7 +100,7 @@ class MountHistory:
             _record_as_replaced(batch, moved)
 
     def rename(self, batch: WriteBatch, source: Row, new_path: str, replaced: Row | None, *, is_open: bool) -> bool:
-        """Rename a file, and return whether its new row is transient. Raises what `WriteBatch.move` raises.
+        """Rename a file, and return whether its new row is an open version. Raises what `WriteBatch.move` raises.
 
         `replaced` is the row that is shown at the new path. `is_open` says that the source's save is not over.
         """
@@ -136,23 +139,29 @@ class MountHistory:
         target_change: _Created | _Vacated | None,
         is_open: bool,
     ) -> bool:
-        """Handle a rename that has replaced nothing, and return whether the file's new row is transient."""
+        """Handle a rename that has replaced nothing, and return whether the file's new row is an open version."""
         # A lasting file that takes the name of a deleted one is a new backup, whose name may be temporary again.
         is_new_backup = created is None and target_change == _Vacated(None)
         is_lasting_name = isinstance(target_change, _Vacated) and not is_new_backup
         if not is_lasting_name:
             self._names.remember(new_path, _record_of_new_name(batch, source, created))
         has_earlier = _has_lasting_earlier_version(batch, source.path)
-        self._leave_source(batch, source, None if has_earlier else created, None, is_open=is_open)
+        if has_earlier:
+            created = None  # A name with a history of its own is not temporary.
+        self._leave_source(batch, source, created, None, is_open=is_open)
         return is_open and not has_earlier and not is_lasting_name
 
     def _leave_source(
         self, batch: WriteBatch, source: Row, created: _Created | None, replaced: Row | None, *, is_open: bool
     ) -> None:
-        """Drop the history of a renamed file's old name if that name was temporary. The new name has the content."""
-        if created is not None and (
-            mark_of(source) is not None or _row_before_renames(batch, source, created) != source
-        ):
+        """Decide what stays under the old name of a file that has just been renamed.
+
+        A temporary name loses the versions whose content is kept elsewhere. A lasting name loses only an open version
+        that is its whole history.
+        """
+        was_renamed_before = _row_before_renames(batch, source, created) != source
+        is_from_this_mount = mark_of(source) is not None or was_renamed_before
+        if created is not None and is_from_this_mount:
             _drop_temporary_versions(batch, source, replaced, created.born_ms)
         elif is_open and not source.is_held and not _has_lasting_earlier_version(batch, source.path):
             thin(batch, [source], Thinning.BLANK_FOR_A_DAY)
@@ -160,7 +169,10 @@ class MountHistory:
             self._names.remember(source.path, _Vacated(source))
 
     def note_deleted(self, batch: WriteBatch, row: Row, *, is_fresh: bool) -> None:
-        """Handle a file that has just been deleted. `is_fresh` says that the mount has written it within a minute."""
+        """Handle a file that has just been deleted.
+
+        `is_fresh` says that the mount has created the file within the last minute, and has written this version.
+        """
         row = _reread(batch, row)
         created = self._names.take_created(row.path)
         if created is None:
@@ -176,22 +188,22 @@ class MountHistory:
         batch.thin_mount_versions(row.path)
 
     def _ensure_kept_at_former_name(self, batch: WriteBatch, deleted: Row, former: Row) -> bool:
-        """Return whether the name from which a deleted file came keeps that file's content in its history.
+        """Try to keep a deleted backup in the history of the name that it came from, and return whether it is there.
 
-        If that name looked temporary at the rename, but a later version has been saved there, its version is put back.
+        The `former` row was dropped if its name looked temporary. It is put back if a later version has been saved there.
         """
         if former.content != deleted.content or former.path == deleted.path:
             return False
 
-        def is_kept() -> bool:
+        def is_in_history() -> bool:
             versions = versions_with_content(batch.table, former.path, former.ended)
             return any(row.ended == former.ended and row.content == former.content for row in versions)
 
         successor = batch.table.shown_at(former.path)
         created_ms = self._names.created_ms(former.path)
-        if successor is not None and not is_kept() and is_saved_over(batch.table, successor, created_ms, former):
+        if successor is not None and not is_in_history() and is_saved_over(batch.table, successor, created_ms, former):
             _record_as_replaced(batch, former)
-        return is_kept()
+        return is_in_history()
 
 
 def keep_briefly(batch: WriteBatch, row: Row) -> None:
@@ -227,7 +239,8 @@ def _thin_replaced(batch: WriteBatch, row: Row, *, is_open: bool) -> None:
     row = _reread(batch, row)
     if not row.content.root or row.ended == NEVER:
         return
-    if is_open and not (row.is_held and row.content.size_bytes):
+    may_be_last_safe_version = row.is_held and row.content.size_bytes > 0
+    if is_open and not may_be_last_safe_version:
         thin(batch, [row], Thinning.BLANK_FOR_A_DAY)
     elif is_open or not is_kept_for_full_time(batch.table, row, batch.clock):
         thin(batch, [row], Thinning.TO_INTERMEDIATE)
@@ -239,8 +252,11 @@ def _record_as_replaced(batch: WriteBatch, moved: Row) -> None:
 
     An ended row cannot become held or rewritten afterwards, so a copy with these flags takes its place.
     """
-    if mark_of(moved) is None or not thin(batch, [moved], Thinning.BLANK_FOR_A_DAY):
+    if mark_of(moved) is None:
         return
+    was_blanked = bool(thin(batch, [moved], Thinning.BLANK_FOR_A_DAY))
+    if not was_blanked:
+        return  # A user's `keep` protects the row as it is.
     until = moved.kept_until + until_offset_ms(is_held=True, is_rewritten=True)
     copy = batch.rows.insert_ended(moved.path, moved.content, moved.facts, moved.born, moved.ended, until)
     _thin_replaced(batch, replace(moved, id=copy), is_open=False)
@@ -259,7 +275,9 @@ def _drop_temporary_versions(batch: WriteBatch, last: Row, replaced: Row | None,
         and (row.content in kept_elsewhere or not row.content.size_bytes or is_same_save(row, last))
     ]
     thin(batch, dropped, Thinning.BLANK_FOR_A_DAY)
-    thin(batch, [last], Thinning.BLANK_FOR_FULL_TIME if len(dropped) < len(versions) else Thinning.BLANK_FOR_A_DAY)
+    # If earlier versions stay, the last row must record for as long that their file has left this name.
+    has_survivors = len(dropped) < len(versions)
+    thin(batch, [last], Thinning.BLANK_FOR_FULL_TIME if has_survivors else Thinning.BLANK_FOR_A_DAY)
 
 
 def _has_lasting_earlier_version(batch: WriteBatch, path: str) -> bool:

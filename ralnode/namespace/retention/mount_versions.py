@@ -25,7 +25,7 @@ def versions_with_content(table: Table, path: str, ended_since_ms: int = 0) -> l
 
 
 def is_kept_for_full_time(table: Table, row: Row, now_ms: int) -> bool:
-    """Tell whether rule 4 protects a closed version that has just been replaced. An unmarked row is last_lasting too."""
+    """Tell whether rule 4 protects a closed version that has just been replaced. A row without a mark is protected too."""
     mark, ages = mark_of(row), table.ages(now_ms)
     # An earlier release may have set the trash date in the future. A stay of one day would then be over at once.
     if mark is None or ages.has_doubtful_rows or row.born < ages.steady_since_ms or table.value("expired") > now_ms:
@@ -36,12 +36,13 @@ def is_kept_for_full_time(table: Table, row: Row, now_ms: int) -> bool:
     if last_lasting is None or not last_lasting.was_rewritten:
         return True  # this is the first version that is replaced today, or the first since the path was deleted
     if row.content.size_bytes and not last_lasting.content.size_bytes:
-        return True
+        return True  # this is the first version with content
     previous = next((each for each in earlier if each.content != row.content), last_lasting)
     if is_imported_over(row, previous):
         return True
     with_same_content = takewhile(lambda each: each.is_intermediate and each.content == row.content, earlier)
     current_since_ms = min(mark.save_ms, row.born, *(each.born for each in with_same_content))
+    # Where clocks differ, the version may have been current for longer than its dates say.
     uncertainty_ms = ages.skew_ms(HOUR_MS) + now_ms - ages.now_ms
     return row.ended - current_since_ms + uncertainty_ms >= HOUR_MS
 

@@ -1,7 +1,7 @@
 """Tells a program's save from the arrival of another file under the same name (rules 4 to 6 of this package).
 
-Both look alike in a mount, but only the versions that a program has saved may be thinned out. Each test here errs
-towards keeping a version. This module only reads.
+Both look alike in a mount, but only the versions that a program has saved may be thinned out. A rename counts as a
+save only if the order of events allows that. This module only reads.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from ralnode.namespace.model.mount_marks import mark_of
 from ralnode.namespace.model.rows import Row, decode_mtime, split
 from ralnode.namespace.model.table import Table
 
-BRIEF_MS: Final = 60_000
-"""The age at which a name is no longer temporary, and at which a date is no longer that of a program's recent work."""
+_DATE_MARGIN_MS: Final = 60_000
+"""The most by which the date of a program's save lags behind, because of rounding or the clock of an SMB client."""
 
 
 def is_saved_over(table: Table, file: Row, created_ms: int, replaced: Row) -> bool:
@@ -41,13 +41,13 @@ def replaces_own_backup(table: Table, source: Row, replaced: Row) -> bool:
 
 
 def is_dated_before(row: Row, time_ms: int) -> bool:
-    """Tell whether a file's own date is clearly earlier than a time, as that of a photo from a camera's card is."""
+    """Tell whether a file's own date lies more than a minute before a time, as that of an imported photo does."""
     mtime_ms = decode_mtime(row.facts)
-    return mtime_ms != 0 and mtime_ms < time_ms - BRIEF_MS
+    return mtime_ms != 0 and mtime_ms < time_ms - _DATE_MARGIN_MS
 
 
 def is_imported_over(row: Row, previous: Row) -> bool:
-    """Tell whether a version came from elsewhere: its date is earlier than the arrival of the version before it.
+    """Tell whether a version was copied in with an old date: one that is clearly older than the previous version.
 
     An unchanged date says nothing, because some programs keep the date of the files that they save.
     """

@@ -66,7 +66,7 @@ def thin_gateway_versions(batch: WriteBatch, path: str) -> None:
     rewritten = list(table.rows(f"{ended_today} AND {REWRITTEN} ORDER BY r.ended, r.number", **values))
     if len(rewritten) < 2:
         return
-    # A row that ended plainly would look like a deletion once its successor has gone, so that successor stays.
+    # A row without the rewritten flag would look like a deletion once its successor has gone, so that successor stays.
     plain_ends = {row.ended for row in table.rows(f"{ended_today} AND {ENDED_PLAINLY}", **values)}
     between = [row for row in rewritten[1:] if row.born not in plain_ends and mark_of(row) is None]
     thin(batch, between, Thinning.TO_INTERMEDIATE)
