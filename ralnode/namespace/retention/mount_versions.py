@@ -27,8 +27,7 @@ def versions_with_content(table: Table, path: str, ended_since_ms: int = 0) -> l
 def is_kept_for_full_time(table: Table, row: Row, now_ms: int) -> bool:
     """Tell whether rule 4 protects a closed version that has just been replaced. A row without a mark is protected too."""
     mark, ages = mark_of(row), table.ages(now_ms)
-    # An earlier release may have set the trash date in the future. A stay of one day would then be over at once.
-    if mark is None or ages.has_doubtful_rows or row.born < ages.steady_since_ms or table.value("expired") > now_ms:
+    if mark is None or ages.has_doubtful_rows or row.born < ages.steady_since_ms:
         return True
     today_ms = max(row.ended // DAY_MS * DAY_MS, ages.steady_since_ms)
     earlier = _predecessors(table, row, today_ms)

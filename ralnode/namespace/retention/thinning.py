@@ -38,6 +38,9 @@ def has_user_keep(policies: Policies, path: str) -> bool:
 
 def thin(batch: WriteBatch, rows: Iterable[Row], how: Thinning) -> list[Row]:
     """Thin out ended rows, except those under a `keep` that a user has set. Return the rows that were thinned out."""
+    keeps_content = how in (Thinning.TO_INTERMEDIATE, Thinning.TO_ONE_DAY)
+    if keeps_content and batch.rows.expired > batch.clock:
+        return []  # An earlier release has set the trash date in the future. A stay of one day would be over at once.
     thinned = [row for row in rows if not has_user_keep(batch.policies, row.path)]
     if not thinned:
         return []
@@ -45,7 +48,7 @@ def thin(batch: WriteBatch, rows: Iterable[Row], how: Thinning) -> list[Row]:
         batch.rows.shorten(thinned, INTERMEDIATE_MS)
     if how is Thinning.TO_ONE_DAY:
         batch.rows.shorten(thinned, DAY_MS)
-    if how in (Thinning.BLANK_FOR_A_DAY, Thinning.BLANK_FOR_FULL_TIME):
+    if not keeps_content:
         batch.release(thinned)
         batch.evict(thinned)
     return thinned
@@ -56,8 +59,6 @@ def thin_gateway_versions(batch: WriteBatch, path: str) -> None:
 
     Call this before a gateway ends the current row, which will then be the day's latest.
     """
-    if batch.rows.expired > batch.clock:
-        return  # An earlier release has set the trash date in the future. A stay of one day would be over at once.
     table = batch.table
     parent, name = split(path)
     today_ms = max(batch.clock // DAY_MS * DAY_MS, table.ages(batch.clock).steady_since_ms)

@@ -11,7 +11,7 @@ from ralnode.namespace.model import folder_quotas
 from ralnode.namespace.model.rows import DAY_MS, HOUR_MS, encode_facts
 from ralnode.namespace.retention import eviction, mount_versions
 from ralnode.namespace.retention.holds import find_holds, find_needless_holds
-from ralnode.namespace.retention.mount_history import MountHistory
+from ralnode.namespace.retention.mount_history import MountHistory, keep_briefly
 from ralnode_command_mount.node.history import next_mark
 
 PATH = "top/file"
@@ -159,3 +159,14 @@ def test_open_versions_that_stay_held_may_exceed_a_quota_by_at_most_its_size(nod
     with pytest.raises(QuotaError):
         save(node, *range(1, 12), is_open=True, is_copied=False)
     assert folder_quotas.usage(node.table, "top").used_bytes == 600
+
+
+def test_nothing_is_cut_to_a_day_while_the_trash_date_lies_in_the_future(node):
+    """An earlier release may have advanced that date, so that a stay of one day would be over at once."""
+    node.expire(node.pool.now + 10 * DAY_MS)
+    save(node, 0, 1, 2)
+    save(node, 3, is_open=True, is_copied=False)
+    last = node.table.shown_at(PATH)
+    node.delete(PATH)
+    node.change(lambda batch: keep_briefly(batch, last))
+    assert lasting(node) == [0, 1, 2, 3]
