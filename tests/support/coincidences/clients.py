@@ -1,7 +1,8 @@
 """A client for each entrance of one node. Each sends what the real program sends, and asserts that it has succeeded.
 
-All have `save`, `rename` and `delete`, and all but the page have `amend`, which changes attributes alone. Paths have the
-form `FOLDER/NAME`, and dates are Unix seconds.
+All have `save`, `rename` and `delete`, and all but the page have `amend`, which changes attributes alone. It always
+changes one, since a request that changes nothing makes no version. Paths have the form `FOLDER/NAME`, and dates are
+Unix seconds.
 """
 
 import asyncio
@@ -67,9 +68,9 @@ class Mount:
         self._transient[path] = transient, time.monotonic()
 
     async def amend(self, path, date):
-        """Do what `touch -d` does, or what `chmod` does if there is no date."""
+        """Change the permissions, and set the date if there is one."""
         old = await self._stat(path)
-        change = {"mtime_ns": date * 10**9} if date else {"mode": old.attributes.mode ^ 0o004}
+        change = {"mode": old.attributes.mode ^ 0o004} | ({"mtime_ns": date * 10**9} if date else {})
         transient, since = self._take_transient(path)
         fields = {"attributes": _settable(old) | change, "before": _settable(old), "transient": transient}
         _, transient = await self._ask("SetAttributes", path=path, root=old.root.hex(), **fields)
@@ -160,9 +161,11 @@ class WebDav:
         await self._ask("PUT", path, data, **({"X-OC-Mtime": str(date)} if date else {}))
 
     async def amend(self, path, date):
-        """Set the date as Windows does, or a property of the client's own if there is no date."""
-        name, value = ("Win32LastModifiedTime", formatdate(date, usegmt=True)) if date else ("Colour", time.time())
-        prop = f'<{name} xmlns="urn:schemas-microsoft-com:">{value}</{name}>'
+        """Change a property of the client's own, and set the date if there is one, as Windows does."""
+        prop = f'<seen xmlns="urn:example">{time.time()}</seen>'
+        if date:
+            text = formatdate(date, usegmt=True)
+            prop += f'<Win32LastModifiedTime xmlns="urn:schemas-microsoft-com:">{text}</Win32LastModifiedTime>'
         body = f'<propertyupdate xmlns="DAV:"><set><prop>{prop}</prop></set></propertyupdate>'
         assert " 200 " in (await self._ask("PROPPATCH", path, body.encode())).text
 

@@ -54,11 +54,6 @@ class Ending(NamedTuple):
         return self.name, self.version.placed
 
     @property
-    def names(self):
-        """Return the names under which the history may list the version. A deleted file may be under a former name."""
-        return (self.name, *self.version.former_names) if self.how == "deleted" else (self.name,)
-
-    @property
     def is_temporary(self):
         """Tell whether a mount has given up a name that may have lasted less than a minute."""
         is_brief = self.step.ended - self.version.named.began < MINUTE
@@ -79,6 +74,8 @@ class Ledger:
         self._at_parting = {}
         self._endings = []
         self._last_placed = {}
+        self._passed_on = set()
+        """The keys of the versions of temporary names whose content the file's other name has too."""
 
     # --- what is current ----------------------------------------------------------------------------------------------
 
@@ -87,6 +84,10 @@ class Ledger:
 
     def rename(self, step, name, new_name):
         source, target = self._end(step, name, "moved"), self.files[step.machine].get(new_name)
+        if self._endings[-1].is_temporary:
+            equal = (source.content, target and target.content)
+            earlier = (each for each in self._endings if each.name == name and each.version.named == source.named)
+            self._passed_on |= {each.key for each in earlier if each.version.content in equal}
         how = "displaced"
         if target and step.entrance == "mount":
             is_own_backup = target.former_names[-1:] == (name,)
@@ -158,17 +159,19 @@ class Ledger:
         expired = {each.key for each in endings if now >= each.step.began + self._stay(each)}
         return [each for each in endings if each.key not in expired]
 
+    def names_of(self, ending):
+        """Return the names under which the history may list a version. A deleted file may be under a former name."""
+        is_deleted = any(each.key == ending.key and each.how == "deleted" for each in self._endings)
+        return (ending.name, *ending.version.former_names) if is_deleted else (ending.name,)
+
     def _stay(self, ending):
-        if ending.version.content == EMPTY:
+        if ending.version.content == EMPTY or ending.key in self._passed_on:
             return 0
         if ending.is_temporary:
-            return self._stay_at_temporary_name(ending)
+            return self._stay_after_quick_deletion(ending.version)
         return self._stay_after_rewrite(ending) if ending.is_rewrite else KEEP
 
-    def _stay_at_temporary_name(self, ending):
-        version = ending.version
-        if ending.how == "moved":
-            return 0  # its new name has the content
+    def _stay_after_quick_deletion(self, version):
         is_backup = any(self._last_placed[name] > version.written.began for name in version.former_names)
         is_journal = not version.former_names and not version.old_date
         return DAY if is_backup or is_journal else KEEP

@@ -236,7 +236,7 @@ class Story:
         listed = {(each["path"], await self._label(machine, each["root"])) for each in versions if each["root"]}
         for ending in self._ledger.restorable(time.time()):
             name, version, how, step = ending
-            is_listed = any((each, version.content) in listed for each in ending.names)
+            is_listed = any((each, version.content) in listed for each in self._ledger.names_of(ending))
             if name.startswith(f"{folder}/") and not is_listed:
                 self._note_fault(f"the history has lost {version.content} of {name}, {how} on {_show(step.began)}")
 
