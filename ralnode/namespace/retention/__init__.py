@@ -9,17 +9,17 @@
    ends a save when the file is opened again, and at least once an hour (mount_versions.py).
    a. An open version loses its content as soon as it is replaced and not held.
    b. A closed version gets its full time if it is the path's first with content, the first that is replaced on its
-      day, or the last before a deletion. It also does if it was current for an hour, if it was copied in with an old
-      date, or if a clock was doubtful at its time.
+      day, or the last before a deletion. It also does if it was current for an hour, if it was copied in with a date
+      of its own, or if a clock was doubtful at its time.
    c. Any other closed version becomes intermediate. The latest ten and each hour's first keep their content for that
       day. The others lose it as soon as they are not held.
 5. Rule 4 applies to a version that a mount's rename replaces only if the rename is a save. It is a save if the renamed
-   file was created after the replaced version got its name, or if it replaces the previous backup of the same file
-   (saves.py). A name that lasts less than a minute is *temporary*. It loses the versions whose content another name
-   keeps, even if they are held (mount_history.py).
+   file was created after the replaced version got its name, if it returns to the name that it has just left, or if it
+   replaces the previous backup of the same file (saves.py). A name that lasts less than a minute is *temporary*. It
+   loses the versions whose content another name keeps, even if they are held (mount_history.py).
 6. A file that a mount creates and deletes within a minute stays for one day, or not at all if it is empty. It gets its
-   full time if it was renamed, if its name has an earlier version with its full time, or if it has content and an old
-   date. A folder's row stays for one day too, if only a new date has replaced it within a minute (mount_history.py).
+   full time if it was renamed, if its name has an earlier version with its full time, or if it has content and a date
+   of its own. A folder's row stays for one day too, if only a new date has replaced it within a minute (mount_history.py).
 7. Trash that is older than a week may be evicted to make room. An intermediate version may be evicted earlier, to make
    room for the same file (eviction.py).
 8. A replaced row is *held* until the file is deleted, or a later version has all its replicas or one on every host. A

@@ -14,8 +14,9 @@ from typing import Final, NamedTuple
 from ralnode.namespace.model.encodings import REWRITTEN, until_offset_ms
 from ralnode.namespace.model.mount_marks import is_same_save, mark_of
 from ralnode.namespace.model.rows import NEVER, Row, split
+from ralnode.namespace.model.table import Table
 from ralnode.namespace.retention.mount_versions import is_kept_for_full_time, versions_with_content
-from ralnode.namespace.retention.saves import is_dated_before, is_saved_over, replaces_own_backup
+from ralnode.namespace.retention.saves import has_foreign_date, is_repeated_by, is_saved_over, replaces_own_backup
 from ralnode.namespace.retention.thinning import Thinning, thin
 from ralnode.namespace.write.batch import WriteBatch
 
@@ -108,11 +109,7 @@ class MountHistory:
         previous = replaced
         if replaced is None and isinstance(target_change, _Vacated):
             previous = _moved_away(batch, target_change)
-        created_ms = self._names.created_ms(source.path)
-        is_save = previous is not None and (
-            is_saved_over(batch.table, source, created_ms, previous)
-            or replaces_own_backup(batch.table, source, previous)
-        )
+        is_save = previous is not None and self._is_save(batch.table, source, previous)
         batch.move(source.path, new_path, may_shorten=False, is_rewrite=is_save and mark_of(replaced) is not None)
         source = _reread(batch, source)
         created = self._names.take_created(source.path)
@@ -129,6 +126,18 @@ class MountHistory:
             _thin_replaced(batch, replaced, is_open=False)
         self._leave_source(batch, source, created, previous, is_open=is_open)
         return False  # The new row must stay, because the history links it to the row that it replaced.
+
+    def _is_save(self, table: Table, source: Row, previous: Row) -> bool:
+        """Tell whether a file that is about to be renamed continues the history of the `previous` file of its new name."""
+        change = self._names.get(source.path)
+        named_ms = change.born_ms if isinstance(change, _Created) else source.born
+        is_returning = previous.ended == named_ms  # One rename has ended that row and given the source its name.
+        created_ms = self._names.created_ms(source.path)
+        return (
+            is_returning
+            or is_saved_over(table, source, created_ms, previous)
+            or replaces_own_backup(table, source, previous)
+        )
 
     def _note_moved_to_free_name(
         self,
@@ -183,7 +192,7 @@ class MountHistory:
         elif is_fresh and not _has_lasting_earlier_version(batch, row.path):
             if row.content.root and not row.content.size_bytes:
                 thin(batch, [row], Thinning.BLANK_FOR_A_DAY)
-            elif not is_dated_before(row, row.born):
+            elif not has_foreign_date(row, row.born):
                 keep_briefly(batch, row)
         batch.thin_mount_versions(row.path)
 
@@ -268,12 +277,15 @@ def _drop_temporary_versions(batch: WriteBatch, last: Row, replaced: Row | None,
     versions = [
         row for row in versions_with_content(batch.table, last.path, born_ms) if born_ms <= row.born < last.born
     ]
-    dropped = [
-        row
-        for row in versions
-        if row.ended != NEVER
-        and (row.content in kept_elsewhere or not row.content.size_bytes or is_same_save(row, last))
-    ]
+
+    def is_needless(row: Row) -> bool:
+        if not row.content.size_bytes or is_same_save(row, last):
+            return True
+        # An imported file that has got a new date looks like a save under its next name, and may be thinned out there.
+        has_lost_its_date = row.content == last.content and not is_repeated_by(row, last)
+        return row.content in kept_elsewhere and not (has_lost_its_date and has_foreign_date(row, row.born))
+
+    dropped = [row for row in versions if row.ended != NEVER and is_needless(row)]
     thin(batch, dropped, Thinning.BLANK_FOR_A_DAY)
     # If earlier versions stay, the last row must record for as long that their file has left this name.
     has_survivors = len(dropped) < len(versions)

@@ -11,7 +11,7 @@ from ralnode.namespace.model.mount_marks import is_same_save, mark_of
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import DAY_MS, HOUR_MS, Row, split
 from ralnode.namespace.model.table import Table
-from ralnode.namespace.retention.saves import is_imported_over
+from ralnode.namespace.retention.saves import has_foreign_date, is_repeated_by
 from ralnode.namespace.retention.thinning import has_user_keep
 
 _LATEST_COUNT: Final = 10
@@ -37,7 +37,7 @@ def is_kept_for_full_time(table: Table, row: Row, now_ms: int) -> bool:
     if row.content.size_bytes and not last_lasting.content.size_bytes:
         return True  # this is the first version with content
     previous = next((each for each in earlier if each.content != row.content), last_lasting)
-    if is_imported_over(row, previous):
+    if has_foreign_date(row, previous.born) and not is_repeated_by(row, table.shown_at(row.path)):
         return True
     with_same_content = takewhile(lambda each: each.is_intermediate and each.content == row.content, earlier)
     current_since_ms = min(mark.save_ms, row.born, *(each.born for each in with_same_content))

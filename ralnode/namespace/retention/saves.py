@@ -14,7 +14,7 @@ from ralnode.namespace.model.rows import Row, decode_mtime, split
 from ralnode.namespace.model.table import Table
 
 _DATE_MARGIN_MS: Final = 60_000
-"""The most by which the date of a program's save lags behind, because of rounding or the clock of an SMB client."""
+"""The most by which the date of a program's save may be off, because of rounding or the clock of an SMB client."""
 
 
 def is_saved_over(table: Table, file: Row, created_ms: int, replaced: Row) -> bool:
@@ -40,19 +40,21 @@ def replaces_own_backup(table: Table, source: Row, replaced: Row) -> bool:
     return any(row.was_rewritten and row.content == replaced.content for row in moved_away)
 
 
-def is_dated_before(row: Row, time_ms: int) -> bool:
-    """Tell whether a file's own date lies more than a minute before a time, as that of an imported photo does."""
-    mtime_ms = decode_mtime(row.facts)
-    return mtime_ms != 0 and mtime_ms < time_ms - _DATE_MARGIN_MS
+def has_foreign_date(row: Row, made_since_ms: int) -> bool:
+    """Tell whether a version was copied in with a date of its own, as a photo from a camera's card is.
 
-
-def is_imported_over(row: Row, previous: Row) -> bool:
-    """Tell whether a version was copied in with an old date: one that is clearly older than the previous version.
-
-    An unchanged date says nothing, because some programs keep the date of the files that they save.
+    A program's save has a date between `made_since_ms` and the time at which it was stored, give or take a minute.
     """
-    has_same_date = decode_mtime(row.facts) == decode_mtime(previous.facts)
-    return not has_same_date and is_dated_before(row, previous.born)
+    mtime_ms = decode_mtime(row.facts)
+    is_plausible = made_since_ms - _DATE_MARGIN_MS <= mtime_ms <= row.born + _DATE_MARGIN_MS
+    return mtime_ms != 0 and not is_plausible
+
+
+def is_repeated_by(row: Row, successor: Row | None) -> bool:
+    """Tell whether the version that has replaced a row has the same content and date, and so stands in for it."""
+    if successor is None or successor.content != row.content:
+        return False
+    return decode_mtime(successor.facts) == decode_mtime(row.facts)
 
 
 def _arrival_ms(table: Table, row: Row) -> int:

@@ -195,8 +195,8 @@ async def by_rename(programs, data, mtime_ns=None):
     await programs.rename("file.tmp", "file")
 
 
-async def by_rename_after_a_chmod_of_the_old_file(programs, data, mtime_ns=None):
-    await programs.write("file.tmp", data, mtime_ns)
+async def by_rename_after_a_chmod_of_the_old_file(programs, data):
+    await programs.write("file.tmp", data)
     await programs.change("file", mode=stat.S_IFREG | data[-1])
     await programs.rename("file.tmp", "file")
 
@@ -227,11 +227,40 @@ async def with_three_rotated_backups(programs, data, mtime_ns=None):
     await programs.write("file", data, mtime_ns)
 
 
-@pytest.mark.parametrize("store", [by_overwriting, by_deleting_first, by_rename, like_emacs, like_office])
-async def test_photos_that_arrive_one_by_one_with_their_dates_survive_getting_one_name(programs, store):
-    for number, data in enumerate(PHOTOS.values()):
-        await store(programs, data, LAST_YEAR_NS + number * 10**9)
-    assert await programs.missing(PHOTOS.values()) == []
+async def with_a_touch_before_the_rename(programs, data, mtime_ns):
+    name = data.decode()
+    await programs.write(name, data, mtime_ns)
+    await programs.change(name, mtime_ns=time.time_ns())
+    await programs.rename(name, "file")
+
+
+async def while_it_has_another_name(programs, data):
+    await programs.rename("file", "file.work")
+    await programs.write("file.work", data)
+    await programs.rename("file.work", "file")
+
+
+DATES = {
+    "old": lambda number: LAST_YEAR_NS + number * 10**9,
+    "equal": lambda _: LAST_YEAR_NS,
+    "ahead": lambda number: time.time_ns() + (7200 + number) * 10**9,
+}
+
+
+@pytest.mark.parametrize(
+    "store", [by_overwriting, by_deleting_first, by_rename, like_emacs, like_office, with_a_touch_before_the_rename]
+)
+@pytest.mark.parametrize("dates", DATES)
+async def test_photos_that_arrive_one_by_one_with_their_dates_survive_getting_one_name(programs, store, dates):
+    for number, data in enumerate(list(PHOTOS.values())[:5]):
+        await store(programs, data, DATES[dates](number))
+    assert await programs.missing(list(PHOTOS.values())[:5]) == []
+
+
+async def test_copying_one_file_again_and_again_leaves_few_versions(programs):
+    for _ in range(SAVE_COUNT):
+        await programs.write("file", b"same", LAST_YEAR_NS)
+    assert len(await programs.versions()) <= 6  # a new hour or day may begin meanwhile
 
 
 SAVES = [
@@ -242,15 +271,15 @@ SAVES = [
     like_sed_with_a_backup,
     like_office,
     with_three_rotated_backups,
+    while_it_has_another_name,
 ]
 
 
 @pytest.mark.parametrize("save", SAVES)
-@pytest.mark.parametrize("mtime_ns", [None, LAST_YEAR_NS], ids=["new dates", "one date"])
-async def test_the_history_of_a_file_that_a_program_saves_stays_bounded(programs, save, mtime_ns):
+async def test_the_history_of_a_file_that_a_program_saves_stays_bounded(programs, save):
     """A new hour or day may begin meanwhile, and keep more versions. Each backup keeps one more too."""
-    await programs.write("file", b"first", mtime_ns)
+    await programs.write("file", b"first")
     for number in range(SAVE_COUNT):
-        await save(programs, b"save %d" % number, mtime_ns)
+        await save(programs, b"save %d" % number)
     assert len({row.content.root for row in await programs.versions()}) <= 21
     assert await programs.missing([b"first"]) == []
