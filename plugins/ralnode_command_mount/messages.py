@@ -246,7 +246,7 @@ class UnstoredAnswer:
 
 # --- changes ----------------------------------------------------------------------------------------------------------
 # `is_repeated` is set when the connection broke before the answer came. The change may then be made already.
-# `transient` lists versions that this mount has just written and that need not stay in the history; see node/history.py.
+# `transient` lists versions that this mount has just written and that need not stay in the history; see node/transient_versions.py.
 
 
 @dataclass(frozen=True, slots=True)

@@ -155,7 +155,7 @@ class ReadMethods:
 
         damage = known_damage_of(self._node.tree)
 
-        def one(item: Item, damaged: Container[Root]) -> str:
+        def response_for(item: Item, damaged: Container[Root]) -> str:
             locks = "".join(
                 lock.described(call.href_of(lock.path, is_folder=lock.path != item.path or item.is_folder))
                 for lock in self._locks.covering(item.path)
@@ -164,10 +164,10 @@ class ReadMethods:
             properties = described(item, wanted, locks, room, is_damaged=item.cid in damaged)
             return documents.response(call.href_of(item.path, is_folder=item.is_folder), properties)
 
-        yield documents.MULTISTATUS + one(item, damage.roots())
+        yield documents.MULTISTATUS + response_for(item, damage.roots())
         while page:
             damaged = damage.roots()
-            yield "".join(one(each, damaged) for each in page if call.grant.sees(each.path))
+            yield "".join(response_for(each, damaged) for each in page if call.grant.sees(each.path))
             last = page[-1].name + ("/" if page[-1].is_folder else "")
             page = await self._node.tree.list(item.path, last + "\0", PAGE) if len(page) == PAGE else []
         yield documents.MULTISTATUS_END

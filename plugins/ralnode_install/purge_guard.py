@@ -30,10 +30,12 @@ class LocalNode:
 
 def find_local_nodes(layout: Layout) -> dict[str, LocalNode]:
     """Ask the node of each unit who it is, and return the nodes by their units."""
-    return {layout.unit_of(config): _greet(NodeClient([layout.control_socket(config)])) for config in layout.configs}
+    return {
+        layout.unit_of(config): _identify_node(NodeClient([layout.control_socket(config)])) for config in layout.configs
+    }
 
 
-def _greet(client: NodeClient) -> LocalNode:
+def _identify_node(client: NodeClient) -> LocalNode:
     try:
         nodes = client.ask(NodesAnswer, "nodes").nodes
     except RalnodeError:

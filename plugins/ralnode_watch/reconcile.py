@@ -49,7 +49,7 @@ class LocalFile(NamedTuple):
     is_empty_folder: bool = False
 
     @property
-    def may_be_written(self) -> bool:
+    def may_have_been_written(self) -> bool:
         """Tell whether a program may have written the file since it was indexed. Otherwise it was only read again, as
         after a mount. An entry that is marked for rereading has a negative change time.
         """
@@ -157,11 +157,13 @@ class Reconciler:
 
         A file whose name the pool lacks is reported as removed instead.
         """
-        return before.presence is not Presence.HERE and local.may_be_written and self._table.exists(local.file.path)
+        return (
+            before.presence is not Presence.HERE and local.may_have_been_written and self._table.exists(local.file.path)
+        )
 
     def _reuse(self, local: LocalFile, row: Row) -> Dot:
         """Let a row that has a file's content stand for that file, and return its dot."""
-        if local.may_be_written:
+        if local.may_have_been_written:
             self._reused[local.file.path] = row.id
         return row.id
 
@@ -189,7 +191,9 @@ class Reconciler:
         facts = facts_after(Write.AMEND, stated, row.content.kind, row, has_mode=True)
         # A chmod leaves the size, the date and the inode as they were.
         is_chmod = local.before is not None and local.before.stamp[:3] == local.now.stamp[:3]
-        return self._batch.put(path, row.content, facts, keeps=True, may_amend=is_chmod or not local.may_be_written)
+        return self._batch.put(
+            path, row.content, facts, keeps=True, may_amend=is_chmod or not local.may_have_been_written
+        )
 
     def _move(self, local: LocalFile, move: Move) -> Dot | None:
         """Move the pool's file as the disk's has moved. Return None if the pool has changed or removed it."""

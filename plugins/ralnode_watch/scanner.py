@@ -36,7 +36,7 @@ _LITTER_PREFIXES: Final = (b".Trash-", b".~lock.")
 """The names, and the prefixes of names, of the litter that an operating system or NAS creates by itself."""
 _CARD_TYPES: Final = ("vfat", "msdos", "exfat", "fuseblk")
 """The file system types of memory cards."""
-_DOUBTED_FILES: Final = 256
+_DOUBTED_PER_BATCH: Final = 256
 """The number of doubted files that are enough for one batch. A new file has to wait for that batch."""
 
 
@@ -115,7 +115,7 @@ class Scanner:
     def take_doubted(self) -> list[bytes]:
         """Return the files of the next few `doubted` directories, to be given to `scan` as paths. Raises LocalError."""
         paths: list[bytes] = []
-        while self.doubted and len(paths) < _DOUBTED_FILES:
+        while self.doubted and len(paths) < _DOUBTED_PER_BATCH:
             entries = self.index.children(self.folder.index_key, self.doubted.pop())
             paths += [path for path, entry in entries.items() if entry.kind == FILE and entry.presence is Presence.HERE]
         return paths

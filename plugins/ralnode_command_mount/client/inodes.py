@@ -78,7 +78,7 @@ class Edits:
         self.conflict_at = float("-inf")
         """The monotonic time at which the file became a conflict copy. For a moment, the kernel knows its old name."""
         self.transient: tuple[str, ...] = ()
-        """The versions that the next change may thin out; see node/history.py."""
+        """The versions that the next change may thin out; see node/transient_versions.py."""
         self.transient_since = 0.0
         self.leaves_changed_in_save: set[int] = set()
         """The leaves that were committed since `transient_since`."""

@@ -28,7 +28,7 @@ from ralnode.namespace.write.batch import WriteBatch
 from ralnode_command_mount import messages
 from ralnode_command_mount.messages import XATTR_BYTES_MAX, Attributes, Written
 from ralnode_command_mount.node.attributes import entry_of_row, other_facts
-from ralnode_command_mount.node.history import is_from_draft, is_transient, next_mark
+from ralnode_command_mount.node.transient_versions import is_from_draft, is_transient, next_mark
 
 _STREAM_PREFIX: Final = "user.DosStream."
 """The start of the extended attributes in which Samba keeps a file's named streams. To their writer they are content."""

@@ -23,9 +23,9 @@ from ralnode_command_mount import messages
 from ralnode_command_mount.messages import LEAF_BYTES, Written
 from ralnode_command_mount.node.attributes import entry_of_row
 from ralnode_command_mount.node.changes import written_at
-from ralnode_command_mount.node.history import is_from_draft, is_transient, next_mark
 from ralnode_command_mount.node.leaves import Assembly, LostContentError
 from ralnode_command_mount.node.renames import RenameFollower
+from ralnode_command_mount.node.transient_versions import is_from_draft, is_transient, next_mark
 
 
 def reserve_quota(request: messages.Reserve, key: str, batch: WriteBatch) -> int:

@@ -120,7 +120,7 @@
       sum();
       return;
     }
-    reopen(upload);
+    countAsUnfinished(upload);
     showProgress(upload, upload.file.size);
     upload.round = total.round;
     if (problem) {
@@ -140,7 +140,7 @@
   };
 
   // Counts a finished upload as unfinished again, if its check has not confirmed it. It may belong to an earlier choice.
-  const reopen = (upload) => {
+  const countAsUnfinished = (upload) => {
     if (!checks.delete(upload)) return;
     if (upload.round === total.round) total.done--;
     else total.files++;
@@ -155,7 +155,7 @@
   const pause = (seconds) => new Promise((resolve) => { setTimeout(resolve, 1000 * seconds); });
 
   // Starts a request. Its `answer` has the fields of the JSON and the `status`, which is 0 if no complete answer came.
-  // `isOld` marks an answer of release 0.4.0, which takes any file of the same size and date for this one.
+  // `isOldRelease` marks an answer of release 0.4.0, which takes any file of the same size and date for this one.
   const start = (method, query, { body, onprogress = null, seconds = 0 }) => {
     const request = new XMLHttpRequest();
     request.open(method, form.action + "?" + new URLSearchParams(query));
@@ -170,7 +170,7 @@
         const named = request.getResponseHeader("Ralnode-Instance");
         const answerer = named ?? response?.instance ?? (isOk ? "unnamed" : "");
         const mayRetry = request.getResponseHeader("Retry-After") !== null;
-        resolve({ ...response, status, isOk, mayRetry, answerer, isOld: named === null });
+        resolve({ ...response, status, isOk, mayRetry, answerer, isOldRelease: named === null });
         if (answerer) noteInstance(answerer);
       };
     });
@@ -230,14 +230,14 @@
       return attempt(upload);
     }
     upload.since ??= found.since_ms ?? 0;
-    if (found.is_there && !found.isOld) return found;
-    reopen(upload);
-    const offset = upload.distrustsCheckpoint || found.isOld ? 0 : found.offset || 0;
+    if (found.is_there && !found.isOldRelease) return found;
+    countAsUnfinished(upload);
+    const offset = upload.distrustsCheckpoint || found.isOldRelease ? 0 : found.offset || 0;
     if (offset > upload.offset) upload.setbacks = 0;
     upload.offset = offset;
     const answer = await ask(upload, "PUT", offset);
     upload.distrustsCheckpoint = offset > 0 && Boolean(answer.error) && !answer.mayRetry && [400, 500].includes(answer.status);
-    if (answer.isOk && answer.isOld) upload.askedOf.add(found.answerer); // that release names itself only in the GET
+    if (answer.isOk && answer.isOldRelease) upload.askedInstances.add(found.answerer); // that release names itself only in the GET
     upload.mayBeStored ||= answer.isOk || !answer.isPartial;
     return answer;
   };
@@ -304,7 +304,7 @@
     resetBytesIfIdle();
     for (const upload of uploads) {
       const id = crypto.getRandomValues(new Uint32Array(3)).join("-");
-      waiting.push(Object.assign(upload, { id, sent: 0, offset: 0, mayBeStored: false, receipt: null, askedOf: new Set() }));
+      waiting.push(Object.assign(upload, { id, sent: 0, offset: 0, mayBeStored: false, receipt: null, askedInstances: new Set() }));
       total.bytes += upload.file.size;
     }
     startWork();
@@ -317,11 +317,11 @@
   // The machine that has gone may have held the only copy of the latest files. Each process is asked about a file only once,
   // since a proxy may alternate between machines.
   const check = (uploads) => {
-    const unasked = uploads.filter((upload) => !upload.askedOf.has(instance));
+    const unasked = uploads.filter((upload) => !upload.askedInstances.has(instance));
     if (!unasked.length) return;
     resetBytesIfIdle();
     for (const upload of unasked.reverse()) {
-      upload.askedOf.add(instance);
+      upload.askedInstances.add(instance);
       recent.delete(storedPathOf(upload));
       checks.add(upload);
       waiting.unshift(upload);
@@ -340,7 +340,7 @@
       upload.arrivedAt = performance.now();
       upload.receipt = { version, root, stored_as: name.split("/").at(-1) };
     }
-    upload.askedOf.add(answerer);
+    upload.askedInstances.add(answerer);
     const path = storedPathOf(upload);
     if (recent.get(path)?.arrivedAt > upload.arrivedAt) return; // this page has replaced the file during its check
     recent.set(path, upload);

@@ -36,7 +36,7 @@ _SETTLE_SECONDS: Final = 5.0
 _POLL_SECONDS: Final = 0.1
 _ROOTS_PER_QUERY: Final = 500
 """The most roots in one query, so that other reads of the namespace are served in between."""
-_ONLY_A_NAME: Final = f"(r.kind = {Kind.LINK:d} OR (r.kind = {Kind.FILE:d} AND r.size = 0))"
+_HAS_NO_BYTES: Final = f"(r.kind = {Kind.LINK:d} OR (r.kind = {Kind.FILE:d} AND r.size = 0))"
 """The SQL condition for symbolic links and empty files, which are safe as soon as another machine knows their rows."""
 
 
@@ -58,12 +58,12 @@ async def last_copies(node: ControlAccess, params: LastCopiesParams) -> LastCopi
 
     survey = _Survey(engine, node.finder, siblings, {info.id for info in staying if _can_confirm(engine, info.id)})
     files_digest = engine.content_set.vector_digest + engine.table.files_sum
-    roots = await survey.endangered_roots()
+    roots = await survey.find_endangered_roots()
     counts = Counter[str]()
     for start in range(0, len(roots), _ROOTS_PER_QUERY):
         counts += await node.namespace.read(partial(_count_rows, roots=roots[start : start + _ROOTS_PER_QUERY]))
     if not survey.witnesses:
-        counts["file"] += await node.namespace.read(_count_mere_names)
+        counts["file"] += await node.namespace.read(_count_files_without_bytes)
     unconfirmed = sorted(info.name for info in staying if info.id not in survey.witnesses)
     return LastCopiesAnswer(counts["file"], counts["folder"], counts["old"], tuple(unconfirmed), files_digest.hex())
 
@@ -106,21 +106,21 @@ class _Survey:
         self.witnesses = witnesses
         """The peers that have answered every request so far, and know all of this node's changes."""
 
-    async def endangered_roots(self) -> Sequence[Root]:
+    async def find_endangered_roots(self) -> Sequence[Root]:
         """Return the contents that have an endangered leaf, or whose leaves are not known here."""
         table = self._engine.table
-        await self._endangered(np.zeros(1, np.uint64))  # this tests the witnesses even if there is no block
+        await self._find_endangered_blocks(np.zeros(1, np.uint64))  # this tests the witnesses even if there is no block
         parts = [NO_KEYS]
         for keys, _ in table.keys_where(lambda rows: np.ones(len(rows), bool)):
             for start in range(0, len(keys), KEYS_MAX):
-                part = await self._endangered(keys[start : start + KEYS_MAX])
+                part = await self._find_endangered_blocks(keys[start : start + KEYS_MAX])
                 parts.append(part)
         endangered = table.files_with(table.lookup_in_parts(np.concatenate(parts)))
         known = self._engine.content_set.known.numbers()
         unlisted = known[~table.listed.flags[known]]
         return list(table.roots.at(np.union1d(endangered, unlisted)))
 
-    async def _endangered(self, keys: Keys) -> Keys:
+    async def _find_endangered_blocks(self, keys: Keys) -> Keys:
         """Return the blocks that an erased node may have, and of which no witness has a replica."""
         answers = await self._finder.who_has(keys, self._version_vector)
         current = {peer: answer for peer, answer in answers.items() if not answer.is_behind}
@@ -137,17 +137,17 @@ class _Survey:
 
 def _count_rows(txn: ReadTransaction, roots: Sequence[Root]) -> Counter[str]:
     """Count the users' rows that have these contents, as `file`, `folder` or `old`."""
-    sort = f"CASE WHEN r.shown IS NULL THEN 'old' WHEN r.kind = {Kind.DAG:d} THEN 'folder' ELSE 'file' END"
+    category = f"CASE WHEN r.shown IS NULL THEN 'old' WHEN r.kind = {Kind.DAG:d} THEN 'folder' ELSE 'file' END"
     rows = txn.table.db.execute(
-        f"SELECT {sort}, count(*) FROM rows AS r INDEXED BY by_root "  # noqa: S608 - only constants are put in
+        f"SELECT {category}, count(*) FROM rows AS r INDEXED BY by_root "  # noqa: S608 - only constants are put in
         f"WHERE r.root != x'' AND r.root IN ({', '.join('?' * len(roots))}) "
-        f"AND NOT {HIDDEN_ROW} AND NOT {_ONLY_A_NAME} GROUP BY 1",
+        f"AND NOT {HIDDEN_ROW} AND NOT {_HAS_NO_BYTES} GROUP BY 1",
         roots,
     )
     return Counter(dict(rows.fetchall()))
 
 
-def _count_mere_names(txn: ReadTransaction) -> int:
-    query = f"SELECT count(*) FROM rows AS r WHERE r.shown IS NOT NULL AND {_ONLY_A_NAME} AND NOT {HIDDEN_ROW}"  # noqa: S608
+def _count_files_without_bytes(txn: ReadTransaction) -> int:
+    query = f"SELECT count(*) FROM rows AS r WHERE r.shown IS NOT NULL AND {_HAS_NO_BYTES} AND NOT {HIDDEN_ROW}"  # noqa: S608
     count: int = txn.table.db.execute(query).fetchone()[0]
     return count

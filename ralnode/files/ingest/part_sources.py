@@ -134,7 +134,7 @@ async def uploaded_work(entries: AsyncIterator[UploadEntry], profile: Profile, c
     async for entry in entries:
         item = item_of(entry)
         if not entry.offset:
-            await checkpoints.begin_again(item)
+            await checkpoints.forget_unfinished(item)
         known = _up_to(entry, await _known(item, checkpoints), profile) if entry.offset else []
         for part in known:
             yield part

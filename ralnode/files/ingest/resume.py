@@ -129,7 +129,7 @@ class Checkpoints:
             names, self._small = [*(self._file_name(item.origin) for item in some), *self._small], set()
             await self.storage.save_state(dict.fromkeys(names))
 
-    async def begin_again(self, item: Item) -> None:
+    async def forget_unfinished(self, item: Item) -> None:
         """Drop the checkpoints of an unfinished file that a client sends from its start, since it may have changed."""
         if not item.origin or item.stamp.size_bytes < self._checkpoint_bytes:
             return

@@ -110,13 +110,13 @@ class DamageIndex:
         The engine learns only after some seconds that a file was repaired on another machine. So the peers are asked
         again before a content is refused.
         """
-        if root in self.roots() and not await self._is_whole(root):
+        if root in self.roots() and not await self._has_all_leaves_online(root):
             raise UnavailableError(
                 "this file cannot be read now: a part of it is on no machine that is online. Switch on the other "
                 "machines, or upload the file again"
             )
 
-    async def _is_whole(self, root: Root) -> bool:
+    async def _has_all_leaves_online(self, root: Root) -> bool:
         """Tell whether this node or a responding peer can send each leaf of a content."""
         try:
             leaves = await self._leaves_of(root)

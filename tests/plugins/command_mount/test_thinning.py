@@ -12,7 +12,7 @@ from ralnode.namespace.model.rows import DAY_MS, HOUR_MS, encode_facts
 from ralnode.namespace.retention import eviction, mount_versions
 from ralnode.namespace.retention.holds import find_holds, find_needless_holds
 from ralnode.namespace.retention.mount_history import MountHistory, keep_briefly
-from ralnode_command_mount.node.history import next_mark
+from ralnode_command_mount.node.transient_versions import next_mark
 
 PATH = "top/file"
 MINUTE_MS = 60_000
