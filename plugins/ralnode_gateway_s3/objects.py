@@ -245,7 +245,8 @@ class Objects:
         else:
             only_if = await self.condition(path, headers)
             write: Callable[[Facts | None], Awaitable[Item]]
-            if source.path == path and "?versionId=" not in headers[_COPY_SOURCE] and only_if.allows(source):
+            is_onto_itself = source.path == path and "?versionId=" not in headers[_COPY_SOURCE]
+            if is_onto_itself and only_if.allows(source):
                 write = partial(self._copy_onto_itself, source, headers)
             else:
                 write = partial(self._tree.copy, source, path, only_if=only_if)
@@ -266,7 +267,7 @@ class Objects:
         def new_facts(current: Facts) -> Facts:
             if stated is None:
                 return current
-            tags = tags_of(stated if _replaces(headers, "tagging") else current)
+            tags = tags_of(stated) if _replaces(headers, "tagging") else tags_of(current)
             if _replaces(headers, "metadata"):
                 facts = replace(stated, mode=current.mode, is_executable=current.is_executable)
             else:

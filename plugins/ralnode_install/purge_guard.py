@@ -42,7 +42,8 @@ def _identify_node(client: NodeClient) -> LocalNode:
         return LocalNode(client)
     own_id = next((node.id for node in nodes if node.is_me), "")
     own_hosts = {node.host for node in nodes if node.is_me and node.host}
-    return LocalNode(client, own_id, any(node.draining for node in nodes if node.is_me or node.host in own_hosts))
+    knows_of_drain = any(node.draining for node in nodes if node.is_me or node.host in own_hosts)
+    return LocalNode(client, own_id, knows_of_drain)
 
 
 def refuse_incomplete_drain(nodes: Mapping[str, LocalNode]) -> None:

@@ -48,7 +48,8 @@ def find_loss(layout: Layout, nodes: Mapping[str, LocalNode]) -> Loss:
 def describe_offsite_secrets(layout: Layout) -> list[str]:
     """Return a warning for each file of the off-site copy that a purge deletes."""
     warnings = []
-    password, settings = layout.config_dir / "offsite.password", layout.config_dir / "offsite.env"
+    password = layout.config_dir / "offsite.password"
+    settings = layout.config_dir / "offsite.env"
     if os.path.lexists(password):
         warnings.append(
             f"This deletes the off-site password, {password}. Without it nobody can read the off-site copy."

@@ -92,7 +92,8 @@ class Cache:
             return
         self._is_loaded = True
         staged = [until for until in self._bytes_by_until if minute < until <= minute + _AHEAD_MINUTES_MAX]
-        self._first_minute = max([max(1, minute) + STAGED_MINUTES, *staged])
+        next_day = max(1, minute) + STAGED_MINUTES
+        self._first_minute = max([next_day, *staged])
         self._opened_at = self._clock()
         if staged and self._has_grace:
             self._first_minute += 1  # a block that is released from now on is not spared
@@ -138,7 +139,8 @@ class Cache:
     def evictable_bytes(self) -> int:
         """Return how many bytes may be evicted now."""
         minute = self.minute
-        for until in [until for until in self._bytes_by_until if until <= minute and until not in self.spared]:
+        due = [until for until in self._bytes_by_until if until <= minute and until not in self.spared]
+        for until in due:
             self._bytes += self._bytes_by_until.pop(until)
         return self._bytes
 

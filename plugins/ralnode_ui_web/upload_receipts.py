@@ -35,8 +35,14 @@ class Receipts:
     def __init__(self) -> None:
         self._by_origin: dict[str, Receipt | None] = {}
 
-    def note(self, origin: str, receipt: Receipt | None) -> None:
-        """Remember the receipt of an upload. None means that no machine has stored the upload so far."""
+    def note_stored(self, origin: str, receipt: Receipt) -> None:
+        self._remember(origin, receipt)
+
+    def note_unstored(self, origin: str) -> None:
+        """Remember that no machine has stored an upload so far."""
+        self._remember(origin, None)
+
+    def _remember(self, origin: str, receipt: Receipt | None) -> None:
         self._by_origin.pop(origin, None)
         self._by_origin[origin] = receipt
         if len(self._by_origin) > _UPLOADS_MAX:
@@ -60,7 +66,9 @@ async def is_needed_again(node: NodeApi, receipt: Receipt) -> bool:
     if not await uploads.has_heard_of(receipt.version):
         return True
     shown_path = await uploads.shown_path_of(receipt.name, receipt.root)
-    return bool(shown_path) and not await _is_readable(node, shown_path)
+    if not shown_path:
+        return False
+    return not await _is_readable(node, shown_path)
 
 
 async def _is_readable(node: NodeApi, path: str) -> bool:

@@ -144,7 +144,7 @@ class UploadViews(Views):
                 return as_json({"renamed_to": renamed, "shown_ms": now_ms()})
             content = _content(query, person)
             if _since_ms(request) is None:
-                self._receipts.note(content.origin, None)
+                self._receipts.note_unstored(content.origin)
             receipt = self._receipts.get(content.origin) or await _presented_receipt(request, content)
             if receipt is not None and not await is_needed_again(self._node, receipt):
                 stored = {"offset": content.size_bytes, "refusal": "", "is_there": True, **asdict(receipt)}
@@ -178,11 +178,12 @@ class UploadViews(Views):
         async with self._attempts.begin(_person(request.state.who), query.get("id", "")) as attempt:
             pieces = _pieces(request, attempt)
             try:
-                content = _content({"size": str(_number(query, "offset", 0) + int(length)), **query}, attempt.person)
+                default_size_bytes = _number(query, "offset", 0) + int(length)
+                content = _content({"size": str(default_size_bytes), **query}, attempt.person)
                 answer = await self._add(request, attempt, content, pieces)
                 if query.get("id") and not request.state.who.only_adds:
                     receipt = await _receipt_of(self._node, answer)
-                    self._receipts.note(content.origin, receipt)
+                    self._receipts.note_stored(content.origin, receipt)
                     answer = {**answer, "version": receipt.version}
             except RalnodeError as error:
                 if not await _drain(pieces) and content is not None and isinstance(error, StorageFullError):
@@ -351,7 +352,8 @@ async def _last_change_ms(request: Request, content: Content) -> int:
 async def _receipt_of(node: NodeApi, added: Mapping[str, Any]) -> Receipt:
     """Return the receipt for the answer to a PUT. It has no version id if that version has been erased already."""
     root = cid.parse(added["root"])
-    versions = (each.item.version for each in await node.tree.timeline(added["name"]) if each.item.cid == root)
+    timeline = await node.tree.timeline(added["name"])
+    versions = (each.item.version for each in timeline if each.item.cid == root)
     return Receipt(added["name"], added["root"], next(versions, ""), added["note"])
 
 
@@ -446,9 +448,11 @@ def _content(query: Mapping[str, str], person: str) -> Content:
     """
     name, folder = _base_name(query.get("name", "")), escape_typed(query.get("folder", "").strip("/"))
     size_bytes, mtime_ms = _number(query, "size", None), _number(query, "mtime_ms", 0)
-    upload_id, origin = query.get("id", ""), ""
+    upload_id = query.get("id", "")
+    origin = ""
     if upload_id or mtime_ms:
-        origin = f"upload {digest(repr((person, upload_id, folder, name, size_bytes, mtime_ms)))}/file"
+        identity = repr((person, upload_id, folder, name, size_bytes, mtime_ms))
+        origin = f"upload {digest(identity)}/file"  # checkpoints are grouped by the folder in their origin
     copies = _number(query, "copies", 0)
     return Content(
         name, size_bytes, origin, mtime_ms * 1_000_000, _number(query, "offset", 0), copies or None,

@@ -50,13 +50,17 @@ class LocalFile(NamedTuple):
 
     @property
     def may_have_been_written(self) -> bool:
-        """Tell whether a program may have written the file since it was indexed. Otherwise it was only read again, as
-        after a mount. An entry that is marked for rereading has a negative change time.
+        """Tell whether a program may have written the file since it was indexed.
+
+        The watcher also reads unchanged files again, for example after their disk was mounted.
         """
         if self.before is None:
             return True
         old, new = self.before.stamp, self.now.stamp
-        return old.mtime_ns != new.mtime_ns or 0 <= old.ctime_ns != new.ctime_ns
+        if old.mtime_ns != new.mtime_ns:
+            return True
+        has_old_ctime = old.ctime_ns >= 0  # the watcher sets it to -1 to have a file read again
+        return has_old_ctime and old.ctime_ns != new.ctime_ns
 
 
 class Reconciler:
@@ -93,7 +97,7 @@ class Reconciler:
                 self._batch.unlink(folder)
         for top in filter(self._table.exists, new_tops if "/" not in self._to else ()):
             self._batch.set_origin(top, self._origin if self._to else f"{self._origin}/{top}")
-        if self._reused:  # so that they outlive an earlier removal of which this machine has not heard
+        if self._reused:  # these rows must outlive an earlier removal of which this machine has not heard
             note_added(self._batch, min(self._reused), set(self._reused.values()))
         if self._notes:
             more = f"; likewise for {len(self._notes) - 1:,} more" if len(self._notes) > 1 else ""
@@ -157,9 +161,8 @@ class Reconciler:
 
         A file whose name the pool lacks is reported as removed instead.
         """
-        return (
-            before.presence is not Presence.HERE and local.may_have_been_written and self._table.exists(local.file.path)
-        )
+        had_left = before.presence is not Presence.HERE
+        return had_left and local.may_have_been_written and self._table.exists(local.file.path)
 
     def _reuse(self, local: LocalFile, row: Row) -> Dot:
         """Let a row that has a file's content stand for that file, and return its dot."""
@@ -191,9 +194,8 @@ class Reconciler:
         facts = facts_after(Write.AMEND, stated, row.content.kind, row, has_mode=True)
         # A chmod leaves the size, the date and the inode as they were.
         is_chmod = local.before is not None and local.before.stamp[:3] == local.now.stamp[:3]
-        return self._batch.put(
-            path, row.content, facts, keeps=True, may_amend=is_chmod or not local.may_have_been_written
-        )
+        may_amend = is_chmod or not local.may_have_been_written
+        return self._batch.put(path, row.content, facts, keeps=True, may_amend=may_amend)
 
     def _move(self, local: LocalFile, move: Move) -> Dot | None:
         """Move the pool's file as the disk's has moved. Return None if the pool has changed or removed it."""

@@ -113,9 +113,9 @@ class Sender:
         """Read a file again, and return the CID that this add would give it now. `advance` gets each count of bytes
         done. Raise RalnodeError if it cannot be read.
         """
-        hashing, params = load("ralnode.cli.local_cid"), self._params
-        overrides = [params.get(name) for name in ("chunk_size", "max_links", "raw_leaves")]
-        profile = hashing.choose_profile(params["profile"], *overrides)
+        hashing = load("ralnode.cli.local_cid")
+        overrides = [self._params.get(name) for name in ("chunk_size", "max_links", "raw_leaves")]
+        profile = hashing.choose_profile(self._params["profile"], *overrides)
         built = hashing.hash_path(Path(item.origin), profile, advance, hidden=True)
         return str(load("ralnode.dag.cid").to_text(built.cid))
 

@@ -228,10 +228,12 @@ class Api:
 
     async def has_heard_of(self, version: str) -> bool:
         seen = await self._node.namespace.read(lambda names: names.table.version_vector())
-        number = version.rpartition("-")[2]
-        if not (number.isascii() and number.isdigit() and len(number) <= _NUMBER_DIGITS_MAX):
+        digits = version.rpartition("-")[2]
+        if not (digits.isascii() and digits.isdigit() and len(digits) <= _NUMBER_DIGITS_MAX):
             return False
-        dots = (Dot(writer, int(number)) for writer, last in seen.items() if int(number) <= last)
+        number = int(digits)
+        # Instead of decoding the writer, compare with the id of this number for each writer that has reached it.
+        dots = (Dot(writer, number) for writer, last in seen.items() if number <= last)
         return version in map(version_of, dots)
 
     async def shown_path_of(self, path: str, root: str) -> str:

@@ -146,8 +146,9 @@ class Changes:
                     return refusal
                 if target.is_folder:
                     batch.delete(new)
-            replaced, moved = target.row if target is not None else None, source.row
-            # A conflict copy, which is shown under another name than its own, has no history to thin out.
+            moved = source.row
+            replaced = target.row if target is not None else None
+            # Only a file has a history to thin out. A conflict copy, whose row has another path, has none.
             if moved is None or moved.content.kind is not Kind.FILE or moved.path != old:
                 batch.move(old, new, may_shorten=False)
                 return Written(written_at(batch, new).entry, ())

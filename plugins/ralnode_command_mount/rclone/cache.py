@@ -65,7 +65,8 @@ class Cache:
                 written_ns = info.st_ctime_ns if base else min(info.st_ctime_ns, info.st_mtime_ns)
                 written_ms = max(0, written_ns // 1_000_000)
                 born_ms = birth_ns(os.fsencode(self.files / name)) // 1_000_000
-                found.append(Unsaved(name, written_ms, base, min(born_ms or written_ms, written_ms)))
+                begun_ms = min(born_ms, written_ms) if born_ms else written_ms
+                found.append(Unsaved(name, written_ms, base, begun_ms))
         return found
 
     def size_bytes(self, names: Iterable[str]) -> int:

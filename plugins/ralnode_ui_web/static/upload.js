@@ -80,7 +80,8 @@
     const added = `${done.toLocaleString()} added${renamed ? `, ${renamed} under a new name` : ""}${failed}`;
     const adding = `Adding ${ended + 1} of ${files.toLocaleString()}: ${size(sent)} of ${size(bytes)}${left}${failed}`;
     const checking = `Checking that the latest files are still there${failed}`;
-    summed.textContent = ended < files ? adding : checks.size ? checking : added;
+    const afterwards = checks.size ? checking : added;
+    summed.textContent = ended < files ? adding : afterwards;
     summary.classList.toggle("done", done === files && !checks.size);
   };
 

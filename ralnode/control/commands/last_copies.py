@@ -56,7 +56,8 @@ async def last_copies(node: ControlAccess, params: LastCopiesParams) -> LastCopi
     if engine.content_set.is_lost:
         raise UnavailableError("its list of files is incomplete")
 
-    survey = _Survey(engine, node.finder, siblings, {info.id for info in staying if _can_confirm(engine, info.id)})
+    witnesses = {info.id for info in staying if _can_confirm(engine, info.id)}
+    survey = _Survey(engine, node.finder, siblings, witnesses)
     files_digest = engine.content_set.vector_digest + engine.table.files_sum
     roots = await survey.find_endangered_roots()
     counts = Counter[str]()
@@ -109,7 +110,8 @@ class _Survey:
     async def find_endangered_roots(self) -> Sequence[Root]:
         """Return the contents that have an endangered leaf, or whose leaves are not known here."""
         table = self._engine.table
-        await self._find_endangered_blocks(np.zeros(1, np.uint64))  # this tests the witnesses even if there is no block
+        # A question about a made-up block drops the witnesses that do not answer, even if the pool has no blocks.
+        await self._find_endangered_blocks(np.zeros(1, np.uint64))
         parts = [NO_KEYS]
         for keys, _ in table.keys_where(lambda rows: np.ones(len(rows), bool)):
             for start in range(0, len(keys), KEYS_MAX):
@@ -127,7 +129,10 @@ class _Survey:
         self.witnesses &= current.keys()
         are_here = self._engine.table.held_of(keys) != ABSENT
         for sibling in self._siblings:
-            are_here |= current[sibling].there if sibling in current else True
+            if sibling in current:
+                are_here |= current[sibling].there
+            else:
+                are_here[:] = True  # a sibling without a current answer may have any block
         are_safe = np.zeros(len(keys), bool)
         for witness in self.witnesses:
             are_safe |= current[witness].copies

@@ -227,7 +227,10 @@ class PreviousAdds:
     def _indexed(self, files: Iterable[IngestedFile]) -> Iterator[tuple[IngestedFile, IndexEntry]]:
         """Yield the files that the index had before this add, each with its entry."""
         left = iter(files)
-        while self._state and (page := {b"/".join(file.item.path): file for file in islice(left, _LOOKUP_ENTRIES)}):
+        while self._state:
+            page = {b"/".join(file.item.path): file for file in islice(left, _LOOKUP_ENTRIES)}
+            if not page:
+                return
             yield from ((page[path], entry) for path, entry in self._index.with_paths(self._key, page).items())
 
     def _refilled_folders(self, added: Added) -> set[bytes]:

@@ -39,7 +39,7 @@ class FactUpdate:
         """
         current = require_item(batch, self.path)
         if current.is_folder != self.is_folder:
-            raise ChangedError(f"{self.path} has been replaced meanwhile. Nothing was changed")
+            raise self._replaced_error()
         check_condition(current, self.path, self.only_if)
         try:
             facts = self.new_facts(current)
@@ -76,4 +76,7 @@ class FactUpdate:
         """Raise ChangedError if an ETag belongs to other content that the file has had. Its caller has read that version."""
         for version in ReadTransaction(batch.table).versions_at(self.path):
             if version.content != row.content and item_of(self.path, version).facts.etag == etag:
-                raise ChangedError(f"{self.path} has been replaced meanwhile. Nothing was changed")
+                raise self._replaced_error()
+
+    def _replaced_error(self) -> ChangedError:
+        return ChangedError(f"{self.path} has been replaced meanwhile. Nothing was changed")

@@ -81,7 +81,7 @@ class History:
             if words:  # the totals would cost more than the search
                 return TrashAnswer(folder, tuple(lines), 0)
             size_bytes = txn.trash_bytes()
-            folder_bytes = folder_quotas.usage(txn.table, folder)[1] if folder else size_bytes
+            folder_bytes = folder_quotas.usage(txn.table, folder).trash_bytes if folder else size_bytes
             return TrashAnswer(folder, tuple(lines), size_bytes, folder_bytes)
 
         return await self._namespace.read(read)

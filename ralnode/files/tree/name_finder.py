@@ -133,7 +133,7 @@ def make_cursor(time_ms: int | None, position: str) -> str:
 
 
 def _trash_bytes(txn: ReadTransaction, path: str) -> int:
-    return folder_quotas.usage(txn.table, path)[1] if path else txn.trash_bytes()
+    return folder_quotas.usage(txn.table, path).trash_bytes if path else txn.trash_bytes()
 
 
 def _find(

@@ -264,12 +264,8 @@ class _Add:
             kind = file.content.kind
             has_mode = bool(file.facts) or kind is Kind.FOLDER  # a file that is named by its CID has no facts
             file = replace(file, facts=facts_after(Write.OVERWRITE, file.facts, kind, row, has_mode=has_mode))
-        if (
-            row is not None
-            and row.content == file.content
-            and self._has_facts(row, file)
-            and not self._target.is_upload
-        ):
+        is_equal = row is not None and row.content == file.content and self._has_facts(row, file)
+        if row is not None and is_equal and not self._target.is_upload:
             self._unchanged.add(row.id)
         else:
             self._batch.put(name, file.content, file.facts, keeps=True)
