@@ -262,7 +262,11 @@ class Objects:
         return found
 
     async def _copy_onto_itself(self, source: Item, headers: Mapping[str, str], stated: Facts | None) -> Item:
-        """Give a file those of the `stated` facts that the request replaces, and keep the others as they are now."""
+        """Answer a copy of a file onto itself, which changes only its facts.
+
+        The request's directives say whether the metadata and the tags come from `stated`, or stay as they are at the
+        commit. Without `stated`, the file gets a new version with the same facts.
+        """
 
         def new_facts(current: Facts) -> Facts:
             if stated is None:

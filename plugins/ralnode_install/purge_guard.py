@@ -25,11 +25,11 @@ class LocalNode:
     id: str = ""
     """The node's id, or an empty string if it does not answer."""
     knows_of_drain: bool = False
-    """Whether it answers that it, or another node of its machine, has begun or finished a drain."""
+    """Whether the node reports a drain, begun or finished, of any node of this machine."""
 
 
 def find_local_nodes(layout: Layout) -> dict[str, LocalNode]:
-    """Ask the node of each unit who it is, and return the nodes by their units."""
+    """Ask each of this machine's nodes for its id, and return the nodes by the names of their systemd units."""
     return {
         layout.unit_of(config): _identify_node(NodeClient([layout.control_socket(config)])) for config in layout.configs
     }

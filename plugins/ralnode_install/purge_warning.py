@@ -31,13 +31,14 @@ class Loss:
     """The number of files, folders and versions that the text counts, or None if it says that it cannot tell."""
 
     def is_worse_than(self, earlier: Loss) -> bool:
+        """Tell whether more would be lost than an earlier warning said. A loss that cannot be counted is the worst."""
         if earlier.total_count is None:
             return False
         return self.total_count is None or self.total_count > earlier.total_count
 
 
 def find_loss(layout: Layout, nodes: Mapping[str, LocalNode]) -> Loss:
-    """Ask this machine's nodes, which are given by their units, for the files that only they have."""
+    """Return the warning about the files that only this machine has. `nodes` maps each systemd unit to its node."""
     try:
         answers = _ask_all(layout, nodes)
     except _CannotTellError as error:
@@ -84,7 +85,11 @@ def _ask_all(layout: Layout, nodes: Mapping[str, LocalNode]) -> list[LastCopiesA
 
 
 def _describe(answers: Sequence[LastCopiesAnswer]) -> Loss:
-    """Word the nodes' answers. Nodes that know the same files have counted the same ones; other counts add up."""
+    """Combine the nodes' answers into one warning.
+
+    Each node counts for the whole machine. Among nodes that know the same files, the highest count is therefore taken.
+    The counts of nodes that know different files are added, which gives an upper bound.
+    """
     groups: dict[str, list[LastCopiesAnswer]] = {}
     for answer in answers:
         groups.setdefault(answer.files_digest, []).append(answer)

@@ -93,7 +93,7 @@ def _warn_and_confirm(layout: Layout, confirm: str | None, *, dry_run: bool) -> 
 
 
 def _prompt_for_name(name: str, shown: Loss, find_again: Callable[[], Loss]) -> str:
-    """Return the name that the user types. Ask again if more would be lost by then than the user was shown."""
+    """Return the name that the user types. Warn and ask again if the loss has grown beyond the one that was `shown`."""
     while True:
         typed: str = typer.prompt(f"Type this machine's name ({name}) to continue", err=True)
         if typed != name:

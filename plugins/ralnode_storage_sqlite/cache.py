@@ -14,8 +14,8 @@ expire it early. They stand still while blocks are being staged, so that an add 
 skips a day, so that uploads abandoned by the last run do not keep space from their retries.
 
 The blocks that the last run has staged may belong to a file that is still open in a mount. They are therefore *spared*
-until the node ends the grace (ralnode/blocks/staging_grace.py). The index learns of the skipped day only then, so a
-further restart spares them again.
+for a short *grace* after the start (ralnode/blocks/staging_grace.py). The skipped day is written to the index only when
+the grace has ended, so a restart during the grace spares the same blocks again.
 """
 
 from __future__ import annotations
@@ -37,7 +37,9 @@ _PAUSE_SECONDS: Final = 600.0
 """The time for which the clock stands still after each staging. An add may have to wait that long for space."""
 
 _AHEAD_MINUTES_MAX: Final = 1000 * STAGED_MINUTES
-"""The furthest that a start moves the clock. Each restart within the grace may add a day; a larger `until` is damage."""
+"""The furthest that a start moves the clock ahead. Each restart during a grace can put staged blocks one more day ahead
+of the saved minute. An `until` beyond this limit is taken for damage, and does not move the clock.
+"""
 
 _READ_MAX: Final = 32_768
 """The most keys in one generation of recently read blocks. The two generations take about 8 MiB."""
@@ -65,9 +67,10 @@ class Cache:
     def __init__(self, clock: Callable[[], float] = time.monotonic, *, has_grace: bool = False) -> None:
         self._clock = clock
         self._has_grace = has_grace
+        """Whether the first `load` begins a grace."""
         self._is_loaded = False
         self.spared = range(0)
-        """The values of `until` that are neither evicted nor deleted during the grace. It is empty afterwards."""
+        """The `until` values of the blocks that the grace keeps from eviction and deletion. Empty outside a grace."""
         self._opened_at = clock()
         self._staged_at: float | None = None
         self._paused_seconds = 0.0
@@ -80,10 +83,10 @@ class Cache:
         self._read_before: set[BlockKey] = set()
 
     def load(self, minute: int, cached: Iterable[tuple[int, int]]) -> None:
-        """Take over the index's `minute`, and its pairs of an `until` and the bytes that have it.
+        """Load the state from the index: its saved `minute`, and in `cached` the cached bytes for each `until`.
 
-        A start resumes the clock after the time of every staged block. If the index is only reopened for a repair, the
-        clock goes on, because the writes of this run still rely on their blocks.
+        The first call moves the clock ahead by a day, and at least to the `until` of every staged block. Later calls
+        follow a repair of the index. They leave the clock alone, because this run's writes still rely on their blocks.
         """
         self.saved_minute = minute
         self._bytes_by_until = Counter(dict(cached))
@@ -103,7 +106,7 @@ class Cache:
         self.spared = range(0)
 
     def minute_to_save(self, minute: int) -> int:
-        """Return the minute that the index should have at this minute of the clock."""
+        """Return the minute to write to the index: the clock's `minute`, or during the grace the one that was loaded."""
         return self.spared.start - 1 if self.spared else minute
 
     @property
@@ -126,7 +129,7 @@ class Cache:
 
     @property
     def bytes(self) -> int:
-        """Return how many bytes give way to a write, either now or at the end of the grace."""
+        """Return how many bytes may be evicted, either now or when the grace has ended."""
         return self.evictable_bytes + self.spared_bytes
 
     @property

@@ -120,7 +120,7 @@ class Transaction:
         return in_segments
 
     def is_relied_on(self, until: int) -> bool:
-        """Tell whether an unfinished write of this run, or perhaps of an earlier one, needs a block with this `until`."""
+        """Tell whether an unfinished write may need a block with this `until`, because it is staged or spared."""
         return abs(until) > self.minute or abs(until) in self._spared
 
     def oldest_cache(self, limit: int) -> list[tuple[BlockKey, Place]]:

@@ -1,7 +1,8 @@
-"""Decides whether an upload with an `id` has to be sent again, from the receipt of the save that it has made.
+"""Decides whether the page's script has to send an upload again.
 
-A file's size and date never count, since different files can agree in both. The receipt comes from this process if it
-has stored the upload, and otherwise from the script, which got it from an earlier machine.
+The only evidence is the upload's *receipt*, which names the version that it has stored. A file's size and date never
+count, since different files can agree in both. This process remembers the receipts that it has issued. After a restart
+or a change of machine, the script presents the receipt that it was given.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from ralnode.api import NodeApi, RalnodeError
 from ralnode.internal.repeated_uploads import FollowsUploads
 
 _UPLOADS_MAX: Final = 2000
-"""The number of uploads that are remembered. Only those whose answer has not reached the browser need it."""
+"""The most uploads that are remembered. An entry is needed only until the upload's answer has reached the browser."""
 _READ_STALL_SECONDS: Final = 5.0
 """A stored file whose next block takes longer to read is uploaded again."""
 
@@ -57,10 +58,11 @@ class Receipts:
 
 
 async def is_needed_again(node: NodeApi, receipt: Receipt) -> bool:
-    """Tell whether this node has never heard of a save, or still shows its content and cannot read it.
+    """Tell whether the upload with this receipt must be sent again.
 
-    A file that somebody has deleted, renamed or replaced since is not needed. The caller must have checked that the
-    visitor may read the receipt's path.
+    That is so if this node has never heard of its version, or still shows its content and cannot read it. A file that
+    somebody has since deleted, renamed or replaced is not sent again. The caller must have checked that the visitor may
+    read the receipt's path.
     """
     uploads = cast("FollowsUploads", node)
     if not await uploads.has_heard_of(receipt.version):

@@ -5,17 +5,18 @@ multipart form with one file, which `multipart.py` parses. Both wait their turn 
 
 The script repeats an upload until it gets an answer, perhaps from another machine. For that it adds to the query:
 
-    id          a random name for the file's upload; see `upload_attempts.py`. Only this upload resumes what it has sent
-    since_ms    the value from the first answer of the GET; see `NodeApi.add`. A GET without it says that no attempt
-                can have been stored so far
+    id          a random name for the file's upload; see `upload_attempts.py`. Its bytes resume only under the same id
+    since_ms    the value from the first answer of the GET; see `NodeApi.add`. The script leaves it out of a GET as long
+                as no attempt can have been stored
     base        the folder that the page shows, which an upload never creates again once it is gone
     shown_ms    the time at which `base` had that name
 
 If an admin has renamed `base`, the GET answers only `renamed_to` and a new `shown_ms`, and the script continues there.
 
-The header `Ralnode-Instance` of the answers tells the script of a restart or a change of machine. It then repeats the
-GET for its latest uploads, with the `version`, the `root` and, as `stored_as`, the file name from the PUT's answer.
-`is_there` says that the file need not be sent again; see `upload_receipts.py`.
+Each answer names the node's process in the header `Ralnode-Instance`. A new value means a restart or a change of
+machine. The script then repeats the GET for its latest uploads, and adds their receipts from the answers to the PUTs:
+`version`, `root`, and the file's name as `stored_as`. The answer `is_there` says that the file need not be sent again;
+see `upload_receipts.py`.
 """
 
 from __future__ import annotations
@@ -130,9 +131,9 @@ class UploadViews(Views):
     async def offset(self, request: Request) -> Response:
         """Return how much of the caller's interrupted upload is here (`offset`).
 
-        Takes the query of the PUT. `refusal` says why that would be refused. Resume only if the file has not changed,
-        since an upload is recognised by its path, `size` and `mtime_ms`. These do not prove that a stored file is
-        equal, so `is_there` is false except for the page's own script.
+        Takes the query of the PUT. `refusal` says why the PUT would be refused. An upload is recognised only by its
+        path, `size` and `mtime_ms`, so resume only if the file has not changed. `is_there` is always false, except in
+        answers to the page's own script.
         """
         query, person = request.query_params, _person(request.state.who)
         if not (upload_id := query.get("id")):
@@ -443,8 +444,8 @@ def _content(query: Mapping[str, str], person: str) -> Content:
     """Build the description of an upload from its query parameters. Raises UsageError for a missing size or an invalid
     number.
 
-    The origin names the upload's checkpoints. It differs between people and between ids, and from every origin of
-    release 0.4.0, whose page and scripts shared their checkpoints.
+    The origin names the upload's checkpoints. It depends on the person and on the id, so that no upload resumes the
+    bytes of another. It must never equal an origin of release 0.4.0, whose checkpoints may be anybody's.
     """
     name, folder = _base_name(query.get("name", "")), escape_typed(query.get("folder", "").strip("/"))
     size_bytes, mtime_ms = _number(query, "size", None), _number(query, "mtime_ms", 0)

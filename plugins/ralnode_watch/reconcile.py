@@ -81,7 +81,7 @@ class Reconciler:
         self._notes: dict[str, str] = {}
         """Messages about files that got another name, by that name."""
         self._reused: dict[str, Dot] = {}
-        """The rows that had the content of a written file already, by the file's path."""
+        """The existing rows that stand for files which were written again with equal content, by the files' paths."""
         self._set_aside: dict[Dot, str] = {}
         """The new path of each version that this batch has moved out of the way. In a chain of renames, the version
         moves on from there.
@@ -157,15 +157,15 @@ class Reconciler:
         return written or self._put(self._make_room(local, own), local)
 
     def _was_put_back(self, local: LocalFile, before: IndexEntry) -> bool:
-        """Tell whether a file has left the disk and was created again, while the pool has another version in its place.
+        """Tell whether a file has left the disk and was created again, while the pool has another version at its path.
 
-        A file whose name the pool lacks is reported as removed instead.
+        If the pool has nothing at that path, the answer is no, and the file is later listed as removed from the pool.
         """
         had_left = before.presence is not Presence.HERE
         return had_left and local.may_have_been_written and self._table.exists(local.file.path)
 
     def _reuse(self, local: LocalFile, row: Row) -> Dot:
-        """Let a row that has a file's content stand for that file, and return its dot."""
+        """Return the dot of an existing row that has a file's content. Note the row as added if the file was written."""
         if local.may_have_been_written:
             self._reused[local.file.path] = row.id
         return row.id
@@ -192,7 +192,7 @@ class Reconciler:
             return self._reuse(local, row)
         stated = checked_facts(replace(old, mtime_ms=new.mtime_ms, is_executable=new.is_executable, mode=new.mode))
         facts = facts_after(Write.AMEND, stated, row.content.kind, row, has_mode=True)
-        # A chmod leaves the size, the date and the inode as they were.
+        # A chmod leaves the first three fields of a stamp as they were: the size, the date and the inode.
         is_chmod = local.before is not None and local.before.stamp[:3] == local.now.stamp[:3]
         may_amend = is_chmod or not local.may_have_been_written
         return self._batch.put(path, row.content, facts, keeps=True, may_amend=may_amend)

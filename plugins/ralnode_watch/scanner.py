@@ -37,7 +37,7 @@ _LITTER_PREFIXES: Final = (b".Trash-", b".~lock.")
 _CARD_TYPES: Final = ("vfat", "msdos", "exfat", "fuseblk")
 """The file system types of memory cards."""
 _DOUBTED_PER_BATCH: Final = 256
-"""The number of doubted files that are enough for one batch. A new file has to wait for that batch."""
+"""A batch takes no further doubted directory once it has this many files, because new files have to wait for it."""
 
 
 @dataclass(slots=True)
@@ -88,8 +88,8 @@ class Scanner:
     is_first: bool = field(default=True, init=False)
     """Whether the first full scan is still under way."""
     doubted: set[bytes] = field(default_factory=set, init=False)
-    """The directories in which the first scan has passed over files although their stamps prove nothing. Those files are
-    read afterwards, so that they do not hold up the new ones.
+    """The directories with files that the first scan has skipped because of an equal but untrusted stamp. These files
+    are read after that scan, so that new files are stored first.
     """
     _known: dict[bytes, _Directory] = field(default_factory=dict, init=False)
 
@@ -191,8 +191,10 @@ class Scanner:
             mounts.remove(name)
 
     def _examine(self, path: bytes, entry: IndexEntry | None, found: ScanResult, *, recurses: bool) -> None:
-        """Compare one entry with the index, or queue it if it is a directory that has to be listed. `recurses` is set
-        while a directory is listed. Otherwise there is a reason to look at this entry, such as a reported write.
+        """Compare one entry with the index, or queue it if it is a directory that has to be listed.
+
+        `recurses` is set for the entries of a directory that is being listed. Any other entry was singled out, for
+        example by a reported write, and is therefore *suspect*.
         """
         try:
             status = self._stat(path)

@@ -1,4 +1,4 @@
-"""Keeps the blocks that an earlier run has staged, until their owners have had time to return.
+"""Keeps the blocks that were staged before a restart, until the mounts that need them have had time to reconnect.
 
 A mount outlives its node, and the staged leaves of its open files exist nowhere else. The store does not know who has
 staged a block, so it spares all of them for a short *grace* after a start. A mount stages its leaves again in that time.
@@ -16,7 +16,7 @@ from ralnode.api import Storage, StorageError, Usage
 from ralnode.api.roles.storage import overdraft_bytes_max
 
 GRACE_SECONDS: Final = 30.0
-"""The time that a mount gets to return once the node listens. A mount tries to connect at least every three seconds."""
+"""The time that a mount gets to reconnect once the node listens. A mount tries at least every three seconds."""
 _POLL_SECONDS: Final = 0.1
 
 
@@ -25,7 +25,7 @@ class SparesStagedBlocks(Protocol):
     """An optional extension of `Storage`, which only the bundled store has."""
 
     def begin_grace(self) -> None:
-        """Spare the staged blocks that the following `open` finds. A write that needs their room waits for it."""
+        """Spare the staged blocks that the next `open` finds. A write that needs their room waits for the grace to end."""
         ...
 
     def spared_bytes(self) -> int:
@@ -47,13 +47,13 @@ class StagingGrace:
             self._store.begin_grace()
 
     def wanted_room_bytes(self, usage: Usage) -> int:
-        """Return the capacity that the owners of the spared blocks need to finish their writes."""
+        """Return the extra capacity with which the spared blocks fit and their files can be committed, or 0 without any."""
         spared_bytes = self._store.spared_bytes() if self._store is not None else 0
         return spared_bytes + overdraft_bytes_max(usage) if spared_bytes else 0
 
     @contextmanager
     def reclaiming(self) -> Iterator[None]:
-        """Prolong the grace while an owner stages its blocks again, which takes long for a large file."""
+        """Prolong the grace while a mount stages its blocks again, which takes long for a large file."""
         self._reclaim_count += 1
         try:
             yield

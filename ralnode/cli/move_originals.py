@@ -56,8 +56,10 @@ class Originals:
                 self._attempt(item, "")
 
     def _attempt(self, item: Item, root: str | None) -> None:
-        """Remove one entry, and note it in `kept` if it stays for a reason that the user should know. `root` is the CID
-        of its stored content, empty if that is not known, and None if it is not stored.
+        """Remove one entry, and note it in `kept` if it stays for a reason that the user should know.
+
+        `root` is the CID of the stored content. It is None if the node has not confirmed the file. It is empty for a
+        link or a folder, and if the node is too old to name CIDs.
         """
         try:
             reason = _UNCONFIRMED if root is None else self._remove(item, root)

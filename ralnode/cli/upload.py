@@ -102,8 +102,10 @@ class Sender:
             return dict(measuring.measure(self._client, self._params, blocks))
 
     def stored_roots(self, items: Sequence[Item]) -> Sequence[str | None]:
-        """Return the CID of the content that was read of each file, or None unless it is live in the pool and has sound
-        copies. A node before 0.5.0 does not name the CIDs, which are then empty.
+        """Return for each file the CID under which this add has stored it.
+
+        The entry is None if that content is no longer live in the pool, or lacks sound copies. A node before 0.5.0
+        confirms a file without naming its CID, and the entry is then an empty string.
         """
         answer = self._ask(items, confirm=True)
         roots = answer.get("roots") or [""] * len(items)
@@ -122,7 +124,7 @@ class Sender:
     def _offsets(self, items: Sequence[Item]) -> Sequence[int]:
         """Ask the node how many bytes of each file it has already. For small files, first ask about one of each folder.
 
-        The node goes by the stamps, so a file whose stamp proves nothing is sent from its start.
+        The node recognises a file by its stamp. A file with an untrusted stamp is therefore always sent in full.
         """
         if not self._is_known:
             trusted = (item for item in items if item.is_stamp_trusted)

@@ -20,7 +20,7 @@ class KnownDamage(Protocol):
         ...
 
     async def check_readable(self, root: Root) -> None:
-        """Raise UnavailableError if a content is known to be unreadable, and still is. Any other content costs no IO."""
+        """Raise UnavailableError if a content is among `roots`, and the peers still lack it. Other contents cost no IO."""
         ...
 
 

@@ -20,8 +20,10 @@ class FollowsUploads(Protocol):
         needed_folder: str = "",
         may_be_repeat: bool = True,
     ) -> Mapping[str, Any]:
-        """Do what `NodeApi.add` does. Without `may_be_repeat`, the caller knows that no earlier attempt was stored, so
-        equal content that has arrived after `since_ms` is somebody else's save and does not stand in for this one.
+        """Add a streamed file, as `NodeApi.add` does.
+
+        Set `may_be_repeat` to False if no earlier attempt can have been stored. Equal content that has arrived after
+        `since_ms` is then somebody else's save, and this upload still gets a version of its own.
         """
         ...
 
@@ -30,7 +32,8 @@ class FollowsUploads(Protocol):
         ...
 
     async def shown_path_of(self, path: str, root: str) -> str:
-        """Return where the content with this CID, which was saved at `path`, is shown now: at that path or as its
-        conflict copy. Return "" if it has been replaced, moved or deleted.
+        """Return the path under which a version that was saved at `path` is listed now. `root` is its CID.
+
+        The result is `path` or the name of a conflict copy. It is "" if the version was replaced, moved or deleted.
         """
         ...

@@ -74,8 +74,8 @@ class Item:
     or LocalError.
     """
     is_stamp_trusted: bool = field(default=False, compare=False)
-    """Whether an equal stamp proves that the file is unchanged; see stamp_trust.py. An upload does not carry this field,
-    since its client decides what to skip.
+    """Whether an equal stamp proves that the file is unchanged; see stamp_trust.py. This field is not sent with an upload,
+    because the client decides what to skip.
     """
 
     @property

@@ -22,9 +22,10 @@ _TRUSTED_TYPES: Final = frozenset({
     "bcachefs", "btrfs", "ext2", "ext3", "ext4", "f2fs", "jfs", "nilfs2", "ramfs", "reiserfs", "tmpfs", "xfs", "zfs",
     "ceph", "ecryptfs", "fuse.gocryptfs", "fuse.mergerfs", "fuse.shfs", "nfs", "nfs4", "overlay", "virtiofs",
 })  # fmt: skip
-"""The file systems that keep a change time, and in the second line those that pass on the one of the disk below them."""
+"""The file systems whose change time is trusted. Those in the second line get it from a server or a disk below them."""
 _SYNC_FILE_RANGE: Final = getattr(ctypes.CDLL(None), "sync_file_range", None)
 _WAIT_BEFORE_AND_WRITE: Final = 3
+"""The flags SYNC_FILE_RANGE_WAIT_BEFORE and SYNC_FILE_RANGE_WRITE."""
 
 
 def _type_at(path: bytes) -> str:
@@ -47,8 +48,9 @@ class FileSystems:
         return self._types[status.st_dev]
 
     def is_stamp_trusted(self, path: bytes, status: os.stat_result) -> bool:
-        """Tell whether every change of this file will change its stamp. A rounded change time gives away a FAT disk
-        below a trusted file system.
+        """Tell whether every change of this file will change its stamp.
+
+        A rounded change time is not trusted, because it may come from a FAT disk below a trusted file system.
         """
         return self.type_of(path, status) in _TRUSTED_TYPES and not is_coarse(status.st_ctime_ns)
 
@@ -56,8 +58,8 @@ class FileSystems:
 def expose_mapped_writes(descriptor: int, offset: int, size_bytes: int) -> None:
     """Make the next write to a range through a memory map change the file's stamp. Call this before reading the range.
 
-    The kernel dates only the first such write to a page, until it begins to write that page to the disk. This function
-    has it begin now. It does not wait for the result, and ignores a file system that cannot do it.
+    The kernel updates a file's times only when a write through a memory map makes a clean page dirty. This function
+    starts the writeback of the range, which makes its pages clean. It does not wait for that writeback, and ignores errors.
     """
     if _SYNC_FILE_RANGE is not None and size_bytes:
         _SYNC_FILE_RANGE(descriptor, ctypes.c_int64(offset), ctypes.c_int64(size_bytes), _WAIT_BEFORE_AND_WRITE)

@@ -216,7 +216,8 @@ async def _fit_capacity(node: Node) -> None:
     usage, wanted_bytes = await node.storage.measure(), node.data.wanted_capacity(None)
     is_lost = wanted_bytes is None and not node.data.is_first_start
     capacity_bytes = fitting_capacity(usage, 0 if is_lost else wanted_bytes)
-    if wanted_bytes:  # a file that is open in a mount must still fit; the disk's floor holds in any case
+    if wanted_bytes:
+        # The files that are open in a mount must still fit. The store keeps the disk's floor free whatever its capacity.
         widened_bytes = capacity_bytes + node.staging_grace.wanted_room_bytes(usage)
         capacity_bytes = max(capacity_bytes, min(wanted_bytes, widened_bytes))
     if wanted_bytes is None and not is_lost and node.data.is_laptop():

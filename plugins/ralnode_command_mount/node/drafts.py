@@ -2,7 +2,8 @@
 new version of it.
 
 The mount remembers which leaves it has staged. A restart of the node turns them into cache after a short grace, so the
-mount reclaims them as soon as it has connected again. A mount of 0.3.0 reserves nothing, and its draft ends at the first error.
+mount reclaims them as soon as it has connected again. A mount of 0.3.0 reserves nothing, and its draft ends at the
+first error.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Tells which save a version of a mount belongs to. ralnode/namespace/retention/ thins out the history by the answers.
+"""Tells to which save a mount's version belongs. ralnode/namespace/retention/ needs that to thin out the history.
 
 The mount calls the current version *transient* if it wrote that version itself, and no program has opened the file for
 writing since. The next change then belongs to the same save.

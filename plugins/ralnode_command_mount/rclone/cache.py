@@ -31,7 +31,7 @@ class Unsaved(NamedTuple):
     base: tuple[int, int] | None
     """The size and the modification time, in seconds, of the version that was edited. None if that is not known."""
     begun_unix_ms: int
-    """The time at which the file came into the cache, or `written_unix_ms` if that is earlier or the only one known."""
+    """The time at which the edit began: the birth of the cached file if that is known, but at most `written_unix_ms`."""
 
 
 class Cache:

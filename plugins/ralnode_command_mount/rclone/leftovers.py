@@ -41,7 +41,7 @@ def prepare_upload(client: NodeClient, cache: Cache, folder: str) -> None:
 def _has_changed_since(client: NodeClient, path: str, file: Unsaved) -> bool:
     """Tell whether the pool has something at `path` that the writer of `file` may not have seen.
 
-    A version that came after the edit began counts even if it has the size and the date of the edited one.
+    A version that arrived after the edit began is such a change, even if it has the size and date of the edit's base.
     """
     try:
         found = client.ask(FileAnswer, "show", {"path": path})

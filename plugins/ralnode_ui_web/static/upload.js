@@ -14,13 +14,13 @@
   const RETRY_SECONDS = 2;
   const SETBACKS_MAX = 8; // the failures in a row, on a machine that answers, after which an upload is given up
   const RECHECK_SECONDS = 300; // a file that arrived this recently may have no second copy yet
-  const POLL_SECONDS = 5; // the time between the questions which machine answers, while there are such files
+  const POLL_SECONDS = 5; // while there are recent files, the page asks this often which machine answers
   const NO_CONNECTION = "No connection. The upload will continue by itself.";
   const waiting = [];
   const failures = new Set();
   const recent = new Map(); // the finished uploads that a successor must check: the latest one for each stored path
   const checks = new Set(); // the finished uploads whose check is waiting or running
-  const total = { round: 0, files: 0, done: 0, renamed: 0, bytes: 0, sent: 0, startedAt: 0 }; // each new count is a round
+  const total = { round: 0, files: 0, done: 0, renamed: 0, bytes: 0, sent: 0, startedAt: 0 }; // `round` grows at each reset
   let busy = 0;
   let base = here; // the path of this page's folder, which an admin may rename
   let shownMs = form.dataset.shownMs; // the node's time at which the folder had that path
@@ -140,7 +140,7 @@
     sum();
   };
 
-  // Counts a finished upload as unfinished again, if its check has not confirmed it. It may belong to an earlier choice.
+  // Puts an upload back into the totals if it was being checked and must be sent again. It may be from an earlier round.
   const countAsUnfinished = (upload) => {
     if (!checks.delete(upload)) return;
     if (upload.round === total.round) total.done--;
@@ -156,7 +156,8 @@
   const pause = (seconds) => new Promise((resolve) => { setTimeout(resolve, 1000 * seconds); });
 
   // Starts a request. Its `answer` has the fields of the JSON and the `status`, which is 0 if no complete answer came.
-  // `isOldRelease` marks an answer of release 0.4.0, which takes any file of the same size and date for this one.
+  // `answerer` names the process that answered. `isOldRelease` marks an answer of release 0.4.0, whose `is_there` and `offset`
+  // cannot be trusted: they go by size and date alone.
   const start = (method, query, { body, onprogress = null, seconds = 0 }) => {
     const request = new XMLHttpRequest();
     request.open(method, form.action + "?" + new URLSearchParams(query));
@@ -336,6 +337,7 @@
     check([...recent.values()]);
   };
 
+  // Keeps a finished upload and its receipt among the recent ones, so that a successor can be asked about it.
   const remember = (upload, { answerer, name, root, version = "" }, wasSent) => {
     if (wasSent) {
       upload.arrivedAt = performance.now();
@@ -348,7 +350,8 @@
     check([upload]); // another machine may have answered meanwhile
   };
 
-  // Only the answer of a machine that knows an upload lets it be forgotten, so the time without a connection does not count.
+  // Asks who answers, so that an idle page notices a change of machine. Old uploads are forgotten only after an answer, because
+  // a successor that has not answered yet must still be asked about them.
   const poll = async () => {
     if (recent.size) {
       const { isOk } = await start("GET", { id: "none", watch: "yes" }, { seconds: ANSWER_SECONDS }).answer;

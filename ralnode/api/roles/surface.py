@@ -157,7 +157,7 @@ class NodeApi(Protocol):
         self, content: Content, pieces: AsyncIterator[bytes], *, since_ms: int | None = None, needed_folder: str = ""
     ) -> Mapping[str, Any]:
         """Add a streamed file, or a new version of it. Return its root (a CID as text), name, size_bytes and
-        leaf_count.
+        leaf_count. The file gets a new version even if it has this content already.
 
         `pieces` holds the bytes from `content.offset` on, in any sizes; memory use is bounded. Raises StorageFullError
         before the first piece is taken, and UsageError if the length differs from the stated one. The bytes received by

@@ -205,7 +205,8 @@ class Tree(Protocol):
     async def set_facts(self, path: str, facts: Facts) -> Item:
         """Set a file's metadata, keeping its ETag if none is given. For a folder, only the mtime is set.
 
-        To change some of the facts and keep the others, use `update_facts`, since a file may be saved at any moment.
+        To change only some of the facts, use `update_facts`: facts that you have read earlier may be those of a version
+        that has been replaced since. A node raises ChangedError if the given ETag belongs to such a version's content.
         """
         ...
 
@@ -214,8 +215,9 @@ class Tree(Protocol):
     ) -> Item:
         """Set the facts that `new_facts` computes from the current item, with no other change in between.
 
-        The file gets a new version, unless `new_facts` returns None. That function may run in another thread, and holds
-        up all other changes, so it must not block.
+        The file gets a new version, unless `new_facts` returns None. For a folder, only the mtime is set. `new_facts`
+        may run in another thread, and all other changes wait for it, so it must not block. Its errors reach the caller.
+        Raises ChangedError if `only_if` does not hold.
         """
         ...
 

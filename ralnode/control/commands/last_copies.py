@@ -1,7 +1,7 @@
 """Handles the control command `last_copies`, which counts the files that would be lost if some nodes were erased.
 
-The count errs only upwards. A block is safe only if a node that stays confirms its replica now. The plan proves nothing,
-and neither does a cached block, a laptop, a failing disk or a machine that is offline.
+The count may be too high, but never too low. A block is safe only if a node that is not erased confirms its replica now.
+Neither the plan nor a cached block counts, and neither does a replica on a laptop, a failing disk or an offline machine.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ _HAS_NO_BYTES: Final = f"(r.kind = {Kind.LINK:d} OR (r.kind = {Kind.FILE:d} AND 
 
 @command("last_copies", from_peer=False)
 async def last_copies(node: ControlAccess, params: LastCopiesParams) -> LastCopiesAnswer:
-    """Count the files that only this node and the given ones have.
+    """Count the files that would be lost if this node and those in `params.nodes` were erased.
 
     Raise UnavailableError if this node does not know all of its files.
     """
@@ -97,7 +97,10 @@ async def _wait_until_settled(engine: PoolView, peers: Sequence[NodeInfo]) -> No
 
 
 class _Survey:
-    """Asks the peers about every block. `siblings` are erased with this node, and `witnesses` may confirm replicas."""
+    """Asks the peers about every block, to find the contents that would be lost.
+
+    The *siblings* are the nodes that are erased together with this one. The *witnesses* are the peers whose replicas count.
+    """
 
     def __init__(self, engine: PoolView, finder: BlockFinder, siblings: set[NodeId], witnesses: set[NodeId]) -> None:
         self._engine = engine
@@ -141,7 +144,7 @@ class _Survey:
 
 
 def _count_rows(txn: ReadTransaction, roots: Sequence[Root]) -> Counter[str]:
-    """Count the users' rows that have these contents, as `file`, `folder` or `old`."""
+    """Count the rows with these contents: `file` and `folder` count live files and imported folders, `old` the trash."""
     category = f"CASE WHEN r.shown IS NULL THEN 'old' WHEN r.kind = {Kind.DAG:d} THEN 'folder' ELSE 'file' END"
     rows = txn.table.db.execute(
         f"SELECT {category}, count(*) FROM rows AS r INDEXED BY by_root "  # noqa: S608 - only constants are put in

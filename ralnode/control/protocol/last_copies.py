@@ -13,7 +13,7 @@ class LastCopiesParams:
 
 @dataclass(frozen=True, slots=True)
 class LastCopiesAnswer:
-    """The files of which the erased nodes have a part that no other machine has confirmed. No count is too low."""
+    """The numbers of files that would be lost, because no other machine has confirmed some part of them. None is too low."""
 
     file_count: int
     imported_folder_count: int

@@ -227,7 +227,7 @@ class Ingest:
     async def release(
         self, files: Sequence[UploadFile], options: AddOptions, age_seconds: float = 0.0
     ) -> list[Root | None]:
-        """Return the stored content of each file whose local original may be deleted, and None for any other file; see
+        """Return the stored root of each file whose local original may be deleted, and None for any other file; see
         `PreviousAdds.release`.
 
         The copies that are older than the add, which began `age_seconds` ago, are read back first.

@@ -180,8 +180,9 @@ class PreviousAdds:
         }
 
     def _is_from_another_card(self, file: IngestedFile, entry: IndexEntry) -> bool:
-        """Tell whether a file has a rounded stamp in common with its entry, but not its content. A camera without a clock
-        repeats the stamp, and so the lineage, on each card.
+        """Tell whether a file on a FAT disk has the stamp of its index entry, but other content.
+
+        A camera without a clock repeats its stamps on each card, so the lineage would take such a file for an edit.
         """
         stamp = file.item.stamp
         if file.item.kind != FILE or stamp != entry.stamp or not is_coarse(stamp.ctime_ns):

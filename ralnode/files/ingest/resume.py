@@ -170,7 +170,7 @@ class Checkpoints:
             key = self._file_hash(item.origin)
             documents[HEAD_PREFIX + key] = encode_head(item.stamp)
             documents[PART_PREFIX + key + b"%08x" % checkpoint.number] = encode_leaves(checkpoint.leaves)
-            # An earlier add of other content may have got further. The gap keeps its leaves from following these.
+            # Drop the next part. It may be left from an add of other content, which a resume would append to this.
             documents[PART_PREFIX + key + b"%08x" % (checkpoint.number + 1)] = None
 
     async def _parts_to_drop(self, item: Item) -> Mapping[bytes, bytes | None]:

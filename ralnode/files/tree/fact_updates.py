@@ -30,12 +30,12 @@ class FactUpdate:
     only_if: Condition
     now: Instant
     skips_equal: bool = False
-    """Whether a file keeps its version if it has the new facts already."""
+    """Whether no new version is written if the file has the new facts already."""
 
     def apply(self, batch: WriteBatch) -> Item | Exception:
         """Write the amendment, and return the resulting item. Raise NotFoundError, ChangedError or UsageError.
 
-        An error of `new_facts` is returned instead of raised, so that the namespace does not take it for its own.
+        An error of `new_facts` is returned instead of raised, so that it is not mistaken for a fault of the namespace.
         """
         current = require_item(batch, self.path)
         if current.is_folder != self.is_folder:
@@ -73,7 +73,10 @@ class FactUpdate:
             batch.put(self.path, row.content, amended, may_amend=True)
 
     def _check_etag_is_unused(self, batch: WriteBatch, row: Row, etag: str) -> None:
-        """Raise ChangedError if an ETag belongs to other content that the file has had. Its caller has read that version."""
+        """Raise ChangedError if an ETag belongs to an earlier content of the file.
+
+        The caller has then read its facts from a version that has been replaced since.
+        """
         for version in ReadTransaction(batch.table).versions_at(self.path):
             if version.content != row.content and item_of(self.path, version).facts.etag == etag:
                 raise self._replaced_error()

@@ -44,7 +44,7 @@ class AddTarget:
     version.
     """
     is_upload: bool = False
-    """Whether a client has sent the bytes of a single file. They get a row of their own even if an equal one is there."""
+    """Whether this is a single file from `NodeApi.add`. It gets a new row even if the path has an equal row already."""
     since_ms: int | None = None
     """For a single file whose upload may be repeated, the `since_ms` of `NodeApi.add`."""
     may_be_repeat: bool = True

@@ -9,7 +9,7 @@ change. `Row` inherits the predicates; the SQL fragments serve queries over `row
 |--------------|---------------------------------|----------------------------------------------------------------------|
 | live         | ended = until = NEVER           | The version has not been replaced, moved or deleted.                 |
 | held         | until + 1,000 years             | The row must not expire before a later version has its replicas.     |
-| rewritten    | until + 1 ms                    | A gateway replaced the version, so its end was no deletion.          |
+| rewritten    | until + 1 ms                    | A gateway or a mount replaced the version; it was not deleted.       |
 | intermediate | until = ended + 1 day + 2 ms    | A rewritten version, neither the first nor the latest of its day.    |
 | blank        | no root, all sizes 0            | The content is gone. The row stays so that peers learn of that.      |
 | conflict     | beside = 1, on a row not blank  | The row is a conflict copy for good, and never takes the plain name. |
@@ -32,7 +32,7 @@ NEVER: Final = 1 << 62
 HOLD_MS: Final = 365_000 * 86_400_000
 """The offset in `until` of a held row: 1,000 years, so that older releases keep the row and can still print the date."""
 REWRITTEN_MS: Final = 1
-"""The offset in `until` of a version that a gateway replaced."""
+"""The offset in `until` of a version that a gateway or a mount replaced."""
 INTERMEDIATE_MS: Final = 86_400_000 + 2
 """The exact stay in the trash of an intermediate version; see rule 3 of the package `retention`."""
 
@@ -57,12 +57,12 @@ class EncodedState:
 
     @property
     def was_rewritten(self) -> bool:
-        """Tell whether a gateway replaced this version. Its successor may have left the trash before it."""
+        """Tell whether a gateway or a mount replaced this version. Its successor may have left the trash before it."""
         return self.ended != NEVER and (self.is_intermediate or (self.until - self.ended) % 1000 == REWRITTEN_MS)
 
     @property
     def is_intermediate(self) -> bool:
-        """Tell whether this version's stay was cut to a day, because gateways rewrote its file again that day."""
+        """Tell whether this version's stay was cut to a day, because its file was rewritten again that day."""
         return self.kept_until - self.ended == INTERMEDIATE_MS
 
     @property

@@ -12,17 +12,11 @@ from ralnode.namespace.model.table import Table, within
 
 ENDED: Final = f"r.until < {NEVER} AND r.root != x''"
 """Selects the trash: the ended `rows r` that still have content."""
-
-
 HAS_PRESENT_CONTENT: Final = (
     f"EXISTS (SELECT 1 FROM rows p WHERE p.root = r.root AND p.root != x'' AND p.ended = {NEVER})"
 )
 """Selects the `rows r` whose content a live row also has."""
-
-
 _TRASH_CONTENTS: Final = f"SELECT root, max(size) AS size FROM rows r WHERE {ENDED} GROUP BY +root"
-
-
 TRASH_ONLY: Final = f"({_TRASH_CONTENTS}) r WHERE NOT {HAS_PRESENT_CONTENT}"
 """The FROM clause that yields the `root` and `size` of each content that only deleted files and old versions have."""
 

@@ -166,8 +166,10 @@ class _Add:
         return AddOutcome(path, *numbers, self._moved_aside, self._stored_as)
 
     def _free_path(self) -> str:
-        """Return the first numbered path that can take the add. A single file whose own name is taken prefers a
-        numbered path that has its content, even if a lower number has become free again.
+        """Return the first numbered path that can take the add.
+
+        If the name of a single file is taken, and a numbered path has that file's content already, that path is returned
+        even if a lower number has become free again. The same content then makes no second numbered file.
         """
         path = self._target.path
         if self._is_single and not self._is_free(path):

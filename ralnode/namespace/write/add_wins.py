@@ -4,8 +4,8 @@ An add does not rewrite the rows of unchanged files. It lists their dots in a *n
 birth. If a node has a listed row live, and a merge shows that the row ended before the note was written, the node
 writes the file again. A node that has seen a note dates its own changes later, so a later removal wins.
 
-Adds, watched folders and restores write the notes, and sync/merge.py runs `AddWinsResolver`. model/encodings.py lists the three kinds of
-note. Older releases relay notes unread.
+Adds, watched folders and restores write the notes, and sync/merge.py runs `AddWinsResolver`. model/encodings.py lists
+the three kinds of note. Older releases relay notes unread.
 """
 
 from __future__ import annotations

@@ -131,7 +131,7 @@ class WriteBatch:
         shown.
 
         A file or link gets a new row even if an equal one is there, because another machine may have removed that one.
-        Only the row of a folder, which includes most hidden rows, stays if it is equal.
+        An equal row of the kind FOLDER stays instead. Most hidden rows are of that kind.
 
         - `keeps`: the replaced version gets its full time in the trash, however often the file is replaced today.
         - `is_separate`: the file is unrelated to the other files of this change, so it must not look like a move of one
@@ -169,10 +169,10 @@ class WriteBatch:
         return written
 
     def put_unless_equal(self, path: str, content: Content, facts: bytes) -> Dot:
-        """Do what `put` does with `keeps`, unless the path has this content and these facts already.
+        """Write a new version as `put` does with `keeps`, unless the path has this content and these facts already.
 
-        This is for callers that bring a path into a state, such as a restore. It must not store bytes that a user has
-        written, since the existing row may have been removed on another machine.
+        Another machine may have removed the existing row, and the file would then go when the machines meet. So do not
+        use this for bytes that a user has written, unless the row is protected by a note (add_wins.py).
         """
         existing = self.table.shown_at(path)
         if existing is not None and _is_equal(existing, content, facts):
@@ -422,7 +422,10 @@ class WriteBatch:
                 self._write_settings(path, dict.fromkeys(sorted(settings.keys() - staying)))
 
     def _has_just_put(self, path: str, row: Row) -> bool:
-        """Tell whether this change has already written a copy of a row at a path, to learn whether it is allowed there."""
+        """Tell whether this change has already written a copy of a row at a path.
+
+        A watched folder does that before a move, so that a refusal comes before the old name has ended.
+        """
         existing = self.table.shown_at(path)
         return existing is not None and existing.born == self.clock and _is_equal(existing, row.content, row.facts)
 
@@ -492,8 +495,8 @@ class WriteBatch:
         return self._blank(f"{ENDED} AND {where}", values)
 
     def evict(self, rows: Sequence[Row], room_for: str = "") -> None:
-        """Blank the rows that the package `retention` has chosen to make room. Their blocks become cache, since an undelete
-        may be in progress elsewhere.
+        """Blank the rows that the package `retention` has chosen, to make room or to thin them out. Their blocks become
+        cache, since an undelete may be in progress elsewhere.
         """
         self.rows.update(rows, encodings.EVICT)
         sizes = {row.content.root: row.content.size_bytes for row in rows}

@@ -197,7 +197,10 @@ def _bring_back(batch: WriteBatch, rows: Sequence[Row]) -> None:
 
 
 def _note_unchanged(batch: WriteBatch, path: str, restored: Iterable[str]) -> None:
-    """Let the restored paths that needed no new row outlive an earlier removal of which this node has not heard."""
+    """Write an add-wins note for the restored paths that needed no new row.
+
+    Their files then outlive an earlier removal of which this node has not heard (add_wins.py).
+    """
     current = (batch.table.shown_at(each) for each in restored)
     unchanged = {row.id for row in current if row is not None and row.born < batch.clock}
     if unchanged:
