@@ -28,6 +28,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import asdict, replace
 from functools import wraps
+from itertools import dropwhile
 from typing import Any, Final, TypeAlias
 
 from starlette.requests import ClientDisconnect, Request
@@ -183,9 +184,9 @@ class UploadViews(Views):
                 content = _content({"size": str(default_size_bytes), **query}, attempt.person)
                 answer = await self._add(request, attempt, content, pieces)
                 if query.get("id") and not request.state.who.only_adds:
-                    receipt = await _receipt_of(self._node, answer)
+                    receipt, replaced_root = await _receipt_of(self._node, answer)
                     self._receipts.note_stored(content.origin, receipt)
-                    answer = {**answer, "version": receipt.version}
+                    answer = {**answer, "version": receipt.version, "replaced_root": replaced_root}
             except RalnodeError as error:
                 if not await _drain(pieces) and content is not None and isinstance(error, StorageFullError):
                     now = time.monotonic()
@@ -350,12 +351,19 @@ async def _last_change_ms(request: Request, content: Content) -> int:
     return latest_ms
 
 
-async def _receipt_of(node: NodeApi, added: Mapping[str, Any]) -> Receipt:
-    """Return the receipt for the answer to a PUT. It has no version id if that version has been erased already."""
+async def _receipt_of(node: NodeApi, added: Mapping[str, Any]) -> tuple[Receipt, str]:
+    """Return the receipt for the answer to a PUT, and the CID of the content that the upload has replaced, or "".
+
+    The receipt has no version id if that version has been erased already.
+    """
     root = cid.parse(added["root"])
-    timeline = await node.tree.timeline(added["name"])
-    versions = (each.item.version for each in timeline if each.item.cid == root)
-    return Receipt(added["name"], added["root"], next(versions, ""), added["note"])
+    newest_first = await node.tree.timeline(added["name"])
+    steps = dropwhile(lambda step: step.item.cid != root, newest_first)
+    stored, previous = next(steps, None), next(steps, None)
+    receipt = Receipt(added["name"], added["root"], stored.item.version if stored else "", added["note"])
+    if previous is None or previous.is_deletion:
+        return receipt, ""
+    return receipt, cid.to_text(previous.item.cid)
 
 
 async def _presented_receipt(request: Request, content: Content) -> Receipt | None:

@@ -58,8 +58,9 @@ class Scene:
         if request.method == "PUT":
             self.sent += parse_qs(urlsplit(request.url).query)["name"]
 
-    def write(self, name, size_bytes=1_500_000, seed=""):
-        path = self.folder / name
+    def write(self, name, size_bytes=1_500_000, seed="", device=""):
+        path = self.folder / device / name
+        path.parent.mkdir(exist_ok=True)
         path.write_bytes(random.Random(name + seed).randbytes(size_bytes))
         os.utime(path, (1_700_000_000, 1_700_000_000))
         return path
@@ -169,7 +170,6 @@ def test_the_answer_to_a_put_alone_shows_the_change_of_machine(scene):
     assert scene.names_on(scene.new) == ["first", "second"]
 
 
-@pytest.mark.release
 def test_a_successor_gets_the_uploads_that_it_never_heard_of_even_if_they_are_small(scene):
     scene.upload(scene.write("note", 1000))
     wait_for(lambda: scene.names_on(scene.new) == ["note"])
@@ -179,12 +179,16 @@ def test_a_successor_gets_the_uploads_that_it_never_heard_of_even_if_they_are_sm
         scene.page.check("input[name=replace]")
         scene.upload(scene.write("note", 1000, "a draft that this page replaces"))
         scene.upload(note := scene.write("note", 1000, "changed"))
-        scene.upload(photo := scene.write("photo"))
+        scene.upload(photo := scene.write("photo", seed="renamed"))
+        renamed = photo.read_bytes()
+        scene.old.client.command("mv", {"old": "ann/photo", "new": "ann/renamed"})
+        scene.upload(photo := scene.write("photo", device="phone"))
         scene.sent.clear()
         scene.take_over()
     finally:
         os.kill(scene.new.pid, signal.SIGCONT)
     scene.page.get_by_text("Files that it lacks are sent again").wait_for(timeout=FAILOVER_MS)
-    scene.wait_for_summary("2 added")
-    assert scene.has(note) and scene.has(photo)
-    assert scene.names_on(scene.new) == sorted(set(scene.sent)) == ["note", "photo"]
+    wait_for(lambda: scene.names_on(scene.new) == ["note", "photo", "photo (2)"])
+    wait_for(lambda: scene.has(note))
+    photos = {scene.get(scene.new, f"/content/ann/{name}").body() for name in ("photo", "photo (2)")}
+    assert photos == {renamed, photo.read_bytes()}

@@ -18,7 +18,7 @@
   const NO_CONNECTION = "No connection. The upload will continue by itself.";
   const waiting = [];
   const failures = new Set();
-  const recent = new Map(); // the finished uploads that a successor must check: the latest one for each stored path
+  const recent = new Set(); // the finished uploads that a successor must check
   const checks = new Set(); // the finished uploads whose check is waiting or running
   const total = { round: 0, files: 0, done: 0, renamed: 0, bytes: 0, sent: 0, startedAt: 0 }; // `round` grows at each reset
   let busy = 0;
@@ -324,7 +324,7 @@
     resetBytesIfIdle();
     for (const upload of unasked.reverse()) {
       upload.askedInstances.add(instance);
-      recent.delete(storedPathOf(upload));
+      recent.delete(upload);
       checks.add(upload);
       waiting.unshift(upload);
     }
@@ -334,19 +334,28 @@
   const noteInstance = (answerer) => {
     if (answerer === instance) return;
     instance = answerer;
-    check([...recent.values()]);
+    check([...recent]);
+  };
+
+  // Forgets the uploads that a later one has replaced. A successor that got both might give the name to the earlier content.
+  const forgetReplaced = (later, replacedRoot) => {
+    for (const upload of [...recent, ...checks]) {
+      if (upload.receipt.root !== replacedRoot || storedPathOf(upload) !== storedPathOf(later)) continue;
+      upload.isReplaced = true;
+      recent.delete(upload);
+    }
   };
 
   // Keeps a finished upload and its receipt among the recent ones, so that a successor can be asked about it.
-  const remember = (upload, { answerer, name, root, version = "" }, wasSent) => {
+  const remember = (upload, { answerer, name, root, version = "", replaced_root }, wasSent) => {
     if (wasSent) {
       upload.arrivedAt = performance.now();
       upload.receipt = { version, root, stored_as: name.split("/").at(-1) };
+      if (replaced_root) forgetReplaced(upload, replaced_root);
     }
     upload.askedInstances.add(answerer);
-    const path = storedPathOf(upload);
-    if (recent.get(path)?.arrivedAt > upload.arrivedAt) return; // this page has replaced the file during its check
-    recent.set(path, upload);
+    if (upload.isReplaced) return; // this page has replaced the file during its check
+    recent.add(upload);
     check([upload]); // another machine may have answered meanwhile
   };
 
@@ -356,8 +365,8 @@
     if (recent.size) {
       const { isOk } = await start("GET", { id: "none", watch: "yes" }, { seconds: ANSWER_SECONDS }).answer;
       const oldestAt = performance.now() - 1000 * RECHECK_SECONDS;
-      for (const [path, upload] of recent) {
-        if (isOk && upload.arrivedAt < oldestAt) recent.delete(path);
+      for (const upload of recent) {
+        if (isOk && upload.arrivedAt < oldestAt) recent.delete(upload);
       }
     }
     setTimeout(poll, 1000 * POLL_SECONDS);
