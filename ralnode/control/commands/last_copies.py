@@ -10,7 +10,6 @@ import asyncio
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
-from functools import partial
 from typing import Final
 
 import numpy as np
@@ -27,17 +26,13 @@ from ralnode.engine.blockmap.key_sets import NO_KEYS
 from ralnode.engine.health.pool_status import has_left
 from ralnode.engine.health.replica_reports import has_disk_problem
 from ralnode.engine.pool_view import PoolView
-from ralnode.namespace.model.encodings import HIDDEN_ROW
-from ralnode.namespace.model.rows import Kind
-from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.query import totals
 
 _SETTLE_SECONDS: Final = 5.0
 """The longest wait for the online peers to catch up with this node's files."""
 _POLL_SECONDS: Final = 0.1
 _ROOTS_PER_QUERY: Final = 500
 """The most roots in one query, so that other reads of the namespace are served in between."""
-_HAS_NO_BYTES: Final = f"(r.kind = {Kind.LINK:d} OR (r.kind = {Kind.FILE:d} AND r.size = 0))"
-"""The SQL condition for symbolic links and empty files, which are safe as soon as another machine knows their rows."""
 
 
 @command("last_copies", from_peer=False)
@@ -62,11 +57,15 @@ async def last_copies(node: ControlAccess, params: LastCopiesParams) -> LastCopi
     roots = await survey.find_endangered_roots()
     counts = Counter[str]()
     for start in range(0, len(roots), _ROOTS_PER_QUERY):
-        counts += await node.namespace.read(partial(_count_rows, roots=roots[start : start + _ROOTS_PER_QUERY]))
+        counts += await _count_rows(node, roots[start : start + _ROOTS_PER_QUERY])
     if not survey.witnesses:
-        counts["file"] += await node.namespace.read(_count_files_without_bytes)
+        counts["file"] += await node.namespace.read(lambda txn: totals.count_files_without_bytes(txn.table))
     unconfirmed = sorted(info.name for info in staying if info.id not in survey.witnesses)
     return LastCopiesAnswer(counts["file"], counts["folder"], counts["old"], tuple(unconfirmed), files_digest.hex())
+
+
+async def _count_rows(node: ControlAccess, roots: Sequence[Root]) -> Counter[str]:
+    return await node.namespace.read(lambda txn: totals.count_by_content(txn.table, roots))
 
 
 def _stores_copies(engine: PoolView, info: NodeInfo) -> bool:
@@ -141,21 +140,3 @@ class _Survey:
             are_safe |= current[witness].copies
         endangered: Keys = keys[are_here & ~are_safe]
         return endangered
-
-
-def _count_rows(txn: ReadTransaction, roots: Sequence[Root]) -> Counter[str]:
-    """Count the rows with these contents: `file` and `folder` count live files and imported folders, `old` the trash."""
-    category = f"CASE WHEN r.shown IS NULL THEN 'old' WHEN r.kind = {Kind.DAG:d} THEN 'folder' ELSE 'file' END"
-    rows = txn.table.db.execute(
-        f"SELECT {category}, count(*) FROM rows AS r INDEXED BY by_root "  # noqa: S608 - only constants are put in
-        f"WHERE r.root != x'' AND r.root IN ({', '.join('?' * len(roots))}) "
-        f"AND NOT {HIDDEN_ROW} AND NOT {_HAS_NO_BYTES} GROUP BY 1",
-        roots,
-    )
-    return Counter(dict(rows.fetchall()))
-
-
-def _count_files_without_bytes(txn: ReadTransaction) -> int:
-    query = f"SELECT count(*) FROM rows AS r WHERE r.shown IS NOT NULL AND {_HAS_NO_BYTES} AND NOT {HIDDEN_ROW}"  # noqa: S608
-    count: int = txn.table.db.execute(query).fetchone()[0]
-    return count

@@ -1,14 +1,21 @@
-"""Counts the files at and below a path, for the summaries that removals, moves and restores report. It counts in SQL,
-since there may be millions.
+"""Counts files for the summaries that removals, moves, restores and purges report. It counts in SQL, since
+there may be millions.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from typing import Final
 
+from ralnode.api import Root
+from ralnode.namespace.model.encodings import HIDDEN_ROW
 from ralnode.namespace.model.policy import Policies
-from ralnode.namespace.model.rows import folders_above, split
+from ralnode.namespace.model.rows import Kind, folders_above, split
 from ralnode.namespace.model.table import BELOW, SUBTREE, Table
+
+_HAS_NO_BYTES: Final = f"(r.kind = {Kind.LINK:d} OR (r.kind = {Kind.FILE:d} AND r.size = 0))"
+"""The SQL condition for symbolic links and empty files, which are safe as soon as another machine knows their rows."""
 
 
 def shown_totals(table: Table, path: str, condition: str = "r.kind != 3") -> tuple[int, int]:
@@ -64,3 +71,22 @@ def keep_times(table: Table, path: str) -> tuple[int, ...]:
     counts = counts_by_nearest(table, {path, *below}) if below else {}
     paths = [own if each == path else each for each, count in counts.items() if count] or [own]
     return tuple(sorted({policies.at(each).keep_seconds for each in paths}))
+
+
+def count_by_content(table: Table, roots: Sequence[Root]) -> Counter[str]:
+    """Count the rows with these contents: `file` and `folder` count live files and imported folders, `old` the trash."""
+    category = f"CASE WHEN r.shown IS NULL THEN 'old' WHEN r.kind = {Kind.DAG:d} THEN 'folder' ELSE 'file' END"
+    rows = table.db.execute(
+        f"SELECT {category}, count(*) FROM rows AS r INDEXED BY by_root "
+        f"WHERE r.root != x'' AND r.root IN ({', '.join('?' * len(roots))}) "
+        f"AND NOT {HIDDEN_ROW} AND NOT {_HAS_NO_BYTES} GROUP BY 1",
+        roots,
+    )
+    return Counter(dict(rows.fetchall()))
+
+
+def count_files_without_bytes(table: Table) -> int:
+    """Count the live symbolic links and empty files."""
+    query = f"SELECT count(*) FROM rows AS r WHERE r.shown IS NOT NULL AND {_HAS_NO_BYTES} AND NOT {HIDDEN_ROW}"
+    count: int = table.db.execute(query).fetchone()[0]
+    return count
