@@ -114,7 +114,7 @@ class Ledger:
 
     def _place(self, step, name, how, content, old_date, written, former_names=()):
         previous = self._end(step, name, how)
-        is_original = bool(previous) and (how == "displaced" or old_date not in (None, previous.old_date))
+        is_original = bool(previous) and (how == "displaced" or old_date is not None)
         named = previous.named if previous else step
         self.files[step.machine][name] = Version(
             content, old_date, written, step, step, named, former_names, is_original
