@@ -65,7 +65,9 @@ def describe_offsite_secrets(layout: Layout) -> list[str]:
 def _ask_all(layout: Layout, nodes: Mapping[str, LocalNode]) -> list[LastCopiesAnswer]:
     """Return the answer of each node. Raise _CannotTellError if a node or a data folder cannot be asked."""
     if silent := [unit for unit, node in nodes.items() if not node.id]:
-        raise _CannotTellError(f"no answer came from {', '.join(silent)}. Start it, and run this again with sudo")
+        raise _CannotTellError(
+            f"no answer came from {', '.join(silent)}. Start each node, and run this again with sudo"
+        )
     asked_folders = set(map(layout.state_dir, nodes))
     for folder in layout.data_dirs:
         if folder not in asked_folders and is_occupied(folder):
@@ -80,7 +82,7 @@ def _ask_all(layout: Layout, nodes: Mapping[str, LocalNode]) -> list[LastCopiesA
                 f"the unit {unit} still runs an earlier release. Restart it, and run this again"
             ) from None
         except RalnodeError as error:
-            raise _CannotTellError(f"{unit} could not count them ({error})") from None
+            raise _CannotTellError(f"{unit} could not count its files ({error})") from None
     return answers
 
 
@@ -109,7 +111,8 @@ def _describe(answers: Sequence[LastCopiesAnswer]) -> Loss:
         things.append(_counted(old_count, "deleted file or old version", "deleted files or old versions"))
     unconfirmed = sorted({name for answer in answers for name in answer.unconfirmed})
     bound = "up to " if unconfirmed or len(groups) > 1 else ""
-    text = f"Only this machine has {bound}{', and '.join(things)}, which will be lost."
+    listing = ", ".join(things[:-1]) + ", and " + things[-1] if len(things) > 1 else things[0]
+    text = f"Only this machine has {bound}{listing}, which will be lost."
     if unconfirmed:
         text += f" It cannot tell what is on {', '.join(unconfirmed)} (offline, busy or faulty). See: ralnode status"
     else:

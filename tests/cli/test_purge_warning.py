@@ -61,7 +61,7 @@ def counting(file_count, digest="same", unconfirmed=()):
         (counting(2, unconfirmed=("nas",)), "cannot tell what is on nas", 2),
         (answering(LastCopiesAnswer(0, 1, 4, (), "same")), "1 folder that came by its CID, and 4 deleted files", 7),
         (answering(NotFoundError("there is no command")), "ralnode@red still runs an earlier release", None),
-        (answering(UnavailableError("it hangs")), "ralnode@red could not count them (it hangs)", None),
+        (answering(UnavailableError("it hangs")), "ralnode@red could not count its files (it hangs)", None),
         (LocalNode(None), "no answer came from ralnode@red", None),
     ],
 )

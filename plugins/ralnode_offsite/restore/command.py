@@ -128,7 +128,7 @@ def _format_report(report: procedure.RestoreReport) -> str:
     lines = [f"Restored {restored}, from snapshot {report.snapshot}."]
     if files.present_count:
         lines.append(
-            f"Skipped {count(files.present_count, 'file')} that the pool already had, with the same size and date."
+            f"Skipped {count(files.present_count, 'file')} that the pool already had, with the same size and attributes."
         )
     if files.kept_count:
         lines.append(f"The pool has kept its own version of {count(files.kept_count, 'item')}.")
