@@ -53,7 +53,8 @@ def describe_offsite_secrets(layout: Layout) -> list[str]:
     settings = layout.config_dir / "offsite.env"
     if os.path.lexists(password):
         warnings.append(
-            f"This deletes the off-site password, {password}. Without it nobody can read the off-site copy."
+            f"This deletes the off-site password, {password}. Without it nobody can read the off-site copy, so "
+            "keep a copy of that file."
         )
     if os.path.lexists(settings):
         warnings.append(
@@ -65,9 +66,8 @@ def describe_offsite_secrets(layout: Layout) -> list[str]:
 def _ask_all(layout: Layout, nodes: Mapping[str, LocalNode]) -> list[LastCopiesAnswer]:
     """Return the answer of each node. Raise _CannotTellError if a node or a data folder cannot be asked."""
     if silent := [unit for unit, node in nodes.items() if not node.id]:
-        raise _CannotTellError(
-            f"no answer came from {', '.join(silent)}. Start each node, and run this again with sudo"
-        )
+        advice = f"Run `sudo systemctl start {' '.join(silent)}`, and repeat this command as root"
+        raise _CannotTellError(f"the service {', '.join(silent)} does not answer. {advice}")
     asked_folders = set(map(layout.state_dir, nodes))
     for folder in layout.data_dirs:
         if folder not in asked_folders and is_occupied(folder):
@@ -114,9 +114,15 @@ def _describe(answers: Sequence[LastCopiesAnswer]) -> Loss:
     listing = ", ".join(things[:-1]) + ", and " + things[-1] if len(things) > 1 else things[0]
     text = f"Only this machine has {bound}{listing}, which will be lost."
     if unconfirmed:
-        text += f" It cannot tell what is on {', '.join(unconfirmed)} (offline, busy or faulty). See: ralnode status"
+        text += (
+            f" It cannot tell what is on {', '.join(unconfirmed)} (offline, busy or faulty). "
+            "For an exact count, repeat this command when `ralnode status` shows all machines online."
+        )
     else:
-        text += " To keep the files, first drain this machine (ralnode drain) or save them (ralnode get)."
+        text += (
+            " To keep them, first save your folders with `ralnode get`. If the other machines can keep all copies, "
+            "`ralnode drain` moves them there instead."
+        )
     return Loss(text, total_count)
 
 

@@ -33,8 +33,8 @@ def _type_at(path: bytes) -> str:
 
 
 class FileSystems:
-    """The file systems that one scan has met, with one entry for each device. Make a new object for each scan, because a
-    later mount may reuse a device number. `type_at` finds the type for a path, and may block.
+    """The file systems that have been met, with one entry for each device. Make a new object when the mounts may have
+    changed, because a later mount may reuse a device number. `type_at` finds the type for a path, and may block.
     """
 
     def __init__(self, type_at: Callable[[bytes], str] = _type_at) -> None:

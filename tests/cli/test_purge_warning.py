@@ -62,7 +62,7 @@ def counting(file_count, digest="same", unconfirmed=()):
         (answering(LastCopiesAnswer(0, 1, 4, (), "same")), "1 folder that came by its CID, and 4 deleted files", 7),
         (answering(NotFoundError("there is no command")), "ralnode@red still runs an earlier release", None),
         (answering(UnavailableError("it hangs")), "ralnode@red could not count its files (it hangs)", None),
-        (LocalNode(None), "no answer came from ralnode@red", None),
+        (LocalNode(None), "the service ralnode@red does not answer", None),
     ],
 )
 def test_every_disk_of_the_machine_takes_part(tmp_path, disk, words, total_count):
