@@ -1,4 +1,4 @@
-"""Lists the test files and functions that took longest in a run of packaging/check, by their names in tests/tiers.toml.
+"""Lists the test files and functions that took longest in a run of packaging/check.
 
 The failed tests come last, so that the end of a long log names them.
 """

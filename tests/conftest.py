@@ -109,7 +109,7 @@ def pytest_collection() -> Generator[None, Any, Any]:
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Generator[None, Any, Any]:
     """Mark the tests before `-m` selects among them. Then deselect by plugin and tier, and put long files first."""
     table = tiers.Table.load()
-    config.stash[tiers.STALE_LINES] = table.mark(items, config.args)
+    config.stash[tiers.STALE_MARKERS] = table.mark(items, config.args)
     result = yield
     if unable := set(filter(removed_plugins.item_needs_absent_plugin, items)):
         config.hook.pytest_deselected(items=list(unable))

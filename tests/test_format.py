@@ -47,6 +47,7 @@ def tree(folder: Path) -> dict[str, bytes | str | None]:
     return found
 
 
+@pytest.mark.slow
 async def test_the_script_of_the_page_reads_a_pulled_disk(tmp_path: Path) -> None:
     photos = tmp_path / "photos"
     (photos / "2026 été").mkdir(parents=True)
@@ -148,6 +149,7 @@ def test_damage_costs_only_the_blocks_that_no_other_disk_has(tmp_path: Path) -> 
     assert files_in(tmp_path / "out") == {name: files[name] for name in "bcdefg"}
 
 
+@pytest.mark.slow
 def test_a_record_is_found_wherever_the_window_of_the_scan_ends(tmp_path: Path) -> None:
     for shift in (0, 1, 3, 4, 5, 39):
         disks, out = Disks(tmp_path / str(shift), 1), tmp_path / str(shift) / "out"

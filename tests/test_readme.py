@@ -24,6 +24,7 @@ def planner_code() -> str:
     return found[1]
 
 
+@pytest.mark.slow_cases("test_another_hash_seed_gives_the_same_plan")
 class TestThePlannerOfTheGuide(PlannerContract):
     seconds_max = 60.0  # the tests share their cores, so speed is left to the benchmarks
     never_exceeds_copies = False

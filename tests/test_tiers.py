@@ -1,64 +1,49 @@
-"""The table in tiers.toml selects the tests that it names, and names only tests that exist, and keeps the tests of every
-invariant and every past loss of data in CI.
-"""
+"""The markers select the cases that they name, and the tests of every invariant and every past loss of data stay in CI."""
 
 import re
 import subprocess
 import sys
-from types import SimpleNamespace
 
 import pytest
 import tiers
-from removed_plugins import REMOVABLE
+from removed_plugins import REMOVABLE, is_in_folder_of_absent_plugin
 
 NAMES = ["test_a", "test_ab", *(f"test_b[{seed}]" for seed in range(6)), "TestC::test_d[x-1]", "TestC::test_d[y-1]"]
 
 
-def test_no_line_of_the_table_is_stale(pytestconfig):
-    """Judge the lines about the files that this run has collected, which in packaging/check are all files."""
-    assert pytestconfig.stash[tiers.STALE_LINES] == [], "remove or correct these lines of tests/tiers.toml"
+def test_every_marker_for_cases_matches_a_case(pytestconfig):
+    """Judge the files that this run has collected, which in packaging/check are all files."""
+    assert pytestconfig.stash[tiers.STALE_MARKERS] == [], "remove or correct these markers"
+
+
+def test_the_table_names_only_files_and_folders_that_exist():
+    table = tiers.Table.load()
+    paths = [tiers.TESTS / name for name in (*table.slow_folders, *table.start_first)]
+    assert [path for path in paths if not (path.exists() or is_in_folder_of_absent_plugin(path))] == []
 
 
 @pytest.mark.parametrize(
-    ("name", "cases_spared", "selected"),
+    ("pattern", "spared_count", "selected"),
     [
-        ("", 0, NAMES),
+        ("*", 0, NAMES),
         ("test_a", 0, ["test_a"]),
         ("test_a*", 0, ["test_a", "test_ab"]),
         ("test_b[3]", 0, ["test_b[3]"]),
         ("test_b", 2, ["test_b[0]", "test_b[2]", "test_b[3]", "test_b[5]"]),
         ("test_b", 7, []),
         ("TestC", 1, ["TestC::test_d[y-1]"]),
-        ("TestC::test_d[x-*]", 0, ["TestC::test_d[x-1]"]),
+        ("*[x-*]", 0, ["TestC::test_d[x-1]"]),
     ],
 )
-def test_a_line_selects_the_tests_that_it_names(name, cases_spared, selected):
-    assert tiers.Entry("slow", "test_x.py", name, cases_spared).select(NAMES) == selected
+def test_a_pattern_selects_the_tests_that_it_names(pattern, spared_count, selected):
+    matching = [name for name in NAMES if tiers.matches(pattern, name)]
+    assert tiers.without_spared(matching, spared_count) == selected
 
 
-def test_lines_that_name_no_file_or_no_test_are_stale():
-    table = tiers.Table.parse("""
-        start_first = ["test_gone.py"]
-        [[slow]]
-        reason = "An example."
-        tests = ["test_tiers.py::test_a", "test_tiers.py::test_renamed", "gone", "test_tidy.py::test_not_collected"]
-    """)
-    markers = []
-    item = SimpleNamespace(
-        path=tiers.TESTS / "test_tiers.py",
-        nodeid="tests/test_tiers.py::test_a",
-        add_marker=markers.append,
-        get_closest_marker=lambda name: None,
-    )
-    assert table.mark([item], ["tests"]) == ["test_gone.py", "test_tiers.py::test_renamed", "gone"]
-    assert markers == ["slow"]
-    assert table.mark([item], [item.nodeid]) == ["test_gone.py", "gone"]
-
-
-@pytest.mark.parametrize("text", ['[[slow]]\ntests = ["sim"]', '[[never]]\nreason = "Why."\ntests = ["sim"]'])
-def test_a_group_needs_a_known_marker_and_a_reason(text):
-    with pytest.raises(ValueError, match="has a reason"):
-        tiers.Table.parse(text)
+@pytest.mark.slow_cases("*[marked]")
+@pytest.mark.parametrize("case", ["marked", "plain"])
+def test_a_marker_for_cases_changes_the_tier_of_those_cases_alone(request, case):
+    assert tiers.tier_of(request.node) == {"marked": "slow", "plain": "quick"}[case]
 
 
 def items_below(heading, page):

@@ -47,6 +47,7 @@ def run_small(script, folder):
     return figures, left_out
 
 
+@pytest.mark.release(reason="it only shows that the benchmark still runs")
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "script",

@@ -120,6 +120,7 @@ def test_there_is_no_limit_unless_one_is_set(tmp_path):
     assert not limit_of("off", tmp_path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limited", ["attic", "cellar"])
 async def test_copies_wait_for_the_limit_while_names_and_reads_pass(tmp_path, monkeypatch, limited):
     is_open, taken = asyncio.Event(), []

@@ -246,6 +246,7 @@ async def test_dag_is_walked_once_however_many_ask_at_once() -> None:
     assert storage.reads == 2 * once
 
 
+@pytest.mark.slow
 async def test_cache_is_bounded_and_keeps_the_last() -> None:
     storage = Counting(64 * MIB)
     await storage.open(lambda keys: None)

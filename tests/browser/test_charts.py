@@ -8,7 +8,7 @@ from page_contrast import SCRIPT_FINDS_FAINT_TEXT
 from page_status import ScriptedNode, ServedPage, status
 from usage_days import GB, days_of
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.release(reason="it concerns a feature that stores no user's files")]
 
 _GROWTH = days_of(None if 70 < day < 85 else 100 + 3 * day + 200 * (day > 110) for day in range(150))
 HISTORIES = {

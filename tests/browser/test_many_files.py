@@ -12,6 +12,8 @@ from page_status import NOW_MS, ScriptedNode, ServedPage, node, status
 
 from ralnode.api import ClusterStatus, EventLine, Health, Liveness
 
+pytestmark = pytest.mark.release(reason="it starts a browser and nodes of its own; CI runs test_page.py")
+
 MANY = 10_000
 
 

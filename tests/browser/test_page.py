@@ -231,6 +231,7 @@ def test_events_are_exported(page: Any, cluster: Any) -> None:
     assert "is online" in page.request.get(f"{cluster.address}/api/v1/events?format=text").text()
 
 
+@pytest.mark.release(reason="a failure would spoil a page's look or a command's words, but no file")
 @pytest.mark.parametrize("width", [320, 400])
 def test_a_phone_needs_no_sideways_scrolling(
     chromium: Any, cluster: Any, signed_in: Path, watch: Any, width: int
@@ -259,6 +260,7 @@ def test_on_a_phone_the_files_begin_in_the_upper_half(page: Any) -> None:
     assert page.locator("#list").bounding_box()["y"] < 380
 
 
+@pytest.mark.release(reason="a failure would spoil a page's look or a command's words, but no file")
 @pytest.mark.parametrize("scheme", ["light", "dark"])
 def test_every_text_has_contrast_and_every_field_a_label(
     chromium: Any, cluster: Any, signed_in: Path, watch: Any, scheme: str

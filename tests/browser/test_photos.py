@@ -10,6 +10,8 @@ import pytest
 from photos import HEIC, encoded, needs_libheif, quarters
 from waits import wait_for
 
+pytestmark = pytest.mark.release(reason="it starts a browser and nodes of its own; CI runs test_page.py")
+
 
 @pytest.mark.needs_plugin("watch")
 def test_on_a_phone_sharp_photos_begin_in_the_top_quarter(

@@ -9,7 +9,10 @@ from page_status import ScriptedNode, ServedPage, node, status
 from ralnode.api import Health
 from ralnode.api.problems import CLOCK_WRONG, Problem
 
-pytestmark = pytest.mark.slow
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.release(reason="it starts a browser and nodes of its own; CI runs test_page.py"),
+]
 
 
 @pytest.mark.parametrize(("width", "scheme"), [(1366, "light"), (390, "dark")])

@@ -4,6 +4,8 @@ import pytest
 from cli_process import PROGRAMS, Cli
 from waits import wait_for
 
+pytestmark = pytest.mark.release(reason="it starts a browser and nodes of its own; CI runs test_page.py")
+
 
 @pytest.mark.parametrize("width", [1366, 390])
 def test_an_admin_renames_a_shared_folder_moves_a_file_out_and_deletes_watched_photos(cluster, page, tmp_path, width):

@@ -10,6 +10,8 @@ from contextlib import suppress
 import pytest
 from waits import wait_for
 
+pytestmark = pytest.mark.release(reason="it starts a browser and nodes of its own; CI runs test_page.py")
+
 PASSWORD = "a long password"
 PHONE, DESKTOP = 390, 1280
 FAILOVER_MS = 180_000

@@ -77,6 +77,7 @@ def kinds(answer):
     return {each["path"]: each["kind"] for each in answer["left_out"]}
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("options", [(), ("--link",), ("--to", "inner", "--replace")])
 def test_other_content_with_the_same_size_and_date_is_stored(lab, options):
     lab.write({"a": "one", "b": "same"})

@@ -80,6 +80,8 @@ def test_another_folder_of_the_same_name_is_refused_with_the_ways_out(here: Cli)
     assert here.ok("cat", "music/song").out == "there"
 
 
+@pytest.mark.executable
+@pytest.mark.release(reason="it repeats with real nodes or commands what shorter tests check in CI")
 def test_moving_copies_nothing_and_replaces_only_when_asked(here: Cli) -> None:
     for name in ("one", "two"):
         (here.home / name).write_text(name)

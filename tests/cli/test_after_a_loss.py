@@ -128,6 +128,7 @@ def pool() -> Iterator[Pool]:
                 node.wait()
 
 
+@pytest.mark.release(reason="it repeats with real nodes or commands what shorter tests check in CI")
 def test_two_of_three_die_then_are_forgotten_and_replaced(pool: Pool) -> None:
     pool.join("attic", "cellar", "garage", grace="2s")
     pool.add({f"notes/{number}": 2000 for number in range(120)})
@@ -151,6 +152,7 @@ def test_two_of_three_die_then_are_forgotten_and_replaced(pool: Pool) -> None:
     assert attic.cli.ok("ls", "--damaged").out.count("no known machine has the missing part") == len(lost)
 
 
+@pytest.mark.release(reason="it is a long run, and CI has a similar test of the feature")
 @pytest.mark.needs_plugin("import")
 def test_two_of_four_die_and_everything_else_is_saved(pool: Pool) -> None:
     pool.join("attic", "bedroom", "cellar", "garage", grace="10m")

@@ -48,6 +48,7 @@ def versions(node, path):
     return [(each["born_unix_ms"], each["ended_unix_ms"]) for each in answer["versions"]]
 
 
+@pytest.mark.slow
 @pytest.mark.needs_plugin("doctor")
 def test_a_machine_that_starts_in_1970_meets_its_peer_and_leaves_the_history_alone(new_node, clock, tmp_path):
     right = new_node("--name", "right", "--capacity", "100MB")
@@ -76,6 +77,7 @@ def test_a_machine_that_starts_in_1970_meets_its_peer_and_leaves_the_history_alo
     wrong.cli.ok("undelete", "film")
 
 
+@pytest.mark.release(reason="it repeats with real nodes or commands what shorter tests check in CI")
 def test_the_owner_of_a_lone_machine_confirms_its_clock(new_node, clock, tmp_path):
     node = new_node("--name", "lone", "--capacity", "100MB", env=clock.environment)
     assert add(node, tmp_path, "film", "film").code == 0

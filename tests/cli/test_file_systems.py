@@ -72,6 +72,7 @@ def pin(node: Any, place: Path) -> tuple[int, str]:
         return answer.status, answer.read().decode()
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("kind", ["btrfs", "ext4", "xfs"])
 def test_a_node_on_a_full_disk_stays_up_restarts_and_deletes(kind: str, disks: Disks, node_on: Any) -> None:
     place = disks.mount(kind)
@@ -104,6 +105,7 @@ def test_a_node_on_a_full_disk_stays_up_restarts_and_deletes(kind: str, disks: D
     assert not re.search("Traceback|read-only", node.log.read_text())
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize(
     ("kind", "name", "remedy"), [("exfat-fuse", "exFAT", "mkfs.ext4 pool.img"), ("ntfs-3g", "NTFS", "umask=077")]
 )
@@ -129,6 +131,7 @@ def test_every_entrance_names_an_unsuitable_file_system(
     assert remedy in cli("run", "--config", config).err, "also for a node that was copied there"
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("how", ["mergerfs", "private NTFS", "image on exFAT"])
 def test_a_node_works_on(how: str, disks: Disks, node_on: Any) -> None:
     place = {

@@ -36,6 +36,7 @@ def then(node: CliNode) -> str:
     return datetime.fromtimestamp(born_ms / 1000, UTC).isoformat()
 
 
+@pytest.mark.executable
 def test_du_lists_folders_largest_first_and_the_trash(node: CliNode, then: str) -> None:
     now = node.cli.ok("du", "trip", "-d", "2", "--json").json
     assert (now["file_count"], now["size_bytes"], now["trash_bytes"]) == (4, 34_007, 700)
@@ -56,6 +57,7 @@ def test_ls_gives_subfolders_their_size(node: CliNode, then: str) -> None:
     assert "31.0 kB" in node.cli.ok("ls", "trip").out
 
 
+@pytest.mark.executable
 def test_find_takes_patterns_times_and_filters(node: CliNode, then: str) -> None:
     assert node.cli.ok("find", "*.heic", "trip").out == "trip/b/IMG 1.HEIC\ntrip/b/deep/Ko\u0308ln.heic\n"
     assert node.cli.ok("find", "K\u00d6LN", "-0").out == "trip/b/deep/Ko\u0308ln.heic\0"

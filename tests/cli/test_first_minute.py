@@ -82,6 +82,7 @@ def machines() -> Iterator[list[Path]]:
         yield folders
 
 
+@pytest.mark.release(reason="a failure would spoil a page's look or a command's words, but no file")
 def test_what_the_first_run_prints_is_enough_to_sign_in_and_to_join_a_second_machine(
     cli: Cli, machines: list[Path]
 ) -> None:
@@ -104,6 +105,7 @@ def test_what_the_first_run_prints_is_enough_to_sign_in_and_to_join_a_second_mac
     assert one.process.returncode == 0
 
 
+@pytest.mark.release(reason="a failure would spoil a page's look or a command's words, but no file")
 @pytest.mark.slow
 @pytest.mark.needs_plugin("watch")
 def test_the_watched_folder_is_remembered_until_it_is_to_be_forgotten(cli: Cli, machines: list[Path]) -> None:
@@ -141,6 +143,7 @@ def _get(url: str) -> int:
     return status
 
 
+@pytest.mark.release(reason="a failure would spoil a page's look or a command's words, but no file")
 @pytest.mark.slow
 def test_a_join_code_is_given_once(new_node: Any) -> None:
     one = new_node("--name", "one", "--capacity", "100MB")

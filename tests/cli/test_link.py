@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 else:
     CliNode = Any
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.executable]
 
 
 def download(url: str) -> tuple[int, bytes]:

@@ -55,6 +55,7 @@ def trouble(cli, tmp_path: Path) -> Iterator[None]:
         yield
 
 
+@pytest.mark.release(reason="a failure would spoil a page's look or a command's words, but no file")
 @pytest.mark.usefixtures("trouble")
 def test_the_journal_gets_priorities_and_a_terminal_the_time(cli, tmp_path: Path) -> None:
     journal = log_of(cli, tmp_path / "a", *os.pipe())

@@ -69,6 +69,7 @@ def test_a_number_beyond_reason_is_refused_by_name(table: str, name: str) -> Non
         assert not is_taken(table, name, value) or is_sane, f"{name} = {value!r} is taken"
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("value", [0, 65535, 2**63 - 1])
 def test_a_node_works_with_every_option_at_the_edge_that_is_taken(
@@ -99,6 +100,7 @@ NEEDED: dict[str, list[dict[str, Any]]] = {
 """What a command must be told besides a number, so that it comes to look at it."""
 
 
+@pytest.mark.slow
 @pytest.mark.slow
 def test_no_number_harms_a_running_node_or_its_next_start(new_node: NewNode) -> None:
     node = new_node("--capacity", "100MB")

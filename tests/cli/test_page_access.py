@@ -55,6 +55,7 @@ def test_a_link_is_printed_alone_for_programs(here: Cli) -> None:
     assert "works once and expires in 15 minutes" in here.ok("login-link").out
 
 
+@pytest.mark.executable
 def test_a_token_is_made_used_listed_and_removed(here: Cli) -> None:
     page = here.ok("token", "--json").json["page_url"]
     secret = here.ok("token", "add", "prometheus", "--scope", "metrics", "--days", "7").out.strip()

@@ -8,6 +8,8 @@ import pytest
 from ralnode.cli.main import main
 from ralnode.cli.plugin_commands import builtin_commands
 
+pytestmark = pytest.mark.executable
+
 LINES = {
     "ralnode_command_demo": ["demo", "--help"],
     "ralnode_command_mount": ["mount", "--help"],
@@ -54,6 +56,7 @@ def test_the_version_imports_no_plugin(monkeypatch, capsys):
     assert capsys.readouterr().err == ""
 
 
+@pytest.mark.slow
 def test_core_commands_look_for_no_plugin():
     script = (
         "import sys; from ralnode.cli.main import main; main(['status']); main(['plan']); main(['add', 'x', '--wait']);"

@@ -72,6 +72,7 @@ def dial(address: Address, tls: ssl.SSLContext) -> None:
         pass
 
 
+@pytest.mark.executable
 def test_whoever_has_only_the_old_code_is_shut_out_and_the_data_stays(new_node: NewNode) -> None:
     one, two, away, stranger = members(new_node, "one", "two", "away", "stranger")
     before = add(two, "before")
@@ -113,6 +114,7 @@ def kill(*nodes: CliNode) -> None:
         node.process.wait()
 
 
+@pytest.mark.release(reason="it is a long run, and CI has a similar test of the feature")
 def test_a_kill_at_any_step_leaves_one_cluster(new_node: NewNode) -> None:
     one, two, three = everybody = members(new_node, "one", "two", "three")
     data = add(two, "film")

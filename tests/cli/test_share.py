@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 else:
     CliNode = Any
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.executable]
 
 
 def readers(node: CliNode) -> str:

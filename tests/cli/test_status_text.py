@@ -137,6 +137,7 @@ def test_what_is_not_known_is_not_called_nothing() -> None:
     assert " of " in desk and " of " not in lap
 
 
+@pytest.mark.slow
 def test_the_log_shows_all_changes_of_the_moment_that_its_next_page_leaves_out() -> None:
     console = Console(width=300, file=io.StringIO(), record=True)
     lines = tuple(VersionLine(f"docs/{n}.txt", HOUR_MS - n // 35, 0, 0, "added", 1, "attic", "") for n in range(40))

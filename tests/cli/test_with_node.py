@@ -50,6 +50,7 @@ def same(one: Path, other: Path) -> bool:
     return subprocess.run(["diff", "-r", "--no-dereference", one, other], check=False).returncode == 0
 
 
+@pytest.mark.executable
 def test_a_folder_goes_in_and_comes_out_the_same(here: Cli) -> None:
     top = tree(here.home / "trip", "trip")
     (top / "in/ner/large").chmod(0o755)
@@ -80,6 +81,7 @@ def test_what_exists_is_not_overwritten(here: Cli) -> None:
     assert sorted(path.name for path in here.home.iterdir()) == ["note", "note-1"]
 
 
+@pytest.mark.executable
 def test_a_range_of_a_file_is_written_to_standard_output(here: Cli) -> None:
     (here.home / "numbers").write_text("".join(f"{n:07}\n" for n in range(300_000)))
     here.ok("add", "numbers")
@@ -101,6 +103,7 @@ def test_cat_ends_quietly_when_nobody_reads_on(here: Cli) -> None:
     writer.stderr.close()
 
 
+@pytest.mark.executable
 def test_a_file_is_added_by_reference_and_removing_it_leaves_it_alone(here: Cli) -> None:
     (here.home / "film").write_bytes(Random("film").randbytes(2 * MIB))
     answer = here.ok("add", "film", "--link", "--copies", "1", "--json").json
@@ -112,6 +115,7 @@ def test_a_file_is_added_by_reference_and_removing_it_leaves_it_alone(here: Cli)
     assert (here.home / "film").stat().st_size == 2 * MIB
 
 
+@pytest.mark.executable
 def test_only_what_cannot_be_undone_asks_first(here: Cli) -> None:
     (here.home / "kept").write_text("kept")
     here.ok("add", "kept")
@@ -232,6 +236,7 @@ def test_more_than_fits_is_refused_with_the_ways_out(here: Cli) -> None:
     assert here.ok("capacity", "--json").json["used_bytes"] - before < MIB
 
 
+@pytest.mark.release(reason="a failure would refuse a write, and lose nothing")
 def test_an_interrupted_add_goes_on_where_it_stopped(here: Cli, node: CliNode) -> None:
     top = here.home / "big"
     with top.open("wb") as file:
@@ -250,6 +255,7 @@ def test_an_interrupted_add_goes_on_where_it_stopped(here: Cli, node: CliNode) -
     here.ok("rm", "--now", "--yes", "big")
 
 
+@pytest.mark.executable
 @pytest.mark.needs_plugin("import")
 def test_a_folder_survives_as_a_car_file(here: Cli) -> None:
     top = tree(here.home / "box", "box")
@@ -288,6 +294,8 @@ def test_a_damaged_car_file_is_refused_before_anything_is_sent(here: Cli) -> Non
     assert here("import", "nowhere.car").code == 66
 
 
+@pytest.mark.executable
+@pytest.mark.release(reason="CI covers this peripheral feature with shorter tests")
 def test_a_sources_json_brings_exactly_what_it_lists(here: Cli) -> None:
     folder = here.home / "sources"
     folder.mkdir()
@@ -325,6 +333,7 @@ def test_a_sources_json_that_does_not_fit_its_files_is_reported(here: Cli) -> No
     assert result.code == 64 and "line 1" in result.err
 
 
+@pytest.mark.executable
 def test_the_status_for_people_and_for_programs_is_one(node: CliNode, here: Cli) -> None:
     # The headline changes while this lone node works on earlier adds.
     node.wait_for(lambda: node.ask("status")["health"] in ("healthy", "too few machines"))
@@ -350,6 +359,7 @@ def test_watching_shows_changes_until_it_is_stopped(here: Cli) -> None:
     assert watcher.returncode == 130
 
 
+@pytest.mark.executable
 def test_the_plan_is_shown_and_a_block_explained(here: Cli, node: CliNode) -> None:
     (here.home / "w").write_bytes(Random("w").randbytes(2 * MIB))
     here.ok("add", "w", "--name", "why")
@@ -363,6 +373,7 @@ def test_the_plan_is_shown_and_a_block_explained(here: Cli, node: CliNode) -> No
     assert here("plan", "--why", "no-such", "0").code == 66
 
 
+@pytest.mark.executable
 def test_capacity_is_shown_and_changed_but_never_below_what_is_used(here: Cli) -> None:
     before = from_jsonable(CapacityAnswer, here.ok("capacity", "--json").json)
     assert here("capacity", "1kB").code == 77
@@ -373,6 +384,7 @@ def test_capacity_is_shown_and_changed_but_never_below_what_is_used(here: Cli) -
     here.ok("capacity", str(before.capacity_bytes // 1000) + "kB")
 
 
+@pytest.mark.executable
 def test_plugins_and_the_join_code_come_from_the_node(here: Cli) -> None:
     active = {(line["role"], line["active"]) for line in here.ok("plugins", "--json").json["plugins"]}
     assert ("storage", True) in active
@@ -380,6 +392,7 @@ def test_plugins_and_the_join_code_come_from_the_node(here: Cli) -> None:
     assert here.ok("join", here.ok("invite").out.strip()).out.startswith("this machine is already a member")
 
 
+@pytest.mark.executable
 @pytest.mark.needs_plugin("doctor")
 def test_doctor_looks_at_the_running_node(here: Cli) -> None:
     result = here("doctor", "--json")
@@ -395,6 +408,7 @@ def test_an_unknown_node_is_refused_with_those_there_are(here: Cli) -> None:
     assert here("add", "x", "--node", "attic").code in (66, 77)
 
 
+@pytest.mark.executable
 def test_verify_finds_a_flipped_bit_and_ends_with_1(new_node: Callable[..., CliNode]) -> None:
     node = new_node("--name", "shed", "--capacity", "200MB")
     (node.folder / "f").write_bytes(Random("flip").randbytes(5 * MIB))
@@ -410,6 +424,8 @@ def test_verify_finds_a_flipped_bit_and_ends_with_1(new_node: Callable[..., CliN
     assert (result.code, result.json["state"], result.json["bad_count"]) == (1, "done", 1)
 
 
+@pytest.mark.executable
+@pytest.mark.release(reason="it repeats with real nodes or commands what shorter tests check in CI")
 def test_the_index_is_made_anew_while_the_node_is_stopped(new_node: Callable[..., CliNode]) -> None:
     node = new_node("--name", "desk", "--capacity", "200MB")
     (node.folder / "f").write_bytes(Random("index").randbytes(5 * MIB))
@@ -436,6 +452,8 @@ def test_a_second_node_on_the_same_data_is_refused(node: CliNode, here: Cli) -> 
     assert "another" in result.err
 
 
+@pytest.mark.executable
+@pytest.mark.release(reason="it repeats with real nodes or commands what shorter tests check in CI")
 def test_stop_returns_when_the_node_has_gone(new_node: Callable[..., CliNode]) -> None:
     node = new_node("--name", "closet", "--capacity", "50MB")
     stopped = node.cli.ok("stop", "--away", "5", "--json").json
@@ -445,6 +463,8 @@ def test_stop_returns_when_the_node_has_gone(new_node: Callable[..., CliNode]) -
     assert node.cli("status").code == 69
 
 
+@pytest.mark.executable
+@pytest.mark.release(reason="it repeats with real nodes or commands what shorter tests check in CI")
 def test_two_nodes_command_each_other(new_node: Callable[..., CliNode]) -> None:
     one = new_node("--name", "garage", "--capacity", "100MB")
     code = one.cli.ok("invite").out.strip()
@@ -465,6 +485,8 @@ def test_two_nodes_command_each_other(new_node: Callable[..., CliNode]) -> None:
     assert two.process and two.process.wait(LIMIT_SECONDS) == 0
 
 
+@pytest.mark.executable
+@pytest.mark.release(reason="it repeats with real nodes or commands what shorter tests check in CI")
 def test_a_node_that_stands_alone_leaves_its_empty_cluster_to_join_another(
     new_node: Callable[..., CliNode],
 ) -> None:
@@ -483,6 +505,7 @@ def test_a_node_that_stands_alone_leaves_its_empty_cluster_to_join_another(
     assert len(two.ask("nodes")["nodes"]) == 2
 
 
+@pytest.mark.release(reason="it repeats with real nodes or commands what shorter tests check in CI")
 def test_join_leaves_the_first_process_of_a_container_alone(new_node: Callable[..., CliNode]) -> None:
     container = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child"]
     if subprocess.run([*container, "true"], capture_output=True, check=False).returncode:
@@ -503,6 +526,8 @@ def test_join_leaves_the_first_process_of_a_container_alone(new_node: Callable[.
         two.process.wait()
 
 
+@pytest.mark.executable
+@pytest.mark.release(reason="a failure would spoil a page's look or a command's words, but no file")
 def test_the_hint_of_undelete_restores_a_folder_exactly(here: Cli, tmp_path: Path) -> None:
     (tmp_path / "-was" / "empty").mkdir(parents=True)
     (tmp_path / "-was" / "key").write_text("a private key")

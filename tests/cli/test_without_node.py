@@ -24,6 +24,7 @@ HEAVY = ["numpy", "cryptography", "starlette", "uvicorn", "rich", "aiosqlite", "
          "multiformats", "pluggy", "inotify_simple", "ralnode.api", "ralnode.node", "http.client"]  # fmt: skip
 
 
+@pytest.mark.executable
 def test_help_lists_every_command_with_its_summary(cli: Cli) -> None:
     result = cli.ok("--help")
     for word in CORE_COMMANDS:
@@ -40,6 +41,7 @@ def test_help_imports_nothing_heavy(line: list[str], needed: list[str], tmp_path
     assert done.stdout.splitlines()[-1] == str(needed)
 
 
+@pytest.mark.executable
 def test_the_version_is_printed(cli: Cli) -> None:
     first, second = cli.ok("--version").out.splitlines()
     versions = cli.ok("version", "--json").json
@@ -286,6 +288,8 @@ def test_run_refuses_a_wrong_option_before_anything_is_made(cli: Cli) -> None:
     assert not (cli.home / "d").exists()
 
 
+@pytest.mark.executable
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
 def test_completion_is_offered(cli: Cli, shell: str) -> None:

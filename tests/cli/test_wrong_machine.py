@@ -21,6 +21,7 @@ else:
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.release(reason="it repeats with real nodes or commands what shorter tests check in CI")
 @needs_faketime
 def test_a_node_with_a_wrong_clock_refuses_changes_until_it_is_right(
     new_node: Callable[..., CliNode], tmp_path: Path
@@ -44,6 +45,7 @@ def test_a_node_with_a_wrong_clock_refuses_changes_until_it_is_right(
     right.wait_for(lambda: [entry["name"] for entry in right.ask("status")["entries"]] == ["film"])
 
 
+@pytest.mark.release(reason="it searches more inputs and orders of events than CI's samples")
 @needs_faketime
 def test_a_node_on_a_copied_disk_ends_and_says_what_to_do(new_node: Callable[..., CliNode], tmp_path: Path) -> None:
     """The copy's wall clock is an hour behind, as that of a machine without a clock chip."""

@@ -45,6 +45,7 @@ def test_no_promised_file_is_lost_and_no_false_green_lasts():
     assert tally.audit["green statuses audited"] and tally.audit["promises checked"] and tally.audit["files read back"]
 
 
+@pytest.mark.release(reason="it installs 636bb0d, whose recordings CI checks")
 def test_the_auditor_catches_the_previous_release_which_stays_green_with_a_damaged_name():
     tally = campaign.run([campaign.Plan(0, "old", 1, script="flip_a_root")], 1)
     (complaint,) = tally.complaints

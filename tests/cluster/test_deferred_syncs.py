@@ -29,7 +29,7 @@ from waits import wait_for, wait_until_settled
 
 from ralnode.api import RalnodeError
 
-pytestmark = [needs_compiler, needs_fuse, pytest.mark.timeout(600)]
+pytestmark = [needs_compiler, needs_fuse, pytest.mark.timeout(600), pytest.mark.release_cases("*[old-*]")]
 
 REPEAT_COUNT = 3
 """A peer's pull, which is always synced, sometimes overtakes a push. One attempt could therefore miss a fault."""

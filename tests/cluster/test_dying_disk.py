@@ -76,6 +76,7 @@ def try_requests(node):
             node.client.command(command, params)
 
 
+@pytest.mark.release(reason="it repeats with real nodes or commands what shorter tests check in CI")
 def test_a_node_whose_disk_dies_while_it_is_idle_names_that_and_goes_on_answering(node):
     wait_for(lambda: all(is_locked for *_, is_locked in wal_indexes(node.process.pid)))
     assert len(wal_indexes(node.process.pid)) == 3

@@ -156,6 +156,7 @@ def move_and_kill(pool: list[Machine], round_count: int) -> None:
 # --- two that write while they are parted -----------------------------------------------------------------------------
 
 
+@pytest.mark.release(reason="it is a long run, and CI has a similar test of the feature")
 def test_what_two_machines_write_while_they_are_parted_is_all_there_afterwards() -> None:
     """Also under the same names: one has the name then, the other stands beside it, and old versions are kept."""
     rng, written, names = Random(11), set[str](), set[str]()

@@ -14,6 +14,8 @@ from lan import Lan, LanUnavailableError
 from lan_nodes import LanNodes, Recipe
 from waits import wait_for
 
+pytestmark = pytest.mark.release(reason="it is a long run, and CI has a similar test of the feature")
+
 STRANGER = "198.51.100.7"
 """In no subnet of the LAN."""
 CONNECT = """

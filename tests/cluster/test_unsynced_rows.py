@@ -21,7 +21,7 @@ from ralnode.engine.replication import have
 from ralnode.files.push import messages
 from ralnode.namespace.service import peer_sync
 
-pytestmark = [needs_compiler, pytest.mark.timeout(600)]
+pytestmark = [needs_compiler, pytest.mark.timeout(600), pytest.mark.release_cases("*[old-*]")]
 
 
 class Questions:

@@ -108,6 +108,7 @@ async def test_a_lent_tree_becomes_the_same_as_a_sent_one_and_is_not_sent(
     assert sent_bytes < sum(size for size in sizes if size < LENT_BYTES_MIN) + 10_000
 
 
+@pytest.mark.slow
 async def test_an_upload_goes_on_with_a_lent_file(
     client: NodeClient, control_socket: Path, node: ControlNode, tmp_path: Path
 ) -> None:
@@ -144,6 +145,7 @@ def link(client: NodeClient, top: Path, lend: Callable[[int], str] | None = None
         return dict(list(client.upload("/v1/add", params, body))[-1]["result"])
 
 
+@pytest.mark.slow
 async def test_a_tree_is_added_by_reference_also_one_of_more_files_than_may_be_lent_at_once(
     client: NodeClient, control_socket: Path, node: ControlNode, tmp_path: Path
 ) -> None:

@@ -63,6 +63,7 @@ async def check(client: NodeClient, method: str, target: str, body: Any = None) 
     assert status != 500 and "a bug in ralnode" not in text, (target[:200], data[:200], text[:300])
 
 
+@pytest.mark.release(reason="it searches more inputs and orders of events than CI's samples")
 async def test_no_parameter_of_a_command_makes_a_fault(node, client, caplog):
     planner = Offer("planner", Provider("everything", lambda _context: node.planner), "test", "test")
     node.chosen = Chosen({**node.chosen.by_role, "planner": (planner,)})
@@ -80,6 +81,7 @@ async def test_no_parameter_of_a_command_makes_a_fault(node, client, caplog):
     assert not caplog.records
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("route", ROUTES)
 async def test_no_query_of_a_route_makes_a_fault(
     client: NodeClient, caplog: pytest.LogCaptureFixture, route: str

@@ -67,6 +67,8 @@ def finish(walk: Walk, blocks: Blocks) -> None:
         pytest.fail("the walk does not end")
 
 
+@pytest.mark.slow_cases(spare=2)
+@pytest.mark.release_cases(spare=3)
 @pytest.mark.parametrize("profile", [RAW, WRAPPED], ids=lambda profile: profile.name)
 @pytest.mark.parametrize("seed", range(8))
 def test_damage_is_never_more_than_a_dag_error(profile: Profile, seed: int) -> None:

@@ -150,6 +150,7 @@ def test_the_links_of_a_document_of_any_size_are_found() -> None:
         dagcbor.decode(block)
 
 
+@pytest.mark.slow_cases(spare=2)
 @pytest.mark.parametrize(
     "block",
     [b"\x81" * (1 << 21), b"\x9b\x00\x00" + b"\xff" * 6, b"\xbb" + b"\xff" * 8 + bytes(1 << 20), bytes(9), b"\xf7"],

@@ -28,6 +28,7 @@ def spoilt(draw: st.DrawFn, name: str) -> bytes:
     return bytes(data)
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", CHECKS)
 @given(data=st.data())

@@ -68,6 +68,8 @@ def read(blocks: Blocks, found: Resolved, offset: int, length: int, asked: list[
         return out
 
 
+@pytest.mark.slow
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("profile", PROFILES, ids=lambda profile: profile.name)
 def test_path_leads_to_what_was_put_there(profile: Profile) -> None:
     blocks: Blocks = {}

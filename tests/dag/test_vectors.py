@@ -33,6 +33,8 @@ DIRECTORIES = [
 ]
 
 
+@pytest.mark.slow_cases(spare=2)
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize(("profile", "seed", "size", "expected"), FILES)
 def test_file_has_the_cid_of_the_vector(profile: Profile, seed: str, size: int, expected: str) -> None:
     builder = FileBuilder(profile)

@@ -114,6 +114,7 @@ def test_leaves_of_a_large_v0_file_are_not_asked_for() -> None:
     assert asked == list(dag.interior)
 
 
+@pytest.mark.slow
 def test_missing_shard_is_not_taken_for_a_leaf() -> None:
     blocks: Blocks = {}
     built = build_tree(blocks, {f"{number}": b"x" for number in range(300)}, TINY)

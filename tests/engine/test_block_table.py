@@ -154,6 +154,8 @@ class Plans:
         assert self.table.figures().missing_count == len(missing_keys(self.table))
 
 
+@pytest.mark.slow
+@pytest.mark.release(reason="it searches more inputs and orders of events than CI's samples")
 @settings(max_examples=300)
 @given(st.lists(some_keys, min_size=5, max_size=5), st.lists(acts, max_size=40), st.sampled_from([4, 8, 1000]))
 def test_whatever_files_come_change_and_go_each_block_is_there_once_and_placed_as_by_a_plan_for_all(
@@ -194,6 +196,7 @@ def test_whatever_files_come_change_and_go_each_block_is_there_once_and_placed_a
         assert set(table.take_unused(is_erased=False).tolist()) == ever - set(table.all_rows().keys.tolist())
 
 
+@pytest.mark.slow
 @given(some_keys, some_keys, some_keys, st.integers(0, 2))
 def test_a_plan_holds_for_the_blocks_that_are_still_there(before, gone, new, me) -> None:
     table = BlockTable()
@@ -269,6 +272,7 @@ def test_what_is_missing_and_what_is_too_much_is_reported_with_its_bytes() -> No
     assert table.figures() == (2, 400, 1, 300, 300)
 
 
+@pytest.mark.slow
 @given(some_keys, st.integers(1, 4), st.integers(1, 4))
 def test_the_sums_of_all_nodes_tell_whether_every_copy_has_a_place(keys: set[int], copies: int, nodes: int) -> None:
     def sums(lost: int = -1) -> tuple[tuple[int, ...], tuple[int, ...]]:

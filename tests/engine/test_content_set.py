@@ -94,6 +94,7 @@ sources = st.builds(
 )  # fmt: skip
 
 
+@pytest.mark.slow
 @given(st.lists(sources | roots, max_size=60))
 def test_contents_come_back_from_their_packed_form_as_they_went_in(history) -> None:
     with pytest.MonkeyPatch.context() as patch:

@@ -18,6 +18,7 @@ def depth(value: object) -> int:
     return 1 + max(map(depth, value), default=0) if isinstance(value, list) else 0
 
 
+@pytest.mark.slow
 @given(values)
 def test_values_survive(value: object) -> None:
     assert dagcbor.decode(dagcbor.encode(value)) == value

@@ -47,6 +47,7 @@ ACTS = st.lists(st.tuples(st.integers(0, 2), st.sampled_from(KINDS), st.integers
 WRONG_MS = (0, -DAY_MS, 300 * DAY_MS, 60_000)
 
 
+@pytest.mark.slow
 @given(ACTS, st.randoms(use_true_random=False))
 @settings(deadline=None, max_examples=100)
 def test_whatever_happens_all_end_with_what_each_says_of_itself(
@@ -180,6 +181,7 @@ def test_a_late_record_of_a_forgotten_node_does_not_bring_it_back(three: list[Au
 # --- who may read ---------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.tuples(st.integers(0, 2), st.integers(0, 2), st.sampled_from(("members", "lan", "sync", "crash")))),
     st.randoms(use_true_random=False),

@@ -182,6 +182,8 @@ class Cluster:
         return way_to(((Node(COPY),) * len(self.ids), losses), self.steps, is_bad)
 
 
+@pytest.mark.slow_cases(spare=2)
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize(
     ("node_count", "copies", "losses"), [(3, 1, 0), (3, 2, 0), (3, 2, 1), (4, 1, 0), (4, 2, 0), (4, 2, 1), (4, 3, 1)]
 )
@@ -272,11 +274,13 @@ def way_to_loss(copies: int, broken: str = "") -> list[str] | None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("copies", [1, 2])
 def test_a_block_of_a_removed_file_stays_when_another_file_has_it(copies: int) -> None:
     assert way_to_loss(copies) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "broken", ["anybody vouches", "nobody waits for interior nodes", "an add overlooks what is leaving"]
 )

@@ -56,6 +56,7 @@ def read(
     return ReplicaReports(table(0, held, ranks=ranks, places=places)).read(NODES, infos, DIGEST)
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.sampled_from(NODES), st.sets(st.integers(0, 5))))
 def test_all_is_whole_exactly_when_every_copy_is_where_the_plan_wants_it(lost: dict[NodeId, set[int]]) -> None:
     held = {node: blocks - lost.get(node, set()) for node, blocks in PLANNED.items()}

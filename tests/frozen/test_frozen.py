@@ -123,6 +123,7 @@ def test_a_drop_in_may_import_what_no_part_of_the_node_uses(frozen: Frozen) -> N
     assert "lonely" in names(answer)
 
 
+@pytest.mark.release(reason="CI covers this peripheral feature with shorter tests")
 def test_a_distribution_installed_into_the_plugin_folder_is_found_and_plans(run_node: Start, tmp_path: Path) -> None:
     folder = tmp_path / "plugins"
     subprocess.run(
@@ -149,6 +150,7 @@ def test_a_broken_drop_in_is_refused_by_name(frozen: Frozen, text: str, reason: 
     assert reason in refused["reason"]
 
 
+@pytest.mark.release(reason="CI covers this peripheral feature with shorter tests")
 def test_a_node_lives_beside_a_broken_drop_in(run_node: Start, tmp_path: Path) -> None:
     folder = dropins.drop(tmp_path / "plugins", "ralnode_broken", "1 / 0")
     node = run_node("--plugins-dir", folder)

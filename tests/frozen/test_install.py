@@ -36,6 +36,7 @@ def tree(tmp_path: Path) -> Path:
     return tmp_path / "tree"
 
 
+@pytest.mark.release(reason="CI covers this peripheral feature with shorter tests")
 @needs_root
 def test_the_folder_that_one_file_makes_runs_a_node(one_file: Path, tree: Path) -> None:
     done = run(one_file, "install", "--root", tree)
@@ -116,6 +117,7 @@ def build_record(executable: Path, tree: Path) -> Path:
     return record
 
 
+@pytest.mark.release(reason="CI covers this peripheral feature with shorter tests")
 def test_an_upgrade_that_would_lose_a_plugin_changes_nothing(executable: Path, tree: Path, build_record: Path) -> None:
     plugin = tree / "etc/ralnode/plugins/ralnode_mine.py"
     plugin.touch()

@@ -10,6 +10,8 @@ import pytest
 
 from ralnode.testing.decoders import CHECKS
 
+pytestmark = pytest.mark.release_cases(spare=3)
+
 
 @pytest.mark.timeout(180)  # instrumenting the modules of a node takes a minute on a busy machine
 @pytest.mark.parametrize("name", [*CHECKS, *message_checks.CHECKS])

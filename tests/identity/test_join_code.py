@@ -20,6 +20,7 @@ hosts = st.one_of(
 addresses = st.lists(st.builds(Address, hosts, st.integers(1, 65535)), max_size=8).map(tuple)
 
 
+@pytest.mark.slow
 @given(st.binary(min_size=32, max_size=32), addresses)
 def test_what_is_encoded_comes_back(secret: bytes, where: tuple[Address, ...]) -> None:
     code = JoinCode(secret, where)

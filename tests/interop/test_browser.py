@@ -10,6 +10,8 @@ import pytest
 from interop_content import TONE_SECONDS
 from interop_pool import Pool
 
+pytestmark = pytest.mark.release(reason="it fills a pool for an outside program; CI runs other such programs")
+
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")
 SEEK = """async seconds => {
     const sound = document.querySelector('video, audio')

@@ -13,6 +13,8 @@ from interop_conformance import HOME, Report, put_fixtures, run_suite
 from interop_pool import SingleNode
 from interop_tools import tool
 
+pytestmark = pytest.mark.release(reason="it needs a program that CI does not install")
+
 SPECS = {
     "trustless-block-gateway": 26,
     "trustless-car-gateway": 347,

@@ -10,6 +10,8 @@ from interop_pool import Pool
 from interop_recipes import filled, recipe
 from interop_tools import run, tool
 
+pytestmark = pytest.mark.release(reason="it fills a pool for an outside program; CI runs other such programs")
+
 
 @pytest.fixture
 def curl() -> Path:

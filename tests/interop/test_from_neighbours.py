@@ -68,6 +68,7 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Home]:
         yield Home(lan, tmp_path_factory.mktemp("lan"))
 
 
+@pytest.mark.release(reason="CI covers this peripheral feature with shorter tests")
 @pytest.mark.needs_plugin("import")
 def test_a_folder_is_fetched_from_the_address_that_ipfs_id_prints(home: Home) -> None:
     cid = home.add_to_kubo("trip", 10)
@@ -79,6 +80,7 @@ def test_a_folder_is_fetched_from_the_address_that_ipfs_id_prints(home: Home) ->
     assert home.is_here("trip", "trip")
 
 
+@pytest.mark.release(reason="it fills a pool for an outside program; CI runs other such programs")
 @pytest.mark.needs_plugin("import")
 def test_what_a_kubo_pins_here_comes_from_it(home: Home) -> None:
     cid = home.add_to_kubo("album", 10)
@@ -89,6 +91,7 @@ def test_what_a_kubo_pins_here_comes_from_it(home: Home) -> None:
     assert home.is_here(f"pins/{name}", "album")
 
 
+@pytest.mark.release(reason="it fills a pool for an outside program; CI runs other such programs")
 @pytest.mark.needs_plugin("import")
 def test_what_a_list_names_comes_from_whoever_has_it(home: Home) -> None:
     cid = home.add_to_kubo("films", 10)

@@ -12,6 +12,8 @@ from interop_pool import Pool
 from interop_recipes import recipe
 from interop_tools import TOOLS, run
 
+pytestmark = pytest.mark.release(reason="it needs a program that CI does not install")
+
 MODULES = TOOLS / "helia"
 
 

@@ -39,6 +39,7 @@ def sha256(data: bytes) -> str:
     return hashlib.sha256(data).hexdigest()
 
 
+@pytest.mark.release(reason="CI covers this peripheral feature with shorter tests")
 @pytest.mark.needs_plugin("watch")
 def test_a_file_that_no_single_node_holds_is_read_whole(kubo: Kubo, pool: Pool, content: Content) -> None:
     assert sha256(kubo.bytes("cat", pool.roots["film.bin"])) == sha256(content.film.read_bytes())
@@ -96,6 +97,7 @@ def awkward(folder: Path) -> list[Path]:
     return paths
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("profile", PROFILES)
 def test_ipfs_add_gives_our_cids(ipfs: Path, tmp_path: Path, profile: str) -> None:
     (tmp_path / "kubo").mkdir()
@@ -147,6 +149,7 @@ def test_our_node_pulls_from_kubos_gateway(kubo: Kubo, pool: Pool, tmp_path: Pat
     assert (tmp_path / "back").read_bytes() == (tmp_path / "report").read_bytes()
 
 
+@pytest.mark.release(reason="CI covers this peripheral feature with shorter tests")
 @pytest.mark.needs_plugin("import")
 def test_everything_of_a_kubo_comes_over(ipfs: Path, tmp_path: Path) -> None:
     """Its MFS with a folder of which a block is missing, pins with and without names, and what is no file."""
@@ -181,6 +184,7 @@ def car_recipe(line: int, **words: object) -> list[list[str]]:
     return [shlex.split(part) for part in filled(recipe("car")[line], **words).split(" && ")]
 
 
+@pytest.mark.release(reason="CI covers this peripheral feature with shorter tests")
 @pytest.mark.needs_plugin("watch", "import")
 def test_ipfs_pin_remote_to_our_node(kubo: Kubo, tmp_path: Path) -> None:
     """What Kubo alone has is pulled from its gateway, and is readable here."""

@@ -23,6 +23,8 @@ from lan_nodes import LanNodes, Recipe
 from stock_kubo import StockKubo
 from waits import wait_for
 
+pytestmark = pytest.mark.release(reason="it needs a program that CI does not install")
+
 NODES = (1, 2, 3)
 KUBO, OTHER = 4, 5
 CAPACITY_BYTES = 60_000_000

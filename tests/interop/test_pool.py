@@ -8,6 +8,8 @@ import pytest
 from interop_content import Content
 from interop_pool import Pool
 
+pytestmark = pytest.mark.release(reason="it fills a pool for an outside program; CI runs other such programs")
+
 
 @pytest.mark.needs_plugin("watch")
 def test_no_single_node_holds_the_whole_film(pool: Pool, content: Content) -> None:

@@ -13,6 +13,8 @@ from lan_nodes import LanNodes, Recipe
 from stock_kubo import StockKubo
 from waits import wait_for
 
+pytestmark = pytest.mark.release(reason="it fills a pool for an outside program; CI runs other such programs")
+
 SERVERS = (2, 3, 4, 5)
 MORE = """
 [gateway.libp2p]

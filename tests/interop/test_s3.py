@@ -66,6 +66,7 @@ def assert_same(one: Path, other: Path) -> None:
     assert filecmp.cmpfiles(one, other, names, shallow=False) == (names, [], [])
 
 
+@pytest.mark.release(reason="CI covers this peripheral feature with shorter tests")
 def test_restic_keeps_a_backup_while_another_machine_dies(home: GatewayPool, tmp_path: Path) -> None:
     restic, given = tool("restic", "apt-get install restic"), {"env": environment(home, tmp_path), "seconds": 300.0}
     files = make_tree(tmp_path / "files", 25, BACKUP_BYTES // 25)
@@ -91,6 +92,7 @@ def _kill_in_the_middle(home: GatewayPool, size_bytes: int) -> None:
     home.nodes[2].kill()
 
 
+@pytest.mark.release(reason="it fills a pool for an outside program; CI runs other such programs")
 def test_rclone_copies_2000_files_both_ways_with_their_dates_while_another_machine_dies(
     home: GatewayPool, tmp_path: Path
 ) -> None:
@@ -116,6 +118,7 @@ def test_rclone_copies_2000_files_both_ways_with_their_dates_while_another_machi
     assert not run([rclone, "lsf", "-R", "pool:stuff"], **given).stdout
 
 
+@pytest.mark.release(reason="it fills a pool for an outside program; CI runs other such programs")
 @pytest.mark.parametrize("scheme", ["http", "https"])
 def test_boto3_with_large_files_and_many_keys(home: GatewayPool, tmp_path: Path, scheme: str) -> None:
     data = random.Random(1).randbytes(100_000_000)
@@ -135,6 +138,7 @@ def test_boto3_with_large_files_and_many_keys(home: GatewayPool, tmp_path: Path,
     assert len(s3.list_objects_v2(Bucket="b", Prefix="3/", Delimiter="/")["Contents"]) == 500
 
 
+@pytest.mark.release(reason="it fills a pool for an outside program; CI runs other such programs")
 def test_what_two_programs_write_to_machines_that_are_parted_is_all_there_afterwards(tmp_path: Path) -> None:
     with GatewayPool(tmp_path / "home", 2, 100_000_000) as home:
         clients = [client(home, url, tmp_path) for url in home.urls]

@@ -63,6 +63,7 @@ def moment() -> datetime:
     return datetime.fromtimestamp(second, UTC)
 
 
+@pytest.mark.release(reason="it needs a program that CI does not install")
 def test_four_programs_go_back_in_time_though_a_machine_is_killed(machines: Pool, tmp_path: Path) -> None:
     for name in ("restic", "rclone", "mc"):
         tool(name)
@@ -120,6 +121,7 @@ def test_four_programs_go_back_in_time_though_a_machine_is_killed(machines: Pool
         assert {each.key: each.get()["Body"].read() for each in do.s3.Bucket(name).object_versions.all()} == old
 
 
+@pytest.mark.release(reason="it fills a pool for an outside program; CI runs other such programs")
 def test_a_repository_is_restored_after_its_key_has_wiped_it_and_filled_the_pool(
     machines: Pool, tmp_path: Path
 ) -> None:
@@ -160,6 +162,7 @@ def test_a_repository_is_restored_after_its_key_has_wiped_it_and_filled_the_pool
     assert read_tree(tmp_path / "out/in") == files
 
 
+@pytest.mark.release(reason="it installs 636bb0d, whose recordings CI checks")
 def test_an_earlier_release_passes_on_what_was_deleted_and_undone(machines: Pool, tmp_path: Path) -> None:
     old = machines.machine("old").start(release(FORMAT_2))
     nas = machines.machine("nas", gateway="s3").start()

@@ -21,6 +21,8 @@ from interop_pool import SingleNode
 from interop_tools import run, tool
 from waits import LIMIT_SECONDS, wait_for
 
+pytestmark = pytest.mark.release(reason="it fills a pool for an outside program; CI runs other such programs")
+
 FILES = 2_000
 MIB = 1 << 20
 FILM_BYTES = 300 * MIB

@@ -42,6 +42,8 @@ def pass_days(pool, days, nodes):
         node.expire(pool.now)
 
 
+@pytest.mark.slow_cases(spare=2)
+@pytest.mark.release_cases(spare=3)
 @pytest.mark.parametrize("seed", range(60))
 def test_an_add_outlives_an_earlier_removal_but_not_a_later_one(pool, seed):
     (a, b, c), chance = pool.nodes, random.Random(seed)

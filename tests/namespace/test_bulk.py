@@ -100,6 +100,7 @@ def instructions(count: int, *, are_equal: bool) -> list[int]:
         return found[:-1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("are_equal", [False, True])
 def test_work_grows_no_faster_than_the_folder(are_equal: bool) -> None:
     few, many = (instructions(count, are_equal=are_equal) for count in (200, 600))

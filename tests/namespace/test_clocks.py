@@ -39,6 +39,8 @@ def fill(lab):
     return node.rows()
 
 
+@pytest.mark.slow_cases(spare=2)
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("at_start", [True, False])
 @pytest.mark.parametrize("offset_ms", WRONG_CLOCKS)
 @pytest.mark.parametrize("names", POOLS, ids="+".join)
@@ -115,6 +117,7 @@ class History:
                     self.dates[row.id] = row.born
 
 
+@pytest.mark.slow
 @settings(max_examples=100, deadline=None)
 @given(st.sampled_from(POOLS), st.sampled_from((0, 0, *WRONG_CLOCKS)), STEPS)
 def test_whatever_one_clock_does_history_stays_and_the_pool_recovers(names, first_offset_ms, steps):
@@ -146,6 +149,7 @@ def lone():
         yield node
 
 
+@pytest.mark.slow
 def test_a_lone_trash_ages_by_running_time_however_long_the_machine_is_off(lone):
     lab = lone.lab
     for day in range(1, 201):  # on for 12 hours a day

@@ -273,12 +273,14 @@ def check_order(world: World) -> None:
     assert results[0] == results[1], "the order matters"
 
 
+@pytest.mark.slow
 @settings(max_examples=120, deadline=None)
 @given(CLOCKS, STEPS)
 def test_nodes_agree_and_nothing_is_lost_or_comes_back(clocks: list[int], steps: list[Any]) -> None:
     run(clocks, steps, check_meeting)
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(CLOCKS, STEPS)
 def test_order_of_merging_does_not_matter(clocks: list[int], steps: list[Any]) -> None:

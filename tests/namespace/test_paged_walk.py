@@ -46,6 +46,7 @@ def test_a_pattern_is_words_or_matches_the_whole_name(text: str, name: str, matc
     assert Pattern(text).among(["other", name]) == [name] * matches
 
 
+@pytest.mark.slow
 @settings(max_examples=40, deadline=None)
 @given(STEPS, st.sampled_from((1, 2, 50)), st.sampled_from((1, 2, 50)), st.sampled_from(("", "a")))
 def test_steps_of_any_size_find_and_count_every_name_once(steps, range_size: int, limit: int, top: str) -> None:

@@ -141,6 +141,8 @@ def live(seed):
         return life.reasons
 
 
+@pytest.mark.slow
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("first", range(0, int(os.environ.get("RALNODE_RETENTION_SEEDS", "40")), 20))
 def test_nothing_goes_unless_a_rule_allows_it_and_all_trash_goes_in_the_end(first):
     reasons = sum(map(live, range(first, first + 20)), Counter())

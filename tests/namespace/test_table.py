@@ -422,6 +422,7 @@ def test_pages_have_everything_once_in_the_order_of_bytes(attic: Machine, folder
     assert found == sorted((name + "/" * is_folder for name, is_folder in expected.items()), key=str.encode)
 
 
+@pytest.mark.slow
 def test_pages_begin_anywhere(attic: Machine) -> None:
     """Whatever stands beside each other: files, folders that hold something, and made ones, which may be empty."""
     rng = Random(1)
@@ -655,6 +656,7 @@ def test_a_search_finds_both_spellings_of_an_accent(attic: Machine) -> None:
         assert sorted(find_names(attic.names.txn, "", words, 9)) == paths
 
 
+@pytest.mark.slow
 def test_the_log_of_a_large_change_is_given_back(tmp_path: Path) -> None:
     with closing(Table(tmp_path / FILE)) as table:
         table.set_value("large", bytes(3 * WAL_BYTES_KEPT))

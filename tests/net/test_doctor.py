@@ -63,6 +63,7 @@ def found(report: dict[str, Any], about: str) -> dict[str, str]:
     return {each["found"]: each["level"] for each in report["findings"] if each["about"] == about}
 
 
+@pytest.mark.release(reason="a failure would spoil a page's look or a command's words, but no file")
 @pytest.mark.needs_plugin("doctor")
 def test_a_wrong_secret_is_distinguished_from_a_machine_that_does_not_answer(machines: Machines) -> None:
     machines.start(2, RIGHT)

@@ -13,6 +13,8 @@ import pytest
 from lan import Lan, LanUnavailableError
 from waits import wait_for
 
+pytestmark = pytest.mark.release(reason="it tests the simulated LAN, and not the product")
+
 SUPPORT = Path(__file__).parents[1] / "support"
 ECHO = """
 import socket

@@ -83,6 +83,7 @@ def test_all_find_all_and_nobody_finds_another_cluster(machines):
         assert last["cpu_seconds"] < 0.02 * last["seconds"] + 0.2
 
 
+@pytest.mark.release(reason="it is a long run, and CI has a similar test of the feature")
 def test_all_find_all_when_a_third_of_the_packets_is_lost(machines):
     four = machines(4, seed=3)
     for number in (1, 2, 3, 4):
@@ -92,6 +93,7 @@ def test_all_find_all_when_a_third_of_the_packets_is_lost(machines):
     assert four.lan.stats()["lost"] > 10
 
 
+@pytest.mark.release(reason="it is a long run, and CI has a similar test of the feature")
 def test_machines_appear_late_die_and_come_back(machines):
     """Machine 4 starts with its cable pulled and keeps it so until nobody asks any more; meanwhile machine 3 is killed."""
     four = machines(4)

@@ -41,6 +41,7 @@ def uncommented(text: str) -> dict[str, object]:
     return tomllib.loads(re.sub(r"^#(?=[a-z_]+ = )", "", text, flags=re.MULTILINE))
 
 
+@pytest.mark.slow
 def test_the_configuration_as_installed_changes_nothing(config: str, tmp_path: Path) -> None:
     file = tmp_path / "ralnode.toml"
     file.write_text(config)
@@ -73,6 +74,7 @@ def test_every_option_of_every_built_in_plugin_stands_in_the_configuration(confi
         assert fields <= told, f"[{offer.role}.{offer.provider.name}]"
 
 
+@pytest.mark.slow
 def test_the_man_page_has_every_command() -> None:
     page = generate("man").replace(r"\-", "-")
     for word, command in CORE_COMMANDS.items():
@@ -147,6 +149,7 @@ def test_a_purge_deletes_data_only_when_asked() -> None:
     assert text.index('"${RALNODE_PURGE_DATA:-}" = yes') < text.index("rm -rf")
 
 
+@pytest.mark.release(reason="it needs a program that CI does not install")
 @pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("lintian"), reason="no lintian here: apt-get install lintian")
 def test_lintian_finds_no_error() -> None:

@@ -81,6 +81,7 @@ def small(tmp_path_factory: pytest.TempPathFactory) -> bytes:
     return make(tmp_path_factory.mktemp("small"), ["a", "b"])
 
 
+@pytest.mark.slow
 def test_the_same_program_gives_the_same_image(small: bytes, tmp_path: Path) -> None:
     assert make(tmp_path, ["b", "a"]) == small
 

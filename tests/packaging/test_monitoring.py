@@ -139,6 +139,7 @@ def test_the_scrape_of_the_page_is_one() -> None:
     assert job["job_name"] == "ralnode" and job["static_configs"][0]["targets"] == ["127.0.0.1:9080"]
 
 
+@pytest.mark.slow(reason="its program is still being installed while CI runs the quick tests")
 @pytest.mark.skipif(shutil.which("promtool") is None, reason="promtool (Debian: prometheus) is not installed")
 def test_promtool_takes_the_alerts() -> None:
     done = subprocess.run(

@@ -53,6 +53,7 @@ def verify(name: str, tree: Path) -> subprocess.CompletedProcess[str]:
     )  # fmt: skip
 
 
+@pytest.mark.slow(reason="its program is still being installed while CI runs the quick tests")
 @needs_analyze
 @pytest.mark.parametrize("name", SERVICES)
 def test_systemd_finds_no_fault_in_the_unit(name: str, tmp_path: Path) -> None:
@@ -60,6 +61,7 @@ def test_systemd_finds_no_fault_in_the_unit(name: str, tmp_path: Path) -> None:
     assert (done.returncode, done.stderr) == (0, "")
 
 
+@pytest.mark.slow(reason="its program is still being installed while CI runs the quick tests")
 @needs_analyze
 def test_a_misspelt_key_would_be_found(tmp_path: Path) -> None:
     tree = installed("ralnode.service", tmp_path)
@@ -68,6 +70,7 @@ def test_a_misspelt_key_would_be_found(tmp_path: Path) -> None:
     assert "ProtectSytem" in verify("ralnode.service", tree).stderr
 
 
+@pytest.mark.slow(reason="its program is still being installed while CI runs the quick tests")
 @needs_analyze
 @pytest.mark.parametrize("name", SERVICES)
 def test_a_broken_into_node_could_do_little(name: str) -> None:
@@ -78,6 +81,7 @@ def test_a_broken_into_node_could_do_little(name: str) -> None:
     assert done.returncode == 0, done.stdout[-200:] + done.stderr
 
 
+@pytest.mark.slow(reason="its program is still being installed while CI runs the quick tests")
 @needs_analyze
 def test_every_hardening_that_is_left_out_is_known() -> None:
     done = subprocess.run(
@@ -124,6 +128,7 @@ def test_nobody_but_root_may_write_where_plugins_lie() -> None:
     assert "d /etc/ralnode/plugins 0755 root root -" in (UNITS / "ralnode.tmpfiles").read_text()
 
 
+@pytest.mark.slow(reason="its program is still being installed while CI runs the quick tests")
 @needs_analyze
 def test_the_relay_is_where_the_nodes_expect_it_and_is_as_closed_as_they_are(tmp_path: Path) -> None:
     (path,) = [line.partition("=")[2] for line in settings("ralnode-notify.socket") if line.startswith("Listen")]
@@ -138,6 +143,7 @@ def test_the_relay_is_where_the_nodes_expect_it_and_is_as_closed_as_they_are(tmp
     test_a_broken_into_node_could_do_little("ralnode-notify@.service")
 
 
+@pytest.mark.slow(reason="its program is still being installed while CI runs the quick tests")
 @needs_analyze
 @pytest.mark.needs_plugin("watch")
 def test_the_reader_is_where_the_nodes_expect_it_and_has_no_network(tmp_path: Path) -> None:
@@ -158,6 +164,7 @@ def test_the_reader_is_where_the_nodes_expect_it_and_has_no_network(tmp_path: Pa
         assert (done.returncode, done.stderr) == (0, "")
 
 
+@pytest.mark.slow(reason="its program is still being installed while CI runs the quick tests")
 @needs_analyze
 def test_the_offsite_copy_starts_only_by_its_timer_and_has_one_capability(tmp_path: Path) -> None:
     tree = installed("ralnode-offsite.service", tmp_path)

@@ -74,6 +74,7 @@ def place() -> Iterator[str]:
     shutil.rmtree(folder)
 
 
+@pytest.mark.release(reason="it tests the simulated LAN, and not the product")
 def test_a_plain_user_plays_with_two_nodes_and_nothing_is_left(permitted: None, place: str) -> None:
     drop, python = without_root()
     script = """
@@ -117,6 +118,7 @@ def test_a_plain_user_plays_with_two_nodes_and_nothing_is_left(permitted: None, 
     assert left_in(place) == []
 
 
+@pytest.mark.release(reason="it tests the simulated LAN, and not the product")
 def test_the_page_is_reached_from_outside_and_a_killed_testbed_leaves_nothing(permitted: None, place: str) -> None:
     with subprocess.Popen(
         ["sh", TESTBED, "1"], env={**environment(sys.executable), "TMPDIR": place}, text=True, cwd="/",
@@ -150,6 +152,7 @@ def processes_of(folder: Path) -> list[str]:
     return found
 
 
+@pytest.mark.release(reason="it tests the simulated LAN, and not the product")
 @pytest.mark.parametrize("ending", [signal.SIGINT, None])
 def test_interrupt_and_end_of_input_end_everything(permitted: None, place: str, ending: signal.Signals | None) -> None:
     """SIGINT goes to the whole process group, as from a terminal."""

@@ -161,6 +161,7 @@ def of_kind(events: list[Event], kind: type) -> Iterator[Event]:
     return iter(sorted(found, key=lambda event: -len(getattr(event, "body", getattr(event, "data", b""))))[:60])
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("kind", [ev.SyncRequested, ev.SyncAnswered, ev.DatagramReceived])
 def test_no_changed_message_of_a_member_is_more_than_refused(talk: tuple[Cluster, list[Event]], kind: type) -> None:
     c, sent = talk

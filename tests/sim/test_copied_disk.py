@@ -30,6 +30,7 @@ def warned(c: Cluster) -> dict[str, list[str]]:
     return {node.name: [n.name for n in node.engine.status(node.now).nodes if n.warning] for node in c.up()}
 
 
+@pytest.mark.release_cases(spare=1)
 def test_the_copy_of_a_disk_stops_within_seconds_and_every_status_says_it(four: Cluster) -> None:
     copy = four.copy_of("n1")
     four.run(5)
@@ -40,6 +41,7 @@ def test_the_copy_of_a_disk_stops_within_seconds_and_every_status_says_it(four: 
     four.settle()
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("skew_ms", [-HOUR_MS, HOUR_MS])
 def test_the_copy_stops_whatever_its_wall_clock_says(four: Cluster, skew_ms: int) -> None:
     """A machine without a clock chip starts in the past."""
@@ -49,6 +51,7 @@ def test_the_copy_stops_whatever_its_wall_clock_says(four: Cluster, skew_ms: int
     assert four["n1"].is_up
 
 
+@pytest.mark.release(reason="it searches more inputs and orders of events than CI's samples")
 def test_of_two_that_were_switched_on_together_none_stops_and_every_status_says_it(four: Cluster) -> None:
     """After a power cut: which one was first says nothing about whose disk is the copy."""
     four.crash("n1")
@@ -64,6 +67,7 @@ def test_of_two_that_were_switched_on_together_none_stops_and_every_status_says_
         assert len([text for text in told if what in text]) == 1, "said once"
 
 
+@pytest.mark.release_cases(spare=1)
 def test_the_copy_of_an_old_disk_finds_the_node_that_has_moved_since(four: Cluster) -> None:
     node = four["n1"]
     older = node.disk.state()
@@ -78,6 +82,7 @@ def test_the_copy_of_an_old_disk_finds_the_node_that_has_moved_since(four: Clust
     four.settle()
 
 
+@pytest.mark.release_cases(spare=1)
 def test_a_copy_that_ran_alone_stops_when_the_two_can_meet(four: Cluster) -> None:
     four.crash("n1")
     copy = four.copy_of("n1")
@@ -90,6 +95,7 @@ def test_a_copy_that_ran_alone_stops_when_the_two_can_meet(four: Cluster) -> Non
     assert four.world.counters["gave up"] == 1
 
 
+@pytest.mark.release_cases(spare=1)
 def test_two_that_cannot_reach_each_other_are_warned_by_the_others(four: Cluster) -> None:
     copy = four.copy_of("n1", known=[four["n0"].transport_address])
     four.network.cut(copy.gossip_address, four["n1"].gossip_address, both=True)
@@ -100,6 +106,7 @@ def test_two_that_cannot_reach_each_other_are_warned_by_the_others(four: Cluster
     assert warned(four)["n0"] == ["n1"]
 
 
+@pytest.mark.release_cases(spare=1)
 def test_restarts_and_new_addresses_are_no_copies(four: Cluster) -> None:
     for round_ in range(6):
         name = f"n{round_ % 3}"
@@ -114,6 +121,7 @@ def test_restarts_and_new_addresses_are_no_copies(four: Cluster) -> None:
     four.settle()
 
 
+@pytest.mark.release_cases(spare=1)
 def test_two_nodes_that_swap_their_addresses_are_no_copies(four: Cluster) -> None:
     one, other = four["n0"], four["n1"]
     four.crash("n0")
@@ -128,6 +136,7 @@ def test_two_nodes_that_swap_their_addresses_are_no_copies(four: Cluster) -> Non
     assert not any(warned(four).values())
 
 
+@pytest.mark.release_cases(spare=1)
 def test_a_node_restored_from_an_older_disk_is_no_copy_while_the_old_one_is_off(four: Cluster) -> None:
     older = four["n1"].disk.state()
     four.add_source("n1", 10, name="book")

@@ -41,6 +41,7 @@ def test_two_runs_of_a_seed_are_the_same_event_for_event(parts: Parts) -> None:
     assert first != other
 
 
+@pytest.mark.release(reason="it searches more inputs and orders of events than CI's samples")
 def test_the_order_of_hashes_decides_nothing(parts: Parts) -> None:
     """Sets and dictionaries of bytes are ordered otherwise in each process."""
     expected = str(played(11, parts))

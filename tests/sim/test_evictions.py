@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import pytest
+
 from ralnode.api import Held
 from ralnode.api.limits import MIB
 from ralnode.testing.simulation import NodeSpec, cluster
 from ralnode.testing.world import Parts
 
 
+@pytest.mark.slow
 def test_evicted_cache_makes_no_file_count_as_readable(parts: Parts) -> None:
     c = cluster(1, [NodeSpec(100 * MIB)] * 3, parts)
     c.run(15)

@@ -2,10 +2,14 @@
 
 from dataclasses import replace
 
+import pytest
+
 from ralnode.api import Health
 from ralnode.engine.events import FeatureActivated
 from ralnode.testing import liveness
 from ralnode.testing.simulation import cluster
+
+pytestmark = pytest.mark.slow
 
 
 def upgrade(c, *names):

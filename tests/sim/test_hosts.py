@@ -16,6 +16,8 @@ from ralnode.engine import events as ev
 from ralnode.testing.simulation import OPTIONS, Cluster, NodeSpec, cluster
 from ralnode.testing.world import Parts
 
+pytestmark = pytest.mark.slow
+
 
 def pool(parts: Parts, *hosts: str, **more) -> Cluster:
     c = cluster(1, [NodeSpec(400 * MIB, host=host) for host in hosts], parts, **more)
@@ -186,6 +188,7 @@ def test_others_take_the_share_of_a_node_that_something_else_has_filled(parts: P
     assert len(disk.copies()) > 5, "it takes its share again"
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("grace", [5.0, 500.0])
 @pytest.mark.parametrize("node_count", [3, 4])

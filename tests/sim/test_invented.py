@@ -44,12 +44,14 @@ def await_second_copy(c: Cluster, film: Source | None, within_seconds: float) ->
     c.run_until(shortfall, within_seconds, "L2")
 
 
+@pytest.mark.release(reason="it judges speed, evenness or size, and no invariant")
 def test_live_ones_delay_the_second_copy_by_the_short_grace(two_among_many: Cluster) -> None:
     c = two_among_many
     for number in range(3):
         await_second_copy(c, c.add_source(f"n{number % 2}", 40, name=f"film {number}"), 20)
 
 
+@pytest.mark.release(reason="it judges speed, evenness or size, and no invariant")
 def test_many_that_die_at_once_delay_it_no_longer(two_among_many: Cluster) -> None:
     """Gossip needs two minutes to find twenty of twenty-two dead."""
     c = two_among_many
@@ -58,6 +60,7 @@ def test_many_that_die_at_once_delay_it_no_longer(two_among_many: Cluster) -> No
     await_second_copy(c, c.add_source("n0", 40, name="film"), 30)
 
 
+@pytest.mark.release(reason="it judges speed, evenness or size, and no invariant")
 def test_when_most_die_at_once_what_is_left_is_copied_within_minutes(parts: Parts) -> None:
     """A dead node that had nothing of a block may be planned to get it: it is waited for no longer than those that had."""
     c = cluster(1, [NodeSpec(512 * MIB)] * 22, parts, options=EngineOptions())

@@ -38,10 +38,12 @@ def copies(c: Cluster) -> list[int]:
     return [counts[key] for source in c.world.published.values() for key in c.world.contents.of(source.root).leaves]
 
 
+@pytest.mark.release(reason="it judges speed, evenness or size, and no invariant")
 def test_fifty_nodes_live_through_two_deaths(light_parts: Parts) -> None:
     live_through_a_death(FIFTY, light_parts)
 
 
+@pytest.mark.release(reason="it repeats at a larger size what other tests show")
 @pytest.mark.skipif(not ON_DEMAND, reason="more nodes run on demand: RALNODE_SIM_NODES=200")
 @pytest.mark.timeout(6 * 3600)
 def test_as_many_nodes_as_are_asked_for(light_parts: Parts) -> None:

@@ -17,6 +17,7 @@ def _low_limits(monkeypatch):
     shrink_limits(monkeypatch, 16)
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_after_mixed_accidents_all_is_well(seed, parts):
@@ -28,6 +29,7 @@ def test_after_mixed_accidents_all_is_well(seed, parts):
     c.settle()
 
 
+@pytest.mark.slow
 def test_a_rule_is_used_only_while_every_member_knows_rules(parts):
     c = cluster(1, 3, parts)
     c.add_source("n0", 60)
@@ -40,6 +42,7 @@ def test_a_rule_is_used_only_while_every_member_knows_rules(parts):
         assert [node.engine.active_plan.rule is not None for node in c.up()[:2]] == [is_by_rule] * 2
 
 
+@pytest.mark.slow
 def test_shards_that_a_planner_has_are_not_swept_before_it_has_answered(parts):
     c = cluster(1, 2, parts)
     for name in ("stays", "goes"):

@@ -49,6 +49,7 @@ def copies_mib(node: SimulatedNode) -> int:
     return int(node.engine.table.figures().copy_bytes) // MIB
 
 
+@pytest.mark.release(reason="it judges speed, evenness or size, and no invariant")
 @pytest.mark.parametrize(
     ("capacities", "file_mib", "ideal"), [((200, 200, 200, 200), 5, 400), ((100, 400, 400), 1, 450)]
 )
@@ -59,6 +60,7 @@ def test_a_pool_is_as_large_as_its_disks_wherever_files_are_added(
     assert fill(c, "n0", file_mib) >= 0.95 * ideal
 
 
+@pytest.mark.release(reason="it judges speed, evenness or size, and no invariant")
 def test_a_machine_that_joins_gets_its_share_once_and_the_others_give_that_room_back(parts: Parts) -> None:
     c = pool(parts, 400, 400, 400, 400)
     fill(c, "n0", 30, 300)
@@ -123,6 +125,7 @@ def test_two_machines_that_shrink_at_once_do_not_rely_on_each_other(parts: Parts
     assert not liveness.copies_missing(c.world, c.up())
 
 
+@pytest.mark.release(reason="it judges speed, evenness or size, and no invariant")
 def test_a_machine_that_was_away_fetches_nothing_twice(parts: Parts) -> None:
     c = pool(parts, 400, 400, 400, 400)
     fill(c, "n0", 30, 300)
@@ -136,6 +139,7 @@ def test_a_machine_that_was_away_fetches_nothing_twice(parts: Parts) -> None:
     assert sum(map(copies_mib, c.up())) == 600
 
 
+@pytest.mark.release(reason="it judges speed, evenness or size, and no invariant")
 @pytest.mark.parametrize("is_old_one_dead", [True, False])
 def test_a_machine_that_replaces_another_takes_over_its_share_and_moves_nothing_else(
     is_old_one_dead: bool, parts: Parts
@@ -191,6 +195,7 @@ def test_one_that_never_answers_delays_the_others_by_seconds(parts: Parts) -> No
     assert not any(node.engine.table.figures().missing_count for node in (c["n0"], c["n1"]))
 
 
+@pytest.mark.release(reason="it searches more inputs and orders of events than CI's samples")
 def test_one_that_asks_without_end_is_answered_and_stops_nobody(parts: Parts) -> None:
     """As if it wanted to let go of everything itself, so that others take their marks back."""
     c = pool(parts, 400, 400, 400, 400)

@@ -128,6 +128,7 @@ def test_a_pull_may_overtake_the_pushed_names(play):
     assert play(("committed", "delay", 20))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("step", "accident", "is_sync"), list(product(STEPS, ACCIDENTS, (True, False))))
 def test_each_accident_at_each_step_is_outlasted(play, step, accident, is_sync):
     play((step, accident, 0.5), is_sync=is_sync)

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from ralnode.api.limits import MIB
 from ralnode.testing.simulation import OPTIONS, NodeSpec, cluster
 from ralnode.testing.world import Parts
 
 
+@pytest.mark.slow
 def test_a_drain_ends_when_peers_return_that_have_no_updates(parts: Parts) -> None:
     options = replace(OPTIONS, repair_grace_seconds=600.0, repair_grace_last_copy_seconds=600.0)
     c = cluster(1, [NodeSpec(100 * MIB)] * 3, parts, options=options)

@@ -49,6 +49,7 @@ def six(request: pytest.FixtureRequest, parts: Parts) -> Cluster:
     return c
 
 
+@pytest.mark.release_cases(spare=1)
 def test_an_added_source_reaches_everybody_and_gets_its_copies(six: Cluster) -> None:
     six.settle()
     assert all(names(six, node.name) == ["film"] for node in six.up())
@@ -63,6 +64,7 @@ def test_a_linked_source_gets_all_its_copies_beside_the_users_file(parts: Parts)
     assert set(copies(c, "linked")) == {2}
 
 
+@pytest.mark.release_cases(spare=1)
 def test_a_crash_is_repaired_and_a_return_moves_nothing(six: Cluster) -> None:
     six.settle()
     six.crash("n1")
@@ -74,6 +76,7 @@ def test_a_crash_is_repaired_and_a_return_moves_nothing(six: Cluster) -> None:
     assert six.world.counters["blocks_fetched"] == moved, "n1 still has what it had"
 
 
+@pytest.mark.release_cases(spare=1)
 def test_a_reboot_within_the_grace_moves_nothing(six: Cluster) -> None:
     six.settle()
     moved = six.world.counters["blocks_fetched"]
@@ -84,6 +87,7 @@ def test_a_reboot_within_the_grace_moves_nothing(six: Cluster) -> None:
     assert six.world.counters["blocks_fetched"] == moved
 
 
+@pytest.mark.release(reason="it judges speed, evenness or size, and no invariant")
 @pytest.mark.parametrize("seed", SEEDS)
 def test_the_death_of_one_of_six_moves_what_it_must(seed: int, parts: Parts) -> None:
     """At most 5 % above the copies that died with it."""
@@ -112,6 +116,7 @@ def test_two_nodes_at_once_lose_nothing_that_has_three_copies(parts: Parts) -> N
     assert min(copies(c, "dear")) >= 3
 
 
+@pytest.mark.release_cases("*[2-*]", "*[3-*]")
 @pytest.mark.parametrize("seconds", [1.0, 45.0, 120.0])
 def test_a_partition_heals(seconds: float, six: Cluster) -> None:
     six.settle()
@@ -144,6 +149,7 @@ def test_both_sides_of_a_partition_add_and_remove_and_agree_afterwards(six: Clus
     assert not any(copies(six, "film"))
 
 
+@pytest.mark.release_cases(spare=1)
 def test_a_one_way_cut_does_not_make_anybody_dead_for_ever(six: Cluster) -> None:
     six.settle()
     six.cut("n0", "n1", both=False)
@@ -152,6 +158,7 @@ def test_a_one_way_cut_does_not_make_anybody_dead_for_ever(six: Cluster) -> None
     six.settle()
 
 
+@pytest.mark.release_cases(spare=1)
 def test_what_is_deleted_for_good_frees_its_blocks_and_stays_away_after_a_restart(six: Cluster) -> None:
     six.settle()
     six.crash("n5")
@@ -176,6 +183,7 @@ def test_deleting_one_of_two_files_that_share_blocks_keeps_the_other_whole(parts
     assert min(copies(c, "first")) == 0
 
 
+@pytest.mark.release_cases(spare=1)
 def test_what_is_removed_keeps_its_copies_and_can_be_brought_back_by_anybody(six: Cluster) -> None:
     six.settle()
     assert six["n3"].remove("film")
@@ -189,6 +197,7 @@ def test_what_is_removed_keeps_its_copies_and_can_be_brought_back_by_anybody(six
     assert moved_blocks(six) == moved
 
 
+@pytest.mark.release_cases(spare=1)
 def test_what_was_deleted_for_good_may_be_added_again(six: Cluster) -> None:
     six.settle()
     assert six["n3"].erase("film")
@@ -198,6 +207,7 @@ def test_what_was_deleted_for_good_may_be_added_again(six: Cluster) -> None:
     assert min(copies(six, "film")) >= 2
 
 
+@pytest.mark.release_cases(spare=1)
 def test_a_new_version_outlives_a_removal_made_while_the_node_was_away(six: Cluster) -> None:
     six.settle()
     six.partition(["n0"], ["n1", "n2", "n3", "n4", "n5"])
@@ -210,6 +220,7 @@ def test_a_new_version_outlives_a_removal_made_while_the_node_was_away(six: Clus
     assert min(copies(six, "film")) >= 2
 
 
+@pytest.mark.release_cases(spare=1)
 def test_both_sides_of_a_partition_write_delete_and_move_the_same_names_and_nothing_is_lost(six: Cluster) -> None:
     left, right = six["n0"], six["n4"]
     for name in ("album/one", "album/two", "plan", "notes", "old"):
@@ -241,6 +252,7 @@ def test_both_sides_of_a_partition_write_delete_and_move_the_same_names_and_noth
     assert set(tree.values()) == written
 
 
+@pytest.mark.release(reason="it judges speed, evenness or size, and no invariant")
 def test_late_joiners_take_their_share(six: Cluster) -> None:
     six.settle()
     for _ in range(3):
@@ -250,6 +262,7 @@ def test_late_joiners_take_their_share(six: Cluster) -> None:
     assert all(len(node.engine.nodes()) == 9 for node in six.up())
 
 
+@pytest.mark.release_cases(spare=1)
 def test_a_node_that_lost_its_disk_is_filled_again_and_keeps_its_identity(six: Cluster) -> None:
     six.settle()
     held = six["n0"].disk.used_bytes
@@ -331,6 +344,7 @@ def test_in_scarcity_everything_gets_one_copy_before_anything_gets_two(parts: Pa
     assert 1 in counts
 
 
+@pytest.mark.release(reason="it judges speed, evenness or size, and no invariant")
 def test_the_important_is_copied_first_when_room_is_short(parts: Parts) -> None:
     c = cluster(5, [NodeSpec(512 * MIB)] + [NodeSpec(64 * MIB)] * 3, parts)
     c.run(15)
@@ -343,6 +357,7 @@ def test_the_important_is_copied_first_when_room_is_short(parts: Parts) -> None:
     assert min(copies(c, "cheap")) <= 1
 
 
+@pytest.mark.release_cases(spare=1)
 def test_growing_in_the_middle_of_a_repair_loses_nothing(six: Cluster) -> None:
     six.settle()
     six.crash("n4")
@@ -354,6 +369,7 @@ def test_growing_in_the_middle_of_a_repair_loses_nothing(six: Cluster) -> None:
     assert min(copies(six, "film")) >= 2
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_peer_that_serves_wrong_bytes_harms_nobody_and_is_left_alone(seed: int, parts: Parts) -> None:
     c = cluster(seed, EQUAL, parts)
@@ -368,6 +384,7 @@ def test_a_peer_that_serves_wrong_bytes_harms_nobody_and_is_left_alone(seed: int
     assert any("wrong" in line.text for node in c.honest() for line in node.engine.events)
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_peer_that_claims_what_it_lacks_does_not_stop_the_others(seed: int, parts: Parts) -> None:
     c = cluster(seed, EQUAL, parts)
@@ -379,6 +396,7 @@ def test_a_peer_that_claims_what_it_lacks_does_not_stop_the_others(seed: int, pa
     c.settle(has_exact_plans=False)
 
 
+@pytest.mark.release(reason="it searches more inputs and orders of events than CI's samples")
 def test_a_peer_that_withholds_everything_does_not_stop_the_others(parts: Parts) -> None:
     c = cluster(2, EQUAL, parts)
     c.run(15)
@@ -404,6 +422,7 @@ def test_rotten_blocks_are_found_when_read_taken_back_and_fetched_again(parts: P
     assert min(copies(c, "film")) >= 3
 
 
+@pytest.mark.release(reason="it searches more inputs and orders of events than CI's samples")
 def test_clocks_that_are_off_by_minutes_change_no_decision(parts: Parts) -> None:
     c = cluster(1, EQUAL, parts)
     for number, minutes in enumerate((-2, 2, -1, 1, 0, 2)):
@@ -420,6 +439,7 @@ def test_clocks_that_are_off_by_minutes_change_no_decision(parts: Parts) -> None
     assert not c.world.counters["refused"]
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("skew_ms", [2 * HOUR_MS, -3 * HOUR_MS, 2 * 365 * 24 * HOUR_MS, -START_UNIX_MS])
 def test_a_node_whose_clock_is_wrong_says_so_takes_no_changes_and_is_cured_in_seconds(
     skew_ms: int, parts: Parts
@@ -530,6 +550,7 @@ def test_a_neighbour_that_starts_with_a_wrong_clock_does_not_stop_the_only_other
     assert names(c, "n1") == ["film"]
 
 
+@pytest.mark.release(reason="it searches more inputs and orders of events than CI's samples")
 def test_bad_weather_delays_and_breaks_nothing(parts: Parts) -> None:
     c = cluster(1, EQUAL, parts)
     c.weather(Conditions(loss=0.3, duplicates=0.05, delay_seconds=0.02, jitter_seconds=0.05), stream_failures=0.3)
@@ -540,6 +561,7 @@ def test_bad_weather_delays_and_breaks_nothing(parts: Parts) -> None:
     assert min(copies(c, "film")) >= 2
 
 
+@pytest.mark.release_cases(spare=1)
 def test_who_leaves_for_good_is_replaced_without_a_grace(six: Cluster) -> None:
     six.settle()
     six["n1"].leave()

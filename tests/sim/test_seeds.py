@@ -77,6 +77,7 @@ def play(seed: int, parts: Parts, *, may_group: bool = True) -> None:
         ) from error
 
 
+@pytest.mark.release_cases(spare=3)
 @pytest.mark.parametrize("seed", regressions())
 def test_seeds_that_failed_once_hold(seed: int, parts: Parts) -> None:
     play(seed, parts)
@@ -84,12 +85,14 @@ def test_seeds_that_failed_once_hold(seed: int, parts: Parts) -> None:
         play(seed, parts, may_group=False)
 
 
+@pytest.mark.release_cases(spare=10)
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", FIXED)
 def test_fixed_seeds_hold(seed: int, parts: Parts) -> None:
     play(seed, parts)
 
 
+@pytest.mark.release_cases(spare=3)
 @pytest.mark.parametrize(("position", "is_drawn"), fresh_cases())
 def test_fresh_seeds_hold(position: int, is_drawn: bool, parts: Parts) -> None:
     play(fresh_seed(position, is_drawn), parts)

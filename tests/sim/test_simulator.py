@@ -36,6 +36,8 @@ from ralnode.testing.simulation import Cluster, NodeSpec, cluster
 from ralnode.testing.world import Parts
 from ralnode_gossip_swim import Swim, SwimOptions
 
+pytestmark = pytest.mark.slow
+
 FOUR = [NodeSpec(512 * MIB)] * 4
 
 

@@ -17,7 +17,10 @@ NODES = 4
 DOWN_MAX = 2
 names = st.sampled_from([f"n{number}" for number in range(NODES)])
 
-pytestmark = pytest.mark.slow
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.release_cases("runTest", reason="it searches more inputs and orders of events than CI's samples"),
+]
 
 
 def _gossip(context: Context) -> Swim:

@@ -31,6 +31,7 @@ def pool_with_history(hosts, parts):
     return c
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize(
     ("hosts", "offset_ms", "at_start"),
     [
@@ -120,6 +121,7 @@ class WithWrongDates(ChaosSchedule):
         return f"n0's clock is {node.skew_ms / DAY_MS:+.2f} days off{' at its start' * is_restarted}"
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("seed", range(3))
 def test_history_and_dates_outlast_wrong_clocks_among_other_accidents(seed, parts):
     c = pool_with_history(("ab", "abc", "abbc")[seed % 3], parts)

@@ -1,5 +1,8 @@
-"""Reads tests/tiers.toml, the table that says which tests are too slow for the quick check or for CI, and which
-must stay in CI.
+"""Gives each test its tier, from its markers and its folder, and reads tests/tiers.toml.
+
+The markers `slow` and `release` apply to a whole test. `slow_cases` and `release_cases` apply only to some of the cases of
+a function, class or file. Their arguments are patterns for the names of those cases, and `spare=N` leaves N cases of
+each function in the tier that they had.
 """
 
 import re
@@ -10,48 +13,39 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from removed_plugins import is_in_folder_of_absent_plugin
 
 TESTS = Path(__file__).parents[1]
 TIERS = ("quick", "slow", "release")
-MARKERS = ("slow", "release", "executable")
-STALE_LINES = pytest.StashKey[list[str]]()
+STALE_MARKERS = pytest.StashKey[list[str]]()
+"""The descriptions of the markers for cases that match no case."""
 
 
-@dataclass(frozen=True)
-class Entry:
-    """One line of the table, with the settings of its group."""
+def matches(pattern, name):
+    """Tell whether a pattern names a test, or the class or function that the test belongs to. A * stands for any text."""
+    expression = ".*".join(map(re.escape, pattern.split("*"))) + r"(\[.*|::.*)?"
+    return re.fullmatch(expression, name, re.DOTALL) is not None
 
-    marker: str
-    path: str
-    """A file or folder, relative to tests/."""
-    name: str
-    """A test function or class, or one case of a function, where * stands for any text. Empty for all tests."""
-    cases_spared: int
-    """So many cases of each function do not get the marker."""
 
-    def __str__(self):
-        return f"{self.path}::{self.name}" if self.name else self.path
+def without_spared(names, spared_count):
+    """Return test names, except for `spared_count` cases of each function.
 
-    def covers(self, path):
-        return f"{path}/".startswith(f"{self.path}/")
+    The spared cases are spread evenly. Where they begin depends on the function's name, so that functions with the same
+    parameters cover different ones.
+    """
+    functions = defaultdict(list)
+    for name in names:
+        functions[name.partition("[")[0]].append(name)
+    selected = []
+    for function, cases in functions.items():
+        first, count = zlib.crc32(function.encode()), len(cases)
+        spared = {(first + count * number // spared_count) % count for number in range(spared_count)}
+        selected += [name for position, name in enumerate(cases) if position not in spared]
+    return selected
 
-    def select(self, names):
-        """Return those of a file's test names that get the marker.
 
-        The spared cases are spread evenly. Where they begin depends on the function's name, so that functions with the
-        same parameters cover different ones.
-        """
-        pattern = re.compile(".*".join(map(re.escape, (self.name or "*").split("*"))) + r"(\[.*|::.*)?", re.DOTALL)
-        functions = defaultdict(list)
-        for name in filter(pattern.fullmatch, names):
-            functions[name.partition("[")[0]].append(name)
-        selected = []
-        for function, cases in functions.items():
-            first, count = zlib.crc32(function.encode()), len(cases)
-            spared = {(first + count * number // self.cases_spared) % count for number in range(self.cases_spared)}
-            selected += [name for position, name in enumerate(cases) if position not in spared]
-        return selected
+def is_within(path, folder):
+    """Tell whether a path is this file or folder, or lies in it."""
+    return f"{path}/".startswith(f"{folder}/")
 
 
 @dataclass(frozen=True)
@@ -66,66 +60,67 @@ class Promise:
         """Return the lines of `tests` that name none of `ci_tests`, which are pytest's ids without the leading tests/."""
         unguarded = []
         for line in self.tests:
-            path, _, name = line.partition("::")
-            entry = Entry(self.kind, path, name, 0)
-            if not entry.select(test.partition("::")[2] for test in ci_tests if entry.covers(test.partition("::")[0])):
+            path, _, pattern = line.partition("::")
+            names = (test.partition("::")[2] for test in ci_tests if is_within(test.partition("::")[0], path))
+            if not any(matches(pattern or "*", name) for name in names):
                 unguarded.append(line)
         return unguarded
 
 
 @dataclass(frozen=True)
 class Table:
-    entries: list[Entry]
+    """The content of tests/tiers.toml."""
+
+    slow_folders: list[str]
     start_first: list[str]
     """The files that take longest, which parallel workers begin with."""
     promises: list[Promise]
 
     @classmethod
-    def parse(cls, text):
-        document = tomllib.loads(text)
-        start_first = document.pop("start_first", [])
-        promises = [Promise(kind, **group) for kind in ("invariant", "loss") for group in document.pop(kind, [])]
-        entries = []
-        for marker, groups in document.items():
-            for group in groups:
-                if marker not in MARKERS or not {"reason", "tests"} <= set(group) <= {"reason", "tests", "spare"}:
-                    raise ValueError(f"a group is one of {MARKERS} and has a reason and tests, unlike {marker} {group}")
-                for line in group["tests"]:
-                    path, _, name = line.partition("::")
-                    entries.append(Entry(marker, path, name, group.get("spare", 0)))
-        return cls(entries, start_first, promises)
-
-    @classmethod
     def load(cls):
-        return cls.parse((TESTS / "tiers.toml").read_text())
+        document = tomllib.loads((TESTS / "tiers.toml").read_text())
+        promises = [Promise(kind, **group) for kind in ("invariant", "loss") for group in document.pop(kind)]
+        return cls(promises=promises, **document)
 
     def mark(self, items, arguments):
-        """Add the table's markers to the collected tests, and return the stale lines of the table.
+        """Add `slow` and `release` to the collected tests that lack them, and return the stale markers for cases.
 
-        A line is stale if its file is missing or holds no such test. A file of which pytest's `arguments` pick single
-        tests is not judged, and neither are the tests of a plugin that has been removed.
+        A file of which pytest's `arguments` pick single tests is not judged, since its other cases were not collected.
         """
-        files = defaultdict(dict)
+        stale = [*_mark_cases(items, "slow"), *_mark_cases(items, "release")]
         for item in items:
-            files[item.path][item.nodeid.partition("::")[2]] = item
-        files = {str(path.relative_to(TESTS)): tests for path, tests in files.items()}
-        stale = [path for path in self.start_first if not (TESTS / path).exists()]
-        for entry in self.entries:
-            covered = [tests for path, tests in files.items() if entry.covers(path)]
-            selected = [tests[name] for tests in covered for name in entry.select(tests)]
-            for item in selected:
-                item.add_marker(entry.marker)
-            is_whole = entry.path in files and not any(f"{entry.path}::" in argument for argument in arguments)
-            if (is_whole and not selected) or not (TESTS / entry.path).exists():
-                stale.append(str(entry))
-        for item in items:
-            if item.get_closest_marker("release") or _starts_the_program(item):
+            path = item.path.relative_to(TESTS)
+            is_in_slow_folder = any(is_within(path, folder) for folder in self.slow_folders)
+            if is_in_slow_folder or item.get_closest_marker("release") or _starts_the_program(item):
                 item.add_marker("slow")
-        return [line for line in stale if not is_in_folder_of_absent_plugin(TESTS / line.partition("::")[0])]
+        picked_files = {Path(argument.partition("::")[0]).name for argument in arguments if "::" in argument}
+        return [f"{node.nodeid}: {pattern}" for node, pattern in stale if node.path.name not in picked_files]
 
 
 def tier_of(item):
     return next((tier for tier in ("release", "slow") if item.get_closest_marker(tier)), "quick")
+
+
+def _mark_cases(items, tier):
+    """Apply the markers `TIER_cases`. Return the node and the pattern of each that matches no test."""
+    covered = defaultdict(dict)
+    for item in items:
+        for node, marker in item.iter_markers_with_node(f"{tier}_cases"):
+            unknown = marker.kwargs.keys() - {"spare", "reason"}
+            if unknown:
+                raise pytest.UsageError(f"{item.nodeid}: {marker.name} has no argument {unknown.pop()}")
+            owner = item.parent if node is item else node  # each case of a function is a node of its own
+            function = item.originalname if node is item else ""
+            for pattern in marker.args or ("*",):
+                covered[owner, function, pattern, marker.kwargs.get("spare", 0)][item.nodeid.partition("::")[2]] = item
+    stale = []
+    for (owner, function, pattern, spared_count), tests in covered.items():
+        matching = [name for name, item in tests.items() if matches(pattern, item.name)]
+        if not matching:
+            stale.append((owner, f"{function} {pattern}".strip()))
+        for name in without_spared(matching, spared_count):
+            tests[name].add_marker(tier)
+    return stale
 
 
 def _starts_the_program(item):

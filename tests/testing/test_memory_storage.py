@@ -14,6 +14,8 @@ from ralnode.testing.storage_contract import StorageContract
 from ralnode.testing.store_under_test import keys_of, make_block, make_blocks
 
 
+@pytest.mark.slow_cases("test_no_life_loses_a_copy_or_a_staged_block_or_takes_more_than_the_capacity", spare=2)
+@pytest.mark.release_cases("test_no_life_loses_a_copy_or_a_staged_block_or_takes_more_than_the_capacity", spare=1)
 class TestMemoryStorage(StorageContract):
     def build(self, data_dir: Path, capacity_bytes: int, disk_floor_bytes: int = 0) -> Storage:
         """One disk per folder, as a restart finds it."""

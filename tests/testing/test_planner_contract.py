@@ -22,6 +22,7 @@ class Honest:
         return Plan(filling(view) * np.uint8(255))
 
 
+@pytest.mark.slow_cases("test_another_hash_seed_gives_the_same_plan")
 class TestHonest(PlannerContract):
     """A planner in a few lines passes."""
 
@@ -126,6 +127,7 @@ class HashSeededSuite(PlannerContract):
         return HashSeeded()
 
 
+@pytest.mark.slow
 def test_depending_on_the_hash_seed_is_found() -> None:
     with pytest.raises(AssertionError, match="PYTHONHASHSEED"):
         HashSeededSuite().test_another_hash_seed_gives_the_same_plan()
@@ -166,6 +168,7 @@ class BrokenElsewhere(PlannerContract):
         return Honest()
 
 
+@pytest.mark.slow
 def test_a_planner_that_fails_in_another_process_says_why() -> None:
     with pytest.raises(AssertionError, match="no such machine"):
         BrokenElsewhere().test_another_hash_seed_gives_the_same_plan()

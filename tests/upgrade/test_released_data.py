@@ -103,6 +103,7 @@ async def check_folder(machine, commit, secrets):
         assert pins.execute("SELECT name, state FROM pins").fetchall() == [("paper.pdf", "pinned")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("commit", RELEASES)
 async def test_a_released_data_folder_opens_whole_without_hashing_its_blocks(pool, commit, caplog):
     machine = pool.machine("attic", gateway="pinning", joins=False)
@@ -110,6 +111,8 @@ async def test_a_released_data_folder_opens_whole_without_hashing_its_blocks(poo
     assert "read again" not in caplog.text
 
 
+@pytest.mark.slow
+@pytest.mark.release_cases("*[636bb0d]", "*[cbab1f56]", "*[6f10d071]")
 @pytest.mark.slow
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("commit", RELEASES)
@@ -126,6 +129,7 @@ async def test_an_upgrade_may_be_killed_before_any_commit(pool, commit):
     assert step > 3
 
 
+@pytest.mark.release_cases("*[*5bd0c8b]", "*[*636bb0d]", "*[*cbab1f56]", "*[*6f10d071]")
 @pytest.mark.slow
 @pytest.mark.parametrize("commit", RELEASES)
 @pytest.mark.parametrize("arguments", [("backup.tar",), ("backup.sealed", "--passphrase-file", "passphrase")])
@@ -154,6 +158,7 @@ async def test_an_offline_command_may_come_before_the_first_start(pool, argument
     await check_folder(machine, FORMAT_1, secrets)
 
 
+@pytest.mark.release_cases("*[*5bd0c8b]", "*[*636bb0d]", "*[*cbab1f56]", "*[*6f10d071]")
 @pytest.mark.needs_plugin("import")
 @pytest.mark.slow
 @pytest.mark.parametrize("commit", RELEASES)
@@ -168,6 +173,7 @@ def test_a_released_pin_takes_its_file_along_when_it_is_removed(pool, commit):
     wait_for(lambda: http(pins, secrets["pinning"])["count"] == 1)
 
 
+@pytest.mark.release(reason="it repeats with real nodes or commands what shorter tests check in CI")
 @pytest.mark.slow
 def test_a_nightly_add_goes_on_after_format_1_and_replaces_nothing_of_unknown_origin(pool):
     machine = pool.machine("attic", gateway="pinning", joins=False)
@@ -214,6 +220,7 @@ async def test_data_of_a_newer_release_is_refused_untouched(pool, file, statemen
     assert contents() == before
 
 
+@pytest.mark.slow
 async def test_the_file_of_a_damaged_record_keeps_its_blocks_and_is_named_by_cid(pool, caplog):
     machine = pool.machine("attic", gateway="pinning", joins=False)
     root = unpack(FORMAT_1, machine)["cid"]

@@ -38,6 +38,7 @@ def use_every_request(folder):
     wait_for(lambda: list((folder.parent / ".snapshots").iterdir()))
 
 
+@pytest.mark.release_cases("*[6f10d071-*]")
 @pytest.mark.parametrize(("commit", "version"), [(V0_3, "0.3.0"), (V0_4, "0.4.0")])
 def test_mounts_and_their_open_files_outlast_the_upgrade_of_their_node(pool, commit, version):
     """Another process writes: the new node would inherit a file of this one, and closing that waits for the node."""

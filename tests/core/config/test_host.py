@@ -381,6 +381,7 @@ def test_two_loads_share_nothing(drop_in: Path) -> None:
     assert len(one.offers) == 1
 
 
+@pytest.mark.slow
 def test_a_plugin_that_ends_the_interpreter_at_import_does_not_end_the_command(drop_in: Path) -> None:
     """In a process of its own, since that is what the plugin tries to end."""
     write(drop_in, "exits", "import sys\nsys.exit(3)\n")

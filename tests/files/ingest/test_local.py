@@ -240,6 +240,7 @@ class InterferingStorage(MemoryStorage):
         await super().link(path, slices)
 
 
+@pytest.mark.slow_cases(spare=2)
 @pytest.mark.parametrize("link", [False, True])
 @pytest.mark.parametrize("change", ["append", "truncate", "touch", "replace"])
 async def test_file_that_changes_while_it_is_read_is_refused(
@@ -303,6 +304,7 @@ async def test_copies_that_cannot_be_kept_are_refused(make_bench, tmp_path: Path
     assert bench.storage.usage().block_count == 0
 
 
+@pytest.mark.slow
 async def test_slow_disk_stops_the_reading(make_bench) -> None:
     """Reading an upload pauses at the memory limit, however long the disk takes."""
     storage = Stuck(1 << 30)

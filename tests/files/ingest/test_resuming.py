@@ -64,6 +64,8 @@ def expected(profile: Profile, seed: str = "big") -> bytes:
     return build_file({}, content(seed, BIG), profile).cid
 
 
+@pytest.mark.slow
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize(
     ("profile", "link"), [(V1_2025, False), (V0_2015, False), (V1_2025, True)], ids=["v1", "v0", "linked"]
 )
@@ -102,6 +104,8 @@ async def test_finished_files_of_a_folder_are_not_read_again(failing_bench, tmp_
     assert await failing_bench.storage.load_state(b"ingest/") == {}
 
 
+@pytest.mark.slow
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("change", ["content", "profile", "spoilt note", "half a note", "link"])
 async def test_mismatched_checkpoint_is_not_used(failing_bench, tmp_path: Path, change: str) -> None:
     write_big(tmp_path / "big")
@@ -141,6 +145,7 @@ async def test_the_checkpoints_of_a_changed_file_are_not_followed_by_those_of_it
         assert await checkpoints.leaves(item) == leaves
 
 
+@pytest.mark.slow
 async def test_checkpoint_of_evicted_blocks_is_detected(failing_bench, tmp_path: Path) -> None:
     write_big(tmp_path / "big")
     failing_bench.storage.left_bytes = 86 * MIB
@@ -154,6 +159,7 @@ async def test_checkpoint_of_evicted_blocks_is_detected(failing_bench, tmp_path:
     assert await failing_bench.storage.get(first_leaf) == blocks[first_leaf]
 
 
+@pytest.mark.slow
 async def test_interrupted_add_needs_room_only_for_the_rest(make_bench, tmp_path: Path) -> None:
     storage = FailingStorage(112 * MIB)
     await storage.open(lambda keys: None)
@@ -193,6 +199,7 @@ async def interrupted_upload(bench, seed: str = "big") -> int:  # type: ignore[n
     return offset
 
 
+@pytest.mark.slow
 async def test_upload_resumes_at_the_offset_from_the_node(failing_bench) -> None:
     offset = await interrupted_upload(failing_bench)
     assert offset == 64 * MIB
@@ -202,12 +209,14 @@ async def test_upload_resumes_at_the_offset_from_the_node(failing_bench) -> None
     assert await failing_bench.held(added) == {Held.CACHED: 90}
 
 
+@pytest.mark.slow
 async def test_upload_may_begin_again_all_the_same(failing_bench) -> None:
     await interrupted_upload(failing_bench)
     added = await upload(failing_bench.again(), "big", 0)
     assert (root_of(added), added.reused_bytes) == (expected(V1_2025), 0)
 
 
+@pytest.mark.slow
 async def test_offset_is_only_for_the_same_file_and_profile(failing_bench) -> None:
     await interrupted_upload(failing_bench)
     files = [
@@ -220,6 +229,8 @@ async def test_offset_is_only_for_the_same_file_and_profile(failing_bench) -> No
     ) == [0]
 
 
+@pytest.mark.slow
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("offset", [1, 64 * MIB - 1, MIB, 89 * MIB, BIG])
 async def test_offset_that_the_node_did_not_offer_is_refused(failing_bench, offset: int) -> None:
     await interrupted_upload(failing_bench)
@@ -227,6 +238,7 @@ async def test_offset_that_the_node_did_not_offer_is_refused(failing_bench, offs
         await upload(failing_bench.again(), "big", offset)
 
 
+@pytest.mark.slow
 async def test_finished_file_of_an_interrupted_folder_need_not_be_sent_again(failing_bench) -> None:
     data = {"a": content("a", 21 * MIB), "b": content("b", 60 * MIB)}
 
@@ -316,6 +328,7 @@ async def test_upload_that_breaks_off_publishes_nothing(bench) -> None:
     assert bench.storage.usage().reserved_bytes == 0
 
 
+@pytest.mark.slow
 async def test_what_is_gone_after_a_day_is_neither_promised_nor_remembered(failing_bench) -> None:
     await interrupted_upload(failing_bench)
     await forget_stale_checkpoints(failing_bench.storage)

@@ -33,6 +33,8 @@ from ralnode.control.server import serve_control
 from ralnode.core.clock import clock
 from ralnode.namespace.model.rows import Content, Kind
 
+pytestmark = pytest.mark.slow
+
 LONG_COUNT = int(os.environ.get("RALNODE_DAMAGED_FILES", "1200"))
 
 

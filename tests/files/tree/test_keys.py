@@ -46,6 +46,8 @@ def test_a_key_is_known_everywhere_until_somebody_removes_it(node: Callable[[str
     assert keys_in(attic.table) == {}
 
 
+@pytest.mark.slow
+@pytest.mark.release(reason="it searches more inputs and orders of events than CI's samples")
 def test_keys_are_bounded_and_have_names_of_their_own(node: Callable[[str], NamespaceStore]) -> None:
     attic = node("a")
 

@@ -136,6 +136,7 @@ async def fill(side: Side, monkeypatch: pytest.MonkeyPatch) -> None:
     )
 
 
+@pytest.mark.slow
 async def test_long_deltas_go_through_unnamed_files(sides: tuple[Side, Side], monkeypatch, tmp_path) -> None:
     one, two = sides
     await fill(two, monkeypatch)
@@ -152,6 +153,7 @@ async def test_long_deltas_go_through_unnamed_files(sides: tuple[Side, Side], mo
     assert await one.machine.paths() == await two.machine.paths()
 
 
+@pytest.mark.slow
 async def test_the_engine_hears_of_contents_that_waited_on_the_disk(sides, monkeypatch, tmp_path) -> None:
     one, two = sides
     await fill(two, monkeypatch)
@@ -167,6 +169,7 @@ async def test_the_engine_hears_of_contents_that_waited_on_the_disk(sides, monke
     assert {root for event in events for root in event.erased} == roots and not open_spools(tmp_path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "change", [lambda batch: batch.set_options("d", 3, 0, ""), lambda batch: batch.set_policy("d", {"copies": 3})]
 )
@@ -208,6 +211,7 @@ async def test_a_pull_that_breaks_off_leaves_nothing(sides: tuple[Side, Side], m
     await until(lambda: not open_spools(tmp_path), pause_seconds=0.01)
 
 
+@pytest.mark.slow
 async def test_a_full_disk_still_sends_its_names(sides: tuple[Side, Side], monkeypatch) -> None:
     one, two = sides
     await fill(two, monkeypatch)

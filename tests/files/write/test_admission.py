@@ -168,6 +168,7 @@ async def send(node, path, data):
     await node.tree.put(path, [await node.tree.stage(pieces(), path=path, size_bytes=len(data))])
 
 
+@pytest.mark.release(reason="a failure would refuse a write, and lose nothing")
 async def test_an_image_whose_blocks_are_mostly_on_peers_can_be_updated(tmp_path):
     home, image = Home(tmp_path), bytearray(os.urandom(30 * MB))
     async with home.node("ann", "22 MB") as ann, home.node("bob", "45 MB") as bob, home.node("cy", "45 MB") as cy:

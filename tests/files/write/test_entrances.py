@@ -167,6 +167,7 @@ def trash_is_old(monkeypatch):
     monkeypatch.setattr("ralnode.namespace.retention.eviction.STALE_MS", 0)
 
 
+@pytest.mark.release_cases(spare=4)
 def test_files_get_the_configured_copies_and_no_write_resets_a_setting(case):
     assert case.await_copies()["copies"] == 3
     case.set(copies=1, priority=4)
@@ -195,6 +196,7 @@ def test_an_overwrite_keeps_the_owner_and_the_attributes_of_other_entrances(case
     assert facts.mode == 0o600 or case.entrance in ("cli", "watcher")  # these two state the local file's mode
 
 
+@pytest.mark.release_cases(spare=4)
 def test_a_file_may_be_larger_than_the_node(case):
     case.set(copies=2)
     data = case.write(21 * MB)
@@ -203,6 +205,7 @@ def test_a_file_may_be_larger_than_the_node(case):
     assert case.pool.doors.read(case.path) == data
 
 
+@pytest.mark.release_cases(spare=4)
 def test_the_oldest_trash_gives_way_and_no_more(case, trash_is_old):
     case.set(copies=3)
     case.make_trash(6 * MB, MB)
@@ -212,6 +215,7 @@ def test_the_oldest_trash_gives_way_and_no_more(case, trash_is_old):
     assert case.node.engine.content_set.trash_bytes // MB == 1
 
 
+@pytest.mark.release_cases(spare=4)
 def test_a_full_pool_refuses_and_keeps_trash_that_would_not_help(case, trash_is_old, monkeypatch):
     # Parts are judged as they arrive, and the trash could help a small one: here the first is too large already.
     monkeypatch.setattr("entrances._PART_BYTES", 21 * MB)
@@ -226,6 +230,7 @@ def test_a_full_pool_refuses_and_keeps_trash_that_would_not_help(case, trash_is_
     assert case.node.engine.content_set.trash_bytes == MB
 
 
+@pytest.mark.release_cases(spare=3)
 def test_repeated_blocks_and_zeros_need_no_room_and_cost_no_trash(case, trash_is_old):
     case.set(copies=3)
     case.make_trash(MB // 10)
@@ -239,6 +244,7 @@ def test_repeated_blocks_and_zeros_need_no_room_and_cost_no_trash(case, trash_is
     assert case.pool.run(case.node.tree.versions("other/0"))[0].size_bytes == MB // 10
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("size_bytes", [200_000, 3 * MB])
 def test_a_quota_refuses(case, size_bytes):
     case.set(quota_bytes=100_000)
@@ -258,6 +264,7 @@ def test_parts_count_together_at_a_quota(case):
     case.assert_unchanged()
 
 
+@pytest.mark.release_cases(spare=4)
 def test_sync_answers_once_all_have_the_file_and_refuses_with_too_few_machines(case):
     async def is_whole_on(node, size_bytes):
         if case.entrance == "watcher":  # it answers nobody: the copies must be there when the name first shows
@@ -277,6 +284,7 @@ def test_sync_answers_once_all_have_the_file_and_refuses_with_too_few_machines(c
     assert case.pool.doors.read(case.path) == data
 
 
+@pytest.mark.release_cases(spare=4)
 def test_an_aborted_write_leaves_nothing(case, monkeypatch):
     def break_off(*_):
         raise BrokenOffError("given up")
@@ -336,6 +344,7 @@ def test_no_entrance_nests_folders_too_deep(case):
         case.write(5000)
 
 
+@pytest.mark.release(reason="it repeats with real nodes or commands what shorter tests check in CI")
 @pytest.mark.needs_plugin("import")
 @pytest.mark.parametrize("case", ["s3"], indirect=True)
 def test_commands_read_the_deepest_path_that_an_earlier_release_could_store(case, monkeypatch, tmp_path):

@@ -20,6 +20,7 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.timeout(900),
     pytest.mark.skipif(not shutil.which("restic"), reason="needs restic"),
+    pytest.mark.release(reason="it fills a pool for an outside program; CI runs other such programs"),
 ]
 FILE_COUNT, MB = 20, 1_000_000
 

@@ -80,6 +80,7 @@ async def test_the_same_bytes_can_be_sent_again_despite_an_abandoned_upload(tmp_
         assert await whole(node, "b/file") == data
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize(("idle", "other"), [("a/x", "b/x"), ("a/x", "free/x"), ("free/x", "a/x")])
 async def test_no_upload_gives_way_across_quotas(tmp_path, idle, other):
     async with Home(tmp_path).node("solo", "30 MB") as node:

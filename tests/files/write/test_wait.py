@@ -11,6 +11,7 @@ from ralnode.blocks import finder
 from ralnode.control.commands import paths
 
 
+@pytest.mark.release(reason="a failure would refuse a write, and lose nothing")
 @pytest.mark.slow
 def test_wait_counts_the_copies_of_each_file_and_not_those_of_the_top_folder():
     with Pool() as pool:
@@ -26,6 +27,7 @@ def test_wait_counts_the_copies_of_each_file_and_not_those_of_the_top_folder():
         assert bob.read("videos/family/wedding") == wedding
 
 
+@pytest.mark.release(reason="a failure would refuse a write, and lose nothing")
 @pytest.mark.slow
 def test_wait_gives_up_with_too_few_machines_although_another_file_is_lost():
     with Pool() as pool:
@@ -39,6 +41,7 @@ def test_wait_gives_up_with_too_few_machines_although_another_file_is_lost():
         assert original.exists()
 
 
+@pytest.mark.release(reason="a failure would refuse a write, and lose nothing")
 @pytest.mark.slow
 def test_wait_gives_up_on_a_folder_that_holds_a_lost_file():
     with Pool() as pool:

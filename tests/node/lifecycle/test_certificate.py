@@ -56,6 +56,7 @@ async def presented(url):
     return await asyncio.to_thread(ssl.get_server_certificate, ("127.0.0.1", urlsplit(url).port))
 
 
+@pytest.mark.slow
 async def test_every_listener_presents_it_and_takes_its_renewal(tmp_path):
     files = make_certificate(tmp_path / "all")
     async with start(tmp_path, *files) as node:
@@ -93,6 +94,7 @@ async def test_files_that_cannot_be_used_are_refused(tmp_path, certificate, key,
             pass
 
 
+@pytest.mark.slow_cases(spare=2)
 @pytest.mark.parametrize(
     ("names", "hosts", "listen_host", "shown"),
     [

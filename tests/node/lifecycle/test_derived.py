@@ -26,6 +26,7 @@ async def test_what_is_cached_outlasts_a_restart_and_is_no_copy(tmp_path: Path) 
         assert await node.api.load_cached("page", b"b") is await node.api.load_cached("other", b"a") is None
 
 
+@pytest.mark.slow
 async def test_the_cache_stays_within_the_capacity_and_yields_to_files(tmp_path: Path) -> None:
     async with Home(tmp_path / "home").node("attic", "40 MB") as node:
         for number in range(90):

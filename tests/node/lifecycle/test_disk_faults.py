@@ -29,6 +29,7 @@ def all_report(text, *nodes):
     return all(text in node.status().sentence and node.status().health is not Health.HEALTHY for node in nodes)
 
 
+@pytest.mark.release(reason="it repeats with real nodes or commands what shorter tests check in CI")
 async def test_the_others_take_the_share_of_a_disk_that_hangs_until_it_recovers(tmp_path):
     home = Home(tmp_path)
     async with home.node("a") as a, home.node("b") as b, home.node("c", **{"node.disk_timeout": "1s"}) as c:
@@ -69,6 +70,7 @@ async def test_a_read_that_fails_here_goes_to_a_peer_and_a_corrupt_index_is_rebu
         assert a.storage.usage().block_count == b.storage.usage().block_count
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("position", [1000, -10], ids=["leaf", "root"])
 async def test_a_lone_node_is_healthy_again_when_a_quarantined_block_can_be_read(tmp_path, position):
     async def check():

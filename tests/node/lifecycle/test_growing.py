@@ -55,6 +55,7 @@ async def pieces(size_bytes: int, *, breaks: bool = False) -> AsyncIterator[byte
         raise ConnectionResetError
 
 
+@pytest.mark.release(reason="a failure would refuse a write, and lose nothing")
 async def test_a_film_goes_in_through_a_machine_that_is_smaller(pool: list[Node], tmp_path: Path) -> None:
     film, small = tmp_path / "film", pool[0]
     film.write_bytes(b"".join([piece async for piece in pieces(FILM_BYTES)]))
@@ -92,6 +93,7 @@ async def test_what_all_machines_together_have_no_room_for_is_refused_at_once(po
     assert not pool[0].engine.content_set.parts()
 
 
+@pytest.mark.release(reason="a failure would refuse a write, and lose nothing")
 async def test_an_add_that_needs_all_machines_waits_for_one_that_restarts(tmp_path: Path) -> None:
     home, film = Home(tmp_path / "home"), tmp_path / "film"
     film.write_bytes(b"".join([piece async for piece in pieces(FILM_BYTES)]))
@@ -109,6 +111,7 @@ async def test_an_add_that_needs_all_machines_waits_for_one_that_restarts(tmp_pa
             assert await whole(ann, "film") == film.read_bytes()
 
 
+@pytest.mark.release(reason="a failure would refuse a write, and lose nothing")
 async def test_an_add_that_broke_off_is_not_in_the_way_of_the_next(tmp_path: Path) -> None:
     async def film(*, breaks: bool) -> AsyncIterator[bytes]:
         async for piece in pieces(FILM_BYTES):

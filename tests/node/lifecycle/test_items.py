@@ -39,6 +39,8 @@ from ralnode.namespace.write.batch import WriteBatch
 from ralnode.node.node import Node
 from ralnode.testing.tree_contract import VersionedTreeContract, names, pieces, read, write
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def settled_soon(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -353,6 +355,7 @@ async def test_a_folder_that_came_by_its_cid_is_like_any_other(node: Node, tmp_p
     assert await names(tree, "two/sub") == ["b", "c"]
 
 
+@pytest.mark.release(reason="a failure would refuse a write, and lose nothing")
 async def test_an_upload_may_be_larger_than_this_machine(tmp_path: Path) -> None:
     home, size_bytes = Home(tmp_path / "home"), 60 * MIB
     async with home.node("small", "40 MB") as small:
@@ -380,6 +383,7 @@ async def test_parts_that_fill_the_pool_are_refused_and_a_restart_frees_their_ro
             await until(lambda: bob.storage.usage().cache_bytes >= 40 * MIB)
 
 
+@pytest.mark.release(reason="a failure would refuse a write, and lose nothing")
 async def test_parts_that_have_come_go_to_other_machines_when_room_is_needed(tmp_path: Path) -> None:
     home = Home(tmp_path / "home")
     async with (

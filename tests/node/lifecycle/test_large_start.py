@@ -93,6 +93,7 @@ async def test_a_restart_walks_no_file_again(home, tmp_path, walked):
     assert not walked
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("damage", ["flipped", "cut", "deleted", "noise"])
 async def test_damaged_lists_are_made_again_and_free_no_block(home, tmp_path, walked, damage):
     state, path = await filled(home, tmp_path), home.path / "a" / list_file.FILE

@@ -16,6 +16,8 @@ import pytest
 from spawned_node import SOURCE, SpawnedNode
 from waits import LIMIT_SECONDS, wait_for
 
+pytestmark = pytest.mark.slow
+
 FAKES = Path(__file__).with_name("ralnode_t_fakes.py")
 USE = '[use]\ndiscovery = ["fake"]\ngateway = ["fake"]\nui = ["fake"]\n'
 STOP_SECONDS = 8.0
@@ -128,6 +130,7 @@ def test_a_node_is_ready_stops_on_sigterm_and_closes_in_reverse(lab: Lab) -> Non
     assert lines[7:] == ["transport stops", "storage closes"]
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("name", ["SIGINT", "SIGHUP"])
 def test_ctrl_c_and_a_closed_terminal_stop_it_cleanly_too(lab: Lab, name: str) -> None:
     process = lab.start()
@@ -214,6 +217,7 @@ ENDS = [
 ]
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize(("config", "code", "message"), ENDS)
 def test_a_failure_becomes_one_line_and_an_exit_code(lab: Lab, config: dict[str, Any], code: int, message: str) -> None:
     lab.config = config

@@ -15,6 +15,8 @@ from ralnode.api import LocalError
 from ralnode.engine import engine
 from ralnode.namespace.model.table import FILE
 
+pytestmark = pytest.mark.slow
+
 SIZE_BYTES = 3_000_000
 
 
@@ -52,6 +54,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Home:
     return Home(tmp_path / "home")
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("harm", [remove, empty, scramble, overwrite])
 async def test_a_lost_table_comes_back_from_the_others_and_no_copy_goes_meanwhile(
     home: Home, tmp_path: Path, harm: Callable[[Path], None]

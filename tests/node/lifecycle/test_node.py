@@ -81,6 +81,7 @@ ENDS: list[tuple[str, type[RalnodeError], str]] = [
 ]
 
 
+@pytest.mark.slow_cases(spare=2)
 @pytest.mark.parametrize(("text", "kind", "message"), ENDS)
 async def test_a_failure_while_opening_ends_the_start_and_closes_what_was_open(
     lab: Lab, capsys: pytest.CaptureFixture[str], text: str, kind: type[RalnodeError], message: str
@@ -111,6 +112,7 @@ async def test_an_essential_part_that_fails_ends_the_node(
     assert capsys.readouterr().out.endswith("transport stops\nstorage closes\n")
 
 
+@pytest.mark.slow
 async def test_optional_parts_that_fail_are_started_again_and_counted(lab: Lab) -> None:
     fails = "".join(
         f'[{role}.fake]\nfail = "wait"\ntimes = 1\nerror = "odd"\n' for role in ("discovery", "ui", "gateway")
@@ -177,6 +179,7 @@ async def test_the_control_socket_may_set_the_capacity_and_it_is_kept(lab: Lab) 
         assert node.engine.me.capacity_bytes == 5 * 10**8
 
 
+@pytest.mark.slow
 async def test_changes_are_announced_at_most_twice_a_second(lab: Lab) -> None:
     async with lab.running() as node:
         loop, times = asyncio.get_running_loop(), []
@@ -246,6 +249,7 @@ async def test_two_nodes_in_one_process_share_nothing(lab: Lab) -> None:
         assert (one.status().nodes[0].name, two.status().nodes[0].name) == ("lab", "other")
 
 
+@pytest.mark.slow
 async def test_a_capacity_is_cut_by_the_disk_of_the_blocks_and_comes_back_with_its_room(lab: Lab) -> None:
     small = '[storage.fake]\ndisk_free_bytes = "300 MB"'
     async with lab.running(small) as node:

@@ -14,6 +14,8 @@ from ralnode.engine import engine
 from ralnode.engine.blockmap.block_rows import ABSENT, CACHED, COPY, LINKED
 from ralnode.node.node import Node
 
+pytestmark = pytest.mark.slow
+
 SIZE_BYTES = 12_000_000
 
 
@@ -88,6 +90,7 @@ async def test_a_removal_takes_nothing_from_what_is_added_meanwhile(home: Home, 
             await a.api.command("rm", {"path": "other", "now": True})
 
 
+@pytest.mark.release(reason="a failure would refuse a write, and lose nothing")
 async def test_a_small_machine_takes_in_more_than_it_can_keep(home: Home, tmp_path: Path) -> None:
     """Others take over copies from it, and adding waits for them."""
     async with home.node("a", "40 MB") as a, home.node("b") as b, home.node("c") as c:
@@ -121,6 +124,7 @@ async def test_a_drained_machine_ends_empty_and_leaves_the_cluster_when_it_stops
         assert await whole(b, "film") == (tmp_path / "film").read_bytes()
 
 
+@pytest.mark.release(reason="it repeats with real nodes or commands what shorter tests check in CI")
 async def test_less_capacity_than_is_used_moves_blocks_to_others_or_is_refused(home: Home, tmp_path: Path) -> None:
     async with home.node("a") as a, home.node("b") as b, home.node("c") as c:
         await until(lambda: know_each_other(a, b, c))

@@ -15,6 +15,7 @@ from ralnode_backup.restore import restore
 pytestmark = pytest.mark.needs_plugin("backup")
 
 
+@pytest.mark.slow
 async def test_nothing_deleted_comes_back_and_nothing_added_since_is_lost(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

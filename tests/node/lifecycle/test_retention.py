@@ -40,6 +40,7 @@ async def test_a_version_is_held_while_a_member_that_is_off_lacks_its_successor(
             assert await held(attic) == 0
 
 
+@pytest.mark.release(reason="a failure would refuse a write, and lose nothing")
 async def test_trash_older_than_a_week_gives_way_to_a_repair(tmp_path, monkeypatch):
     monkeypatch.setattr(trash, "_CHECK_SECONDS", 0.5)
     monkeypatch.setattr("ralnode.namespace.retention.eviction.STALE_MS", 0)

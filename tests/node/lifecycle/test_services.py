@@ -63,6 +63,7 @@ async def assert_stores(node, folder):
     assert not node.lifecycle.stopping.is_set()
 
 
+@pytest.mark.slow_cases(spare=2)
 @pytest.mark.parametrize(
     ("step", "code", "says"),
     [

@@ -145,6 +145,7 @@ def test_a_newer_format_asks_for_a_newer_program() -> None:
 # --- sealing ----------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_sealed_bytes_come_back_only_with_the_passphrase() -> None:
     sealed = seal(b"very secret", "correct horse")
     assert is_sealed(sealed) and b"secret" not in sealed.removeprefix(MAGIC) and not is_sealed(b"very secret")
@@ -156,6 +157,7 @@ def test_sealed_bytes_come_back_only_with_the_passphrase() -> None:
         seal(b"x", "")
 
 
+@pytest.mark.slow
 def test_a_sealed_file_cannot_be_changed_anywhere() -> None:
     sealed = seal(b"very secret", "p")
     for at in (len(MAGIC) + 40, len(sealed) - 1, len(sealed) - 20):
@@ -167,6 +169,7 @@ def test_a_sealed_file_cannot_be_changed_anywhere() -> None:
         unseal(sealed[:-1], "p")
 
 
+@pytest.mark.slow_cases(spare=2)
 @pytest.mark.parametrize(
     ("key", "value"),
     [("log_n", 40), ("log_n", 2), ("log_n", "16"), ("nonce", "00"), ("salt", ""), ("kdf", "md5"), ("cipher", "rot13")],

@@ -37,6 +37,7 @@ def me(node) -> dict:
     return next(each for each in node.ask("nodes")["nodes"] if each["is_me"])
 
 
+@pytest.mark.executable
 def test_a_lost_node_comes_back_under_its_own_identity_with_its_blocks(pair, tmp_path: Path) -> None:
     cellar, attic = pair
     files = {f"file{number}": content(str(number), 1_500_000) for number in range(3)}
@@ -77,6 +78,7 @@ def test_a_lost_node_comes_back_under_its_own_identity_with_its_blocks(pair, tmp
     assert "gone" not in attic.cli.ok("ls").out
 
 
+@pytest.mark.release(reason="it repeats with real nodes or commands what shorter tests check in CI")
 def test_a_node_that_does_not_run_is_backed_up_from_its_folder_and_moved_aside_only_when_asked(
     new_node, cli, tmp_path: Path
 ) -> None:
@@ -124,6 +126,7 @@ def test_what_cannot_be_done_is_reported(cli, tmp_path: Path) -> None:
     assert other.code == 77
 
 
+@pytest.mark.release(reason="a failure would spoil a page's look or a command's words, but no file")
 def test_the_words_for_people_tell_what_comes_next(node, tmp_path: Path) -> None:
     told = node.cli.ok("backup", "-o", tmp_path)
     assert "keep it as safe as a password" in told.out

@@ -69,6 +69,7 @@ def test_the_demo_shows_that_nothing_is_lost(cli: Cli, place: Path) -> None:
     assert outcome["page"].startswith("http://127.0.0.1:")
 
 
+@pytest.mark.release(reason="it is a long run, and CI has a similar test of the feature")
 @pytest.mark.needs_plugin("watch")
 def test_ctrl_c_ends_the_demo_with_all_its_nodes(cli: Cli, place: Path) -> None:
     demo = cli.start(*SMALL, "--folder", place)
@@ -79,6 +80,7 @@ def test_ctrl_c_ends_the_demo_with_all_its_nodes(cli: Cli, place: Path) -> None:
     assert demo.returncode == 130
 
 
+@pytest.mark.release(reason="it is a long run, and CI has a similar test of the feature")
 @pytest.mark.needs_plugin("watch")
 def test_a_node_that_dies_by_itself_fails_the_demo(cli: Cli, place: Path) -> None:
     demo = cli.start(*SMALL, "--folder", place)
@@ -91,6 +93,7 @@ def test_a_node_that_dies_by_itself_fails_the_demo(cli: Cli, place: Path) -> Non
     assert "the demo failed" in err
 
 
+@pytest.mark.release(reason="it is a long run, and CI has a similar test of the feature")
 @pytest.mark.needs_plugin("watch")
 def test_the_nodes_end_even_when_the_demo_is_killed(cli: Cli, place: Path) -> None:
     demo = cli.start(*SMALL, "--folder", place)
@@ -108,6 +111,7 @@ def test_a_disk_that_is_too_small_is_reported_before_anything_is_written(cli: Cl
     assert "--size" in result.err and result.err.count("\n") == 1
 
 
+@pytest.mark.release(reason="it concerns a feature that stores no user's files")
 @pytest.mark.needs_plugin("watch")
 def test_a_size_without_a_unit_is_megabytes(cli: Cli, place: Path) -> None:
     bare, explicit = (cli("demo", "--size", size, "--folder", place) for size in ("900000000", "900TB"))

@@ -114,6 +114,7 @@ def random_file(seed: int, size: int) -> MemoryDag:
     return file_of(random.Random(seed).randbytes(size))
 
 
+@pytest.mark.executable
 def test_files_and_pins_come_over_and_what_cannot_is_reported(node: Any, serve: Any, tmp_path: Path) -> None:
     film, letter, torn, song = (
         random_file(1, 50_000),
@@ -180,6 +181,7 @@ def with_more(*links: Any) -> Any:
     return lambda found: {"Objects": [{"Links": [*found["Objects"][0]["Links"], *links]}]}
 
 
+@pytest.mark.release_cases(spare=3)
 @pytest.mark.parametrize(("odd", "added_count", "reason"), [
     ({"ls": with_more({"Name": "a", "Hash": "nonsense", "Type": 2})}, 2, "nonsense"),
     ({"ls": with_more(None)}, 2, "no name or no CID"),

@@ -76,6 +76,7 @@ def source(tmp_path_factory):
     return top
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize(
     "script",
     [
@@ -105,6 +106,7 @@ def test_git_keeps_every_commit_through_gc(home, name, tmp_path):
     assert run(report, home.here / name) == run(report, home.there / name) == run(report, tmp_path)
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("journal", ["delete", "wal"])
 def test_sqlite_has_every_transaction_after_the_node_was_killed(home, name, journal):
     rows = [(at, Random(at).randbytes(200_000)) for at in range(12)]
@@ -140,6 +142,7 @@ def test_an_editor_that_saves_by_renaming_leaves_the_last_text_and_keeps_the_oth
     assert len(home.here.node.json("log", name)["versions"]) == 4
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("seed", range(8))
 def test_random_operations_have_the_results_of_a_local_disk(home, name, tmp_path, seed):
     apply_in_step(seed, 400, tmp_path, home.here / name)

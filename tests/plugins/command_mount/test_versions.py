@@ -45,6 +45,7 @@ def assert_cid_of_a_fresh_add(home, path, content):
     assert (home.here / path).read_bytes() == content
 
 
+@pytest.mark.release_cases(spare=1)
 @SIZES
 def test_an_open_file_keeps_its_version_and_the_next_open_has_the_new_one(home, name, size_bytes):
     path = f"{name}/file"

@@ -32,6 +32,7 @@ def without_times(found: dict[str, Any]) -> list[dict[str, Any]]:
     return [{k: v for k, v in each.items() if not k.startswith("cpu")} for each in found["figures"]]
 
 
+@pytest.mark.executable
 @pytest.mark.slow
 def test_planners_are_compared_on_a_described_cluster(cli: Cli) -> None:
     line = ["plan", "simulate", *LAB, "--lose", "1", "--grow", "1", "--json"]
@@ -60,6 +61,7 @@ def test_people_read_a_table_with_every_node(alone: None, capsys: pytest.Capture
     assert re.search(r"rendezvous +0 +0 +1,\d{3} +0 +0 +0 ", out)
 
 
+@pytest.mark.release(reason="it concerns a feature that stores no user's files")
 @pytest.mark.slow
 def test_a_planner_of_ones_own_is_compared(cli: Cli, tmp_path: Path) -> None:
     """The one of the guide for plugins."""
@@ -141,6 +143,7 @@ def planned_sources(node: CliNode) -> set[str]:
         return set()
 
 
+@pytest.mark.release(reason="it concerns a feature that stores no user's files")
 @pytest.mark.slow
 def test_the_present_cluster_is_what_the_running_node_plans_for(node: CliNode) -> None:
     (node.folder / "film").write_bytes(bytes(range(256)) * 20_000)

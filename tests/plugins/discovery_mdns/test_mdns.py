@@ -160,6 +160,7 @@ def loopback():
         pytest.skip(f"no multicast over loopback here: {reason}")
 
 
+@pytest.mark.slow
 async def test_two_on_one_machine_find_each_other_and_close_cleanly(loopback):
     found = {}
     nodes = [make(f"node{number}", announce_seconds=0.5) for number in range(3)]
@@ -193,6 +194,7 @@ async def test_stop_in_the_middle_of_a_start_leaves_nothing(loopback):
     assert len(asyncio.all_tasks()) == 1
 
 
+@pytest.mark.slow
 async def test_it_can_be_started_again_after_a_stop(loopback):
     discovery, other = make("node1"), make("node2")
     heard = []

@@ -34,6 +34,7 @@ async def browser() -> AsyncIterator[Any]:
         await made.close()
 
 
+@pytest.mark.release(reason="a failure would spoil a page's look or a command's words, but no file")
 async def test_a_document_is_read_in_a_browser(client, node, browser) -> None:
     node.here |= {cids.make(cids.DAG_CBOR, block): block for block in (INNER, DOCUMENT)}
     base = f"http://127.0.0.1:{client.port}/ipfs"

@@ -246,6 +246,7 @@ def texts(value: Value) -> list[str]:
     return [value] if isinstance(value, str) else [cids.to_text(value.cid)] if isinstance(value, Link) else []
 
 
+@pytest.mark.slow
 @given(VALUES, TEXTS)
 @settings(max_examples=300, deadline=None)
 def test_hostile_text_stays_text(value: Value, path: str) -> None:
@@ -256,6 +257,7 @@ def test_hostile_text_stays_text(value: Value, path: str) -> None:
     assert not re.search("[\0-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]", page.text)
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=80))
 @settings(max_examples=300, deadline=None)
 def test_any_bytes_have_a_page(block: bytes) -> None:

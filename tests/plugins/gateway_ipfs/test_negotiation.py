@@ -72,6 +72,7 @@ async def test_a_long_or_hostile_location_is_left_out_or_harmless(client, root) 
         assert answer.header_bytes < 2048
 
 
+@pytest.mark.slow_cases(spare=2)
 @pytest.mark.parametrize(
     ("name", "depth"), [("n" * 390, 1), ("n" * 255, 1), ("ä" * 60, 1), ("%" * 50, 2), ("n" * 30, 9), ("n", 1)]
 )

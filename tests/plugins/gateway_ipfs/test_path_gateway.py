@@ -244,12 +244,14 @@ async def test_hostile_names_stay_text_in_a_listing(client, node) -> None:
         assert (await client.ask(f"/ipfs/{root}/{name.decode()}")).body == data
 
 
+@pytest.mark.slow
 async def test_a_folder_of_10000_files_is_listed_whole(client, node) -> None:
     root = add_directory(node, {f"file-{n:05}.txt".encode(): b"%d" % n for n in range(10_000)})
     page = (await client.ask(f"/ipfs/{root}/")).body.decode()
     assert page.count('class="ipfs-hash"') == 10_000
 
 
+@pytest.mark.slow
 async def test_a_folder_of_10000_folders_is_listed_whole_and_asks_others_for_few(client, node) -> None:
     """Half of them hold a file and are here; the other half lies elsewhere."""
     links = []

@@ -264,6 +264,7 @@ async def test_nobody_reads_from_a_node_that_shares_with_members_alone(
     await client.close()
 
 
+@pytest.mark.slow
 async def test_sharing_ends_whatever_is_under_way(lab: Lab) -> None:
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
     (key,) = attic.node.put(b"hello")

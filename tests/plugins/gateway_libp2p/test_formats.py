@@ -98,6 +98,7 @@ FRAME = st.builds(
 )  # fmt: skip
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", CONVERSATIONS)
 def test_any_conversation_goes_on_or_ends(name: str) -> None:
     @settings(deadline=None)
@@ -219,6 +220,7 @@ WANTS = st.builds(
 )
 
 
+@pytest.mark.slow
 @given(st.lists(WANTS, max_size=20))
 def test_wants_survive_the_wire(wants: list[Want]) -> None:
     assert message.decode(message.encode_wants(wants)).wants == wants
@@ -241,6 +243,7 @@ def test_presences() -> None:
     assert (read.have, read.dont_have) == ([one], [other])
 
 
+@pytest.mark.slow
 @given(st.lists(ADDRESSES, max_size=5), st.binary(max_size=80))
 def test_messages_of_the_dht_survive_the_wire(addresses: list[Multiaddr], key: bytes) -> None:
     peers = [kad.Peer(PEER, tuple(address._replace(peer=b"") for address in addresses))]

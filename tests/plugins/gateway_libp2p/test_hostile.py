@@ -94,6 +94,7 @@ async def test_noise_of_another_kind_costs_only_the_connection(lab: Lab, seed: i
     await assert_serves(victim, lab)
 
 
+@pytest.mark.slow
 async def test_ten_thousand_streams_are_refused_without_trouble(lab: Lab) -> None:
     victim = await lab.start("victim")
     async with connected(victim) as hostile:
@@ -138,6 +139,7 @@ async def test_a_message_that_is_wrong_ends_the_connection(lab: Lab, message: by
     await assert_serves(victim, lab)
 
 
+@pytest.mark.slow
 async def test_a_flood_of_wants_is_bounded_and_holds_up_nobody(lab: Lab) -> None:
     victim = await lab.start("victim")
     async with connected(victim) as hostile:
@@ -226,6 +228,7 @@ async def test_silent_strangers_hold_up_no_other_handshake(lab: Lab) -> None:
         writer.close()
 
 
+@pytest.mark.slow
 async def test_who_pings_and_never_reads_gets_no_more_than_fits_the_buffer(
     lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:

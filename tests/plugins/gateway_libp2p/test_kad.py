@@ -66,6 +66,7 @@ def test_a_lookup_finds_the_closest_that_live(seed: int) -> None:
     assert asked < 100
 
 
+@pytest.mark.slow
 def test_what_peers_provide_is_bounded_and_forgotten_in_time() -> None:
     providers = Providers()
     for number in range(PROVIDED_MAX + 10):

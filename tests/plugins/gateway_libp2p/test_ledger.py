@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -45,6 +46,7 @@ def test_a_full_list_takes_the_place_of_all_before() -> None:
     assert len(ledger) == 1
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.integers(0, 3000), st.sampled_from(["take", "ready", "remember", "again", "next"]))))
 def test_it_never_holds_more_than_its_bound(acts: list[tuple[int, str]]) -> None:
     ledger = Ledger()

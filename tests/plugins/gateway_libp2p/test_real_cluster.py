@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
+import pytest
 from home_nodes import Home, add
 from libp2p_lab import Lab
 from waits import until
@@ -14,6 +15,7 @@ from ralnode.dag import pb
 from ralnode_gateway_libp2p import multiaddr
 
 
+@pytest.mark.slow
 async def test_a_file_is_read_from_a_node_that_has_no_room_for_it(lab: Lab, tmp_path: Path) -> None:
     home = Home(tmp_path)
     flags = {"use.gateway": "libp2p", "node.readers": "lan"}

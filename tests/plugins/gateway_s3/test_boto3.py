@@ -217,6 +217,8 @@ async def test_uploads_that_never_end_hold_up_only_their_own_key(connect, node, 
     assert all(each["Initiated"] for each in (await everything.list_multipart_uploads(Bucket="backups"))["Uploads"])
 
 
+@pytest.mark.slow
+@pytest.mark.release_cases(spare=1)
 async def test_uploads_in_parts(s3) -> None:
     data = DATA * 7
     config = TransferConfig(multipart_threshold=1, multipart_chunksize=8 * 1024 * 1024)

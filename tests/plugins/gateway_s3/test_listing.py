@@ -28,6 +28,7 @@ def expected(paths: Sequence[str], prefix: str, delimiter: str, after: str) -> l
     return sorted(each for each in found if each[0] > after)
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=300)
 @example(paths=["a/-"], markers=[], deleted=[], prefix="a/", delimiter="/", after="a/", limit=1)
 @example(paths=["a/-"], markers=[], deleted=[], prefix="a/-", delimiter="/", after="a/", limit=1)

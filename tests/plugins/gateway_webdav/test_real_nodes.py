@@ -4,6 +4,7 @@ import asyncio
 import random
 from pathlib import Path
 
+import pytest
 from home_nodes import Home, know_each_other
 from waits import until
 from webdav_drive import request
@@ -13,6 +14,7 @@ from ralnode.api import Health
 DATA = random.Random(1).randbytes(3_000_000)
 
 
+@pytest.mark.slow
 async def test_a_password_and_a_file_are_good_on_every_machine(tmp_path: Path) -> None:
     settings = tmp_path / ".config/ralnode/ralnode.toml"
     settings.parent.mkdir(parents=True)

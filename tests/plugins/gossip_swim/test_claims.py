@@ -186,6 +186,8 @@ def test_those_dead_for_longer_than_a_day_are_not_learned_of(lab, insider, make_
     assert member_seen_by(lab, node, recent).liveness is Liveness.DEAD
 
 
+@pytest.mark.slow
+@pytest.mark.release(reason="it judges speed, evenness or size, and no invariant")
 def test_sleep_does_not_count_towards_a_suspicion_that_is_confirmed_afterwards(lab, make_insider):
     """The confirmations shorten the wait to 4 s of waking time, not to the 4 s that passed in the hour asleep."""
     observer, suspect = lab.nodes[0], lab.nodes[3]

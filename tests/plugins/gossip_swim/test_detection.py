@@ -10,6 +10,8 @@ from ralnode.api import Liveness
 from ralnode.testing.datagrams import Conditions
 from ralnode.testing.gossip_lab import GossipLab
 
+pytestmark = pytest.mark.slow
+
 LOSSY = Conditions(loss=0.1, jitter_seconds=0.01)
 
 
@@ -20,6 +22,7 @@ def joined(build, count, seed=1, conditions=None):
     return lab
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize(
     ("count", "seeds", "mean_seconds", "max_seconds"),
     [(2, 20, 5.7, 7.0), (3, 20, 5.7, 8.0), (5, 20, 6.2, 9.0), (10, 15, 6.1, 9.0), (50, 4, 8.8, 10.0)],
@@ -40,6 +43,7 @@ def test_everybody_knows_of_a_death_when_the_reference_says(swim, count, seeds, 
     assert max(known_after) <= max_seconds
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("seed", range(6))
 def test_slow_nodes_and_losses_kill_nobody(swim, seed):
     """A third of the nodes handle everything late, one in ten packets is lost."""
@@ -62,6 +66,7 @@ def test_a_slow_node_comes_to_doubt_itself_and_recovers(swim):
     assert slow.running.counters()["local_health"] == 0
 
 
+@pytest.mark.release(reason="it judges speed, evenness or size, and no invariant")
 def test_local_health_keeps_a_half_deaf_node_from_accusing_everybody(swim):
     """What reaches node 0 is 1.2 s late. With awareness switched off (factor 1) it accuses somebody every second."""
 
@@ -117,6 +122,7 @@ def test_a_pause_of_the_process_kills_nobody(swim):
         assert paused.running.counters()["ticks_late"] >= 1
 
 
+@pytest.mark.release(reason="it judges speed, evenness or size, and no invariant")
 def test_a_long_sleep_condemns_nobody(swim):
     """A laptop sleeps for an hour. Whoever it suspected then has all of its time left to refute."""
     lab = joined(swim(), 4)

@@ -19,7 +19,10 @@ from ralnode_gossip_swim import AesGcm, Swim, SwimOptions
 COUNT = 5
 numbers = st.integers(0, COUNT - 1)
 
-pytestmark = pytest.mark.slow
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.release_cases("runTest", reason="it judges speed, evenness or size, and no invariant"),
+]
 
 
 class ClusterMachine(RuleBasedStateMachine):

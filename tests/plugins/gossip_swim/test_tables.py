@@ -9,6 +9,8 @@ from ralnode.testing.gossip_lab import GossipLab
 from ralnode_gossip_swim import exchange
 from ralnode_gossip_swim.options import WHOLE_TABLE_MEMBERS
 
+pytestmark = pytest.mark.slow
+
 COUNT = 60
 
 
@@ -68,6 +70,7 @@ def test_newcomer_that_is_called_gets_it_with_the_second_exchange_at_the_latest(
     assert lab.all_see([newcomer], lab.nodes, Liveness.ALIVE)
 
 
+@pytest.mark.release(reason="it judges speed, evenness or size, and no invariant")
 def test_large_partition_heals_within_a_minute(lab):
     lab.network.partition([node.address for node in lab.nodes[:20]])
     lab.clock.run_for(60)
@@ -76,6 +79,7 @@ def test_large_partition_heals_within_a_minute(lab):
     assert lab.clock.run_until_true(lab.everyone_agrees, 60)
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("asks", [True, False])
 def test_a_dead_node_that_is_met_hears_of_its_death_at_once(lab, asks):
     """Else it could not refute, and those who have not met it would go on holding it for dead."""

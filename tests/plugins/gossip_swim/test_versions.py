@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
+
 from ralnode.api import Liveness
 from ralnode.testing.datagrams import Conditions
 from ralnode.testing.gossip_lab import GossipLab
+
+pytestmark = pytest.mark.slow
 
 
 def joined(build, count, conditions=None):
@@ -15,6 +19,7 @@ def joined(build, count, conditions=None):
     return lab
 
 
+@pytest.mark.release(reason="it judges speed, evenness or size, and no invariant")
 def test_a_thousand_authors_are_kept_up_with(swim):
     """Twenty nodes tell of fifty authors each at the same moment. An epidemic misses a few; the engine's sync finds those."""
     lab = joined(swim(), 20)
@@ -61,6 +66,7 @@ def test_a_death_is_known_in_time_while_versions_flood(swim):
     assert len(lab.deaths(lab.nodes)) == 9
 
 
+@pytest.mark.release(reason="it judges speed, evenness or size, and no invariant")
 def test_versions_spread_while_hundreds_join(swim):
     """Mass joins must not keep versions waiting for minutes."""
     lab = GossipLab(swim(), 120)

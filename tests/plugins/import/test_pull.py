@@ -177,6 +177,7 @@ class TestLies:
         here = [(key, await store.storage.get(key)) for key in film.blocks]
         assert all(cids.verify(key, data) for key, data in here if data is not None)
 
+    @pytest.mark.slow
     async def test_a_car_full_of_other_things_leaves_nothing(self, origin, store, film, tools) -> None:
         origin.serve(film)
         junk = [random.Random(n).randbytes(100) for n in range(12_000)]

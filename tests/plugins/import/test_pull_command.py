@@ -22,6 +22,8 @@ def origin(new_node: Callable[..., Any], tmp_path_factory: pytest.TempPathFactor
     return new_node("--config", str(config), "--name", "cellar", "--capacity", "100MB"), f"http://127.0.0.1:{port}"
 
 
+@pytest.mark.executable
+@pytest.mark.release(reason="CI covers this peripheral feature with shorter tests")
 def test_a_file_and_a_folder_come_from_another_cluster_at_once(
     node: Any, origin: tuple[Any, str], tmp_path: Path
 ) -> None:
@@ -48,6 +50,7 @@ def test_a_file_and_a_folder_come_from_another_cluster_at_once(
     assert (again["path"], again["size_bytes"]) == ("a film", len(film))
 
 
+@pytest.mark.release_cases(spare=3)
 @pytest.mark.parametrize(("arguments", "code", "words"), [
     (["--from", "ftp://x", "bafkqaaa"], 64, "is not the address of a gateway"),
     (["--from", "http://x/?a", "bafkqaaa"], 64, "is not the address of a gateway"),
@@ -82,6 +85,7 @@ def test_what_the_gateway_lacks_is_reported_and_the_others_come_all_the_same(
     assert (result.code, here in result.out, "has no such block" in result.err) == (66, True, True), result
 
 
+@pytest.mark.release(reason="CI covers this peripheral feature with shorter tests")
 def test_everything_goes_into_one_file_and_comes_back(
     origin: tuple[Any, str], new_node: Callable[..., Any], tmp_path: Path
 ) -> None:

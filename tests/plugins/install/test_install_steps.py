@@ -189,6 +189,7 @@ def test_where_nothing_was_installed_nothing_is_removed(layout: Layout) -> None:
         uninstall(layout)
 
 
+@pytest.mark.slow(reason="its program is still being installed while CI runs the quick tests")
 @pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("systemd-sysusers"), reason="needs root and systemd-sysusers")
 def test_the_user_is_made_in_the_tree_and_not_on_this_machine(tmp_path: Path, program: Program) -> None:
     layout = Layout(tmp_path / "bare")

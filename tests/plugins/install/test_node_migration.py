@@ -75,6 +75,7 @@ def machine(layout: Layout, program: Program, monkeypatch: pytest.MonkeyPatch) -
     return Machine(layout, program)
 
 
+@pytest.mark.release_cases(spare=3)
 @pytest.mark.parametrize("interrupted_after", range(8))
 def test_the_users_node_becomes_the_service_with_its_settings(machine: Machine, interrupted_after: int) -> None:
     (machine.home / "nas.key").write_text("key")

@@ -85,6 +85,8 @@ def is_killed_at(call_index: int, source: Path, target: Path) -> bool:
     return False
 
 
+@pytest.mark.slow
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("then", ["new", "old", "third"])
 @pytest.mark.parametrize("disks", [1, 2])
 def test_a_move_killed_at_any_point_can_be_finished_undone_or_redirected(

@@ -102,6 +102,7 @@ def contents(folder):
 
 
 @pytest.mark.slow
+@pytest.mark.slow
 @needs_tools
 def test_after_every_node_is_deleted_both_states_come_back_from_the_copy_alone(tmp_path):
     owner, source = Owner(tmp_path), tmp_path / "source"
@@ -182,6 +183,7 @@ def test_modes_links_and_settings_come_back_and_only_changed_content_is_read_aga
 
 
 @pytest.mark.slow
+@pytest.mark.slow
 @needs_tools
 def test_an_empty_pool_and_files_that_cannot_be_read_are_no_success_and_remove_nothing(tmp_path):
     owner = Owner(tmp_path)
@@ -205,6 +207,7 @@ def test_an_empty_pool_and_files_that_cannot_be_read_are_no_success_and_remove_n
         assert owner.tags(nas) == [["complete"], ["incomplete"]]
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.slow
 @needs_tools
 @pytest.mark.parametrize(
@@ -234,6 +237,7 @@ def test_a_snapshot_that_may_lack_files_is_not_tagged_or_counted(tmp_path, misha
         assert not os.path.ismount(tmp_path / "tmp/ralnode-offsite")
 
 
+@pytest.mark.release(reason="it is a long run, and CI has a similar test of the feature")
 @pytest.mark.slow
 @needs_tools
 @pytest.mark.parametrize("later", [b"new, and much longer", b"new"], ids=["longer", "shorter"])
@@ -255,6 +259,7 @@ def test_a_file_replaced_between_listing_and_reading_is_in_no_complete_snapshot_
         assert owner.do(nas, "restic dump latest /docs/a") == later.decode()
 
 
+@pytest.mark.release(reason="it is a long run, and CI has a similar test of the feature")
 @pytest.mark.slow
 @needs_tools
 @pytest.mark.parametrize("victims", ["$PPID", "0"], ids=["the run alone", "with its mount"])
@@ -281,6 +286,7 @@ def test_a_killed_run_does_not_block_the_next(tmp_path, victims):
             subprocess.run(["fusermount3", "-uzq", place / "pool"])
 
 
+@pytest.mark.release(reason="it is a long run, and CI has a similar test of the feature")
 @pytest.mark.slow
 @needs_tools
 def test_the_status_says_what_is_wrong_with_the_repository_and_its_path_may_be_relative(tmp_path):
@@ -300,6 +306,7 @@ def test_the_status_says_what_is_wrong_with_the_repository_and_its_path_may_be_r
         assert (done.returncode, done.stderr) == (0, "")
 
 
+@pytest.mark.release(reason="it is a long run, and CI has a similar test of the feature")
 @pytest.mark.slow
 def test_an_overdue_copy_is_told_by_the_others_when_its_machine_is_dead_until_it_is_turned_off():
     with Pool() as pool:
@@ -325,6 +332,7 @@ def test_an_overdue_copy_is_told_by_the_others_when_its_machine_is_dead_until_it
         assert attic.status()["offsite"] is None and "off-site" not in attic.status()["sentence"]
 
 
+@pytest.mark.release(reason="it installs 636bb0d, whose recordings CI checks")
 @pytest.mark.slow
 def test_an_earlier_release_is_not_disturbed_by_an_overdue_copy():
     with Pool() as pool:
@@ -361,6 +369,7 @@ def test_a_copy_is_overdue_by_its_last_success_or_else_since_it_is_expected():
     assert not replace(made, within_seconds=0).is_overdue(99 * day)
 
 
+@pytest.mark.release(reason="it repeats with real nodes or commands what shorter tests check in CI")
 @pytest.mark.slow
 def test_repeating_get_saves_into_the_folder_that_it_made_and_never_replaces_one():
     with Pool() as pool:

@@ -26,6 +26,8 @@ def copies_of(owners: np.ndarray) -> list[int]:
     return [len({int(at) for at in column if at != NOBODY}) for column in owners.T]
 
 
+@pytest.mark.slow_cases(spare=2)
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("zones", [[], ["a", "b"], ["a", "b", "c"]], ids=len)
 @pytest.mark.parametrize("seed", range(40))
 def test_chains_never_break_a_rule(seed: int, zones: list[str]) -> None:

@@ -1,5 +1,9 @@
+import pytest
+
 from ralnode.testing.planner_contract import PlannerContract
 from ralnode_planner_rendezvous import RendezvousPlanner, provide_planner
+
+pytestmark = pytest.mark.slow
 
 
 class TestRendezvous(PlannerContract):

@@ -74,6 +74,7 @@ def test_blocks_of_different_sizes_are_placed_by_the_same_rule(seed: int) -> Non
     assert Scheme.of(view).owners.T.tolist() == one_by_one(view, seed)
 
 
+@pytest.mark.slow_cases(spare=2)
 @pytest.mark.parametrize("seed", range(60))
 def test_no_copy_is_missing_while_it_could_be_placed(seed: int) -> None:
     """Blocks of one size can be placed r times on distinct nodes exactly when the nodes' slots, none counted above the

@@ -49,6 +49,8 @@ def test_a_zone_that_is_passed_over_is_named() -> None:
     assert not any("is in zone attic" in line for line in lines)
 
 
+@pytest.mark.slow
+@pytest.mark.release(reason="a failure would spoil a page's look or a command's words, but no file")
 def test_a_bias_is_explained() -> None:
     view = make_view([1, 1, 2, 4, 4, 8], make_blocks(1, 400), 2.05)
     shown = [line for block in range(400) for line in why(view, block)]
@@ -77,6 +79,7 @@ def test_of_a_thousand_nodes_the_nearest_are_listed() -> None:
     assert any("and 988 more" in line for line in lines)
 
 
+@pytest.mark.slow
 def test_it_explains_a_plan_without_owners() -> None:
     view = make_view([1 + number % 7 for number in range(40)], make_blocks(1, 300_000), 1.6)
     plan = PLANNER.plan(view)

@@ -54,6 +54,7 @@ def test_a_second_disk_takes_blocks_and_little_else_moves():
     assert gained[3] > 1500 and sum(gained[:3]) == 0
 
 
+@pytest.mark.slow
 def test_of_many_nodes_each_finds_its_own_share(monkeypatch):
     view = on_hosts(make_view([1, 2, 3] * 10, make_blocks(1, 280_000), 4.0), "abc" * 5 + "defgh" * 3)
     alone = PLANNER.plan(view)

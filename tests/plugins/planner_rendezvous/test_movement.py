@@ -26,6 +26,8 @@ def moved(blocks: Blocks, before: list[float], after: list[float], filling: floa
     return Movement.of(blocks, *(shares_of(PLANNER, view) for view in views)).ratio
 
 
+@pytest.mark.slow
+@pytest.mark.release(reason="it judges speed, evenness or size, and no invariant")
 @pytest.mark.parametrize("disks", DISKS, ids=str)
 @pytest.mark.parametrize(("filling", "ratio_max"), [(0.5, 1.05), (0.75, 1.05), (0.95, 2.5)])
 def test_a_node_that_joins_shrinks_or_leaves_moves_little_more_than_it_must(

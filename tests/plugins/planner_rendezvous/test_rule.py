@@ -73,6 +73,7 @@ def test_a_subclass_that_plans_otherwise_has_no_rule():
     assert Own().rule_for(nodes_of((1, 1), 1 << 40), Demand(1, {(2, 0): 1})) is None
 
 
+@pytest.mark.release(reason="it repeats at a larger size what other tests show")
 @pytest.mark.slow
 @pytest.mark.parametrize(("shares", "fill"), [((8, 4, 2, 1), 0.85), ((4, 3, 2, 2, 1), 0.95)])
 def test_in_a_large_tight_pool_every_copy_has_a_place_and_no_more_moves_than_before(shares, fill):

@@ -16,6 +16,8 @@ from ralnode_planner_rendezvous.points import points_max
 from ralnode_planner_rendezvous.scheme import Scheme
 from ralnode_planner_rendezvous.sieve import Sieve
 
+pytestmark = pytest.mark.slow
+
 SHARES = [1, 1, 2, 4, 4, 8]
 PLANNER = RendezvousPlanner()
 MANY = 1_200_000
@@ -31,6 +33,7 @@ def test_the_sample_begins_where_exactness_ends() -> None:
     assert [points_max(count) for count in (1, 8, 9, 64, 65, 1000)] == [1 << at for at in (20, 20, 19, 17, 16, 16)]
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("room", [4.0, 2.3, 2.01, 1.54, 1.02, 0.9])
 def test_every_copy_that_there_is_room_for_has_a_place(room: float) -> None:
     view = make_view(SHARES, make_blocks(1, MANY, sizes=[1 << 20, 1 << 20, 200_000]), room)
@@ -50,6 +53,7 @@ def test_where_there_is_room_the_sample_and_the_exact_solution_agree() -> None:
     assert (sampled.mine[np.isin(both.blocks.keys, few.keys)] == exact.mine).all()
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize(("room", "ratio_max"), [(2.7, 1.05), (2.1, 2.5)])
 @pytest.mark.parametrize("dead", [0, 5])
 def test_a_death_moves_little_more_than_it_must(dead: int, room: float, ratio_max: float) -> None:
@@ -60,6 +64,7 @@ def test_a_death_moves_little_more_than_it_must(dead: int, room: float, ratio_ma
     assert Movement.of(before.blocks, shares_in(before), shares_in(after)).ratio <= ratio_max
 
 
+@pytest.mark.release(reason="it judges speed, evenness or size, and no invariant")
 def test_a_few_blocks_more_move_hardly_any_in_a_full_pool() -> None:
     blocks = make_blocks(1, MANY)
     before = make_view(SHARES, blocks, 2.05)
@@ -105,6 +110,7 @@ def test_of_many_nodes_each_looks_up_its_own(monkeypatch: pytest.MonkeyPatch) ->
     assert (alone.mine == together.mine).all()
 
 
+@pytest.mark.release(reason="it judges speed, evenness or size, and no invariant")
 def test_a_thousand_nodes() -> None:
     view = make_view([1 + number % 9 for number in range(1000)], make_blocks(1, 500_000), 3.0)
     room = next(node.room_bytes for node in view.nodes if node.id == view.me)
@@ -112,6 +118,7 @@ def test_a_thousand_nodes() -> None:
     assert np.count_nonzero(PLANNER.plan(view).mine) == pytest.approx(expected, rel=0.4)
 
 
+@pytest.mark.release(reason="it judges speed, evenness or size, and no invariant")
 def test_memory_stays_within_a_few_bytes_a_block() -> None:
     """Four million blocks, of which second copies lack room: the worst case. 30 bytes a block are 300 MB for 10 million."""
     view = make_view(SHARES, make_blocks(1, 4_000_000), 1.5)

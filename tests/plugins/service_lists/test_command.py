@@ -5,9 +5,10 @@ from typing import Any
 
 import pytest
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.executable]
 
 
+@pytest.mark.release(reason="CI covers this peripheral feature with shorter tests")
 def test_a_list_is_followed_shown_and_left(node: Any) -> None:
     (node.folder / "letter").write_text("dear Ann")
     node.cli.ok("sources", "generate", node.folder, "-o", node.folder / "notes.json")

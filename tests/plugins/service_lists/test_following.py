@@ -21,7 +21,7 @@ from ralnode_service_lists import follower
 from ralnode_service_lists.listfile import Listed, encode
 from ralnode_service_lists.model import ListStatus
 
-pytestmark = pytest.mark.needs_plugin("import")
+pytestmark = [pytest.mark.needs_plugin("import"), pytest.mark.slow]
 
 STATE = b"node/lists/"
 """Where 636bb0d keeps what each list has fetched."""

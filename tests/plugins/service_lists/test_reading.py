@@ -60,6 +60,7 @@ def test_a_list_is_written_as_it_is_read() -> None:
     assert decode(b"\n\n" + line() + b"\r\n" + line()) == decode(line()), "the same twice is once"
 
 
+@pytest.mark.slow
 def test_a_list_that_is_too_long_is_refused_whole(monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(UsageError, match="more than 100,000 lines"):
         decode(b"x\n" * 1_000_000)

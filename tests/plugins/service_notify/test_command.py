@@ -13,6 +13,7 @@ from waits import wait_for
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.executable
 def test_a_target_is_added_tested_listed_and_removed(node, inbox):
     url, cli = f"ntfy+http://{inbox.where}/SECRET", node.cli
     assert cli("notify", "test").code == 66
@@ -57,6 +58,7 @@ def test_the_check_and_its_url_fail_when_files_are_not_safe_and_nothing_else_doe
     assert node.cli("status").code == 0 and node.cli("status", "--check", "--watch").code == 64
 
 
+@pytest.mark.release(reason="CI covers this peripheral feature with shorter tests")
 @pytest.mark.skipif(not shutil.which("systemd-socket-activate"), reason="it is in Debian's package systemd")
 def test_under_systemd_the_relay_sends(new_node, program, tmp_path):
     certificate, socket = make_certificate(tmp_path), tmp_path / "s"

@@ -68,6 +68,7 @@ def test_reboots_are_not_reported(story):
         assert story.goes(20, Health.CHECKING) + story.goes(1) == []
 
 
+@pytest.mark.slow
 def test_a_dead_machine_is_one_message_and_its_return_another_once_the_files_are_safe(story):
     assert story.goes(1, Health.REPAIRING, cellar=DEAD) + story.goes(8.9, Health.TOO_FEW_MACHINES, cellar=DEAD) == []
     assert story.goes(3000, Health.TOO_FEW_MACHINES, cellar=DEAD) == [OFFLINE]

@@ -38,6 +38,7 @@ def signs_in(machine, password):
     return status == 303
 
 
+@pytest.mark.release(reason="CI covers this peripheral feature with shorter tests")
 def test_the_death_of_the_machine_that_was_set_up_is_told_once_and_so_is_its_return(pool, inbox):
     attic, cellar, desk = (machine(pool, name).start() for name in ("attic", "cellar", "desk"))
     attic.add("film", b"frames" * 500_000)
@@ -74,6 +75,7 @@ def test_the_death_of_the_machine_that_was_set_up_is_told_once_and_so_is_its_ret
     assert not any("SECRET" in f"{each.read_log()}{each.status()}" for each in pool.members)
 
 
+@pytest.mark.release(reason="it installs 636bb0d, whose recordings CI checks")
 def test_the_previous_release_relays_targets_and_passwords_and_keeps_its_own_password(pool, inbox):
     old = pool.machine("cellar").start(release(FORMAT_2))
     old.run("password", stdin=b"the old password\n")

@@ -104,6 +104,7 @@ async def test_a_slow_mail_keeps_its_claim_and_a_retry_keeps_its_message_id(home
     assert len(mails.got) > 1 and len({each.message["message-id"] for each in mails.got}) == 1
 
 
+@pytest.mark.release(reason="CI covers this peripheral feature with shorter tests")
 async def test_a_node_that_cannot_write_sends_once_and_only_if_no_other_can(home, inbox, monkeypatch):
     async def refuse(*_, **_options):
         raise LocalError("the disk is read-only")

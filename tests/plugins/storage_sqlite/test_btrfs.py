@@ -42,6 +42,7 @@ async def until_df_shows(store, place: Path, bytes_max: int) -> None:
             await asyncio.sleep(0.1)
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("gone_of_eight", [2, 7])
 async def test_deleting_scattered_blocks_frees_their_space(btrfs, open_store, gone_of_eight) -> None:
     store, blocks = await open_store(btrfs, capacity_bytes=4 * GIB), blocks_of(56)
@@ -53,6 +54,7 @@ async def test_deleting_scattered_blocks_frees_their_space(btrfs, open_store, go
     assert await store.get_many([block.key for block in kept]) == [block.data for block in kept]
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("limit", [{}, {"capacity_bytes": 20 * MIB}, {"disk_floor_bytes": 2 * GIB}], ids=str)
 async def test_old_holes_are_freed_also_beyond_the_limits(btrfs, open_store, limit) -> None:
     old, blocks = await open_store(btrfs, capacity_bytes=4 * GIB, disk=TrustingDisk()), blocks_of(56)

@@ -13,6 +13,14 @@ from ralnode.testing.storage_contract import StorageContract
 from ralnode.testing.store_under_test import CAPACITY_BYTES, ignore
 
 
+@pytest.mark.slow_cases(
+    "test_cache_goes_for_new_blocks_and_copies_never_do",
+    "test_no_life_loses_a_copy_or_a_staged_block_or_takes_more_than_the_capacity",
+    "test_the_room_that_is_told_is_there",
+    "test_what_a_failed_add_has_staged_gives_way_and_copies_stay",
+    "test_what_was_read_once_has_a_second_chance_and_no_third",
+)
+@pytest.mark.release_cases("test_no_life_loses_a_copy_or_a_staged_block_or_takes_more_than_the_capacity", spare=1)
 class TestSqliteStorage(StorageContract):
     @pytest.fixture(autouse=True)
     def _use(self, make_store: Callable[..., Storage]) -> None:
@@ -35,6 +43,18 @@ class TestSqliteStorage(StorageContract):
         return again
 
 
+@pytest.mark.slow_cases(
+    "test_a_full_store_refuses_serves_deletes_and_takes_again",
+    "test_a_put_that_needs_room_does_not_lose_what_it_brings_again",
+    "test_below_what_copies_take_nothing_is_lost_and_nothing_stored_until_enough_are_released",
+    "test_cache_goes_for_new_blocks_and_copies_never_do",
+    "test_no_life_loses_a_copy_or_a_staged_block_or_takes_more_than_the_capacity",
+    "test_staged_blocks_that_are_kept_are_copies_for_good",
+    "test_staging_what_is_here_leaves_it_what_it_is",
+    "test_the_room_that_is_told_is_there",
+    "test_what_a_failed_add_has_staged_gives_way_and_copies_stay",
+)
+@pytest.mark.release_cases("test_no_life_loses_a_copy_or_a_staged_block_or_takes_more_than_the_capacity", spare=1)
 class TestWithTinyGroupsAndSegments(TestSqliteStorage):
     def build(self, data_dir: Path, capacity_bytes: int, disk_floor_bytes: int = 0) -> Storage:
         how = {"segment_bytes": 300_000, "group_bytes": 1, "group_milliseconds": 1, "read_threads": 1}

@@ -209,6 +209,8 @@ async def longest_stall(work: Awaitable[Any]) -> float:
     return worst
 
 
+@pytest.mark.slow
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("what", ["put", "get", "held", "delete", "verify"])
 async def test_the_event_loop_is_never_away_for_long(open_store: Open, tmp_path: Path, what: str) -> None:
     assert await stall_of(what, await open_store(tmp_path / "store")) < 0.15 * measure_slowness()

@@ -189,6 +189,7 @@ async def check_life_goes_on(store: SqliteStorage, history: History) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.slow
 @pytest.mark.parametrize("first", FILES)
 async def test_every_whole_block_is_there_after_any_two_files_were_damaged(
     history: History, scratch: Path, first: str
@@ -545,6 +546,7 @@ async def test_the_index_of_another_node_gives_nothing_but_is_kept(open_store: O
     assert (tmp_path / "mine/index.broken").read_bytes() == (tmp_path / "other/index.db").read_bytes()
 
 
+@pytest.mark.slow
 async def test_a_long_recovery_says_how_far_it_is(
     open_store: Open, make_store: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -564,6 +566,7 @@ async def test_a_long_recovery_says_how_far_it_is(
     assert any(line.startswith("reading all blocks again: 32 of 66 MiB") for line in said)
 
 
+@pytest.mark.slow
 async def test_any_zeroed_page_of_the_index_is_mended_at_the_start(open_store: Open, tmp_path: Path) -> None:
     store, blocks = await open_store(), make_blocks(3, 20_000)
     await store.put(blocks)

@@ -22,6 +22,8 @@ from ralnode_storage_sqlite import carfile
 from ralnode_storage_sqlite.carfile import Record
 from ralnode_storage_sqlite.disk import Disk
 
+pytestmark = pytest.mark.slow
+
 MIB = 1 << 20
 Open = Callable[..., Awaitable[Any]]
 Measure = Callable[[Path], int]
@@ -40,6 +42,7 @@ async def fill(store: Any, sizes: Callable[[int], int], batch: int, first_seed: 
         taken += blocks
 
 
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize(
     ("capacity_mib", "size_bytes", "batch", "share"),
     [(64, MIB, 4, 0.85), (32, 100_000, 10, 0.8), (12, 900, 500, 0.4), (8, 40, 1000, 0.03)],
@@ -82,6 +85,7 @@ async def settled(store: Any) -> None:
     await until(lambda: not store._opened.reclaimer._compaction_candidates())
 
 
+@pytest.mark.release(reason="it judges speed, evenness or size, and no invariant")
 @pytest.mark.parametrize("can_punch", [True, False])
 async def test_space_of_small_blocks_comes_back_by_rewriting_segments(
     open_store: Open, faulty_disk: Any, disk_usage_bytes: Measure, tmp_path: Path, can_punch: bool

@@ -352,6 +352,7 @@ async def test_overlapping_and_repeated_slices_are_held_once(open_store: Open, t
 # --- other tools
 
 
+@pytest.mark.slow
 async def test_every_segment_is_a_car_file_after_a_life_of_puts_and_deletes(open_store: Open, tmp_path: Path) -> None:
     store, dice = await open_store(segment_bytes=200_000), random.Random(3)
     blocks = [make_block(number, dice.randrange(60_000)) for number in range(150)]

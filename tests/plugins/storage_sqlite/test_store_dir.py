@@ -105,6 +105,7 @@ async def test_two_stores_cannot_share_a_folder(open_store: Open, make_store: An
     await second.close()
 
 
+@pytest.mark.slow
 def test_the_lock_holds_against_another_process_and_dies_with_it(tmp_path: Path) -> None:
     script = (
         "import sys, pathlib\nfrom ralnode_storage_sqlite.store_dir import StoreDir\nfrom ralnode_storage_sqlite.disk import Disk\n"

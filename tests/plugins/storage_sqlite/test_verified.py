@@ -62,6 +62,7 @@ def test_another_place_is_not_known() -> None:
     assert not verified.has(PLACE._replace(file=2))
 
 
+@pytest.mark.slow
 def test_it_stays_small_and_forgets_the_oldest_first() -> None:
     verified, places = VerifiedPlaces(600, Clock()), [Place(1, number, 1) for number in range(100_000)]
     verified.add(places, verified.epoch)
@@ -184,6 +185,7 @@ async def test_a_change_from_outside_is_not_covered_up_by_what_the_store_writes_
     assert await store.get_many(keys_of([changed, added])) == [None, added.data]
 
 
+@pytest.mark.slow
 async def test_own_writes_during_a_read_are_no_changes_from_outside(open_store: Open, tmp_path: Path) -> None:
     store = await open_store()
     first, *others = make_blocks(200, 9000)

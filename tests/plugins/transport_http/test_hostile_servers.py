@@ -94,6 +94,7 @@ class TestHostileServers(TransportUnderTest):
         yield Peer(identity.id, (Address("127.0.0.1", server.sockets[0].getsockname()[1]),))
         server.close()
 
+    @pytest.mark.slow_cases(spare=2)
     @pytest.mark.parametrize("name", WRONG_ANSWERS)
     async def test_a_wrong_answer_to_a_sync_is_the_peers_fault(self, us: Node, peer: Peer, name: str) -> None:
         self.answer = WRONG_ANSWERS[name]
@@ -102,6 +103,7 @@ class TestHostileServers(TransportUnderTest):
         assert str(caught.value).isprintable()
         assert len(str(caught.value)) < 2000
 
+    @pytest.mark.slow_cases(spare=2)
     @pytest.mark.parametrize("name", WRONG_STREAMS)
     async def test_a_wrong_stream_of_blocks_is_the_peers_fault(self, us: Node, peer: Peer, name: str) -> None:
         self.answer = WRONG_STREAMS[name]
@@ -200,6 +202,7 @@ class TestEndlessServers(TransportUnderTest):
     def identity(self, folder: Path, secret: bytes) -> Identity:
         return open_identity(folder, secret)
 
+    @pytest.mark.slow
     async def test_a_stream_of_blocks_that_bring_nothing_is_given_up(self, us: Node, tmp_path: Path) -> None:
         """Blocks inside their own CIDs are passed over, so they could come for ever."""
         identity = self.identity(tmp_path / "endless", bytes(range(32)))

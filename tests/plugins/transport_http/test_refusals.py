@@ -187,6 +187,8 @@ class TestBadRequests(HttpNodes):
     def _short_linger(self, monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(bounds, "LINGER_SECONDS", 0.1)
 
+    @pytest.mark.slow_cases(spare=2)
+    @pytest.mark.release_cases(spare=1)
     @pytest.mark.parametrize("name", BAD_REQUESTS)
     async def test_a_malformed_or_oversized_request_is_refused_and_the_connection_ends(
         self, us: Node, them: Node, name: str

@@ -9,6 +9,8 @@ from urllib.parse import quote, urlencode
 import pytest
 from page_client import Client, Web
 
+pytestmark = pytest.mark.slow
+
 TEXTS = ("", "abc", "-1", "9" * 400, "²", "1e999", "nan", "\0", "é", "[]", "../..", "http://[", "\ud800", "x" * 3000)
 VALUES = (None, True, -1, 0, 1.5, 1e308, float("nan"), float("inf"), 10**400, [], [[]], [None], {}, {"a": []}, *TEXTS)
 NAMES = (
@@ -42,6 +44,7 @@ def faults(caplog: pytest.LogCaptureFixture) -> pytest.LogCaptureFixture:
     return caplog
 
 
+@pytest.mark.release(reason="it searches more inputs and orders of events than CI's samples")
 async def test_no_query_or_path_makes_a_fault(web: Web, faults: pytest.LogCaptureFixture) -> None:
     client = await web.token("admin")
     for method, path in routes(web):
@@ -53,6 +56,7 @@ async def test_no_query_or_path_makes_a_fault(web: Web, faults: pytest.LogCaptur
     assert not faults.records
 
 
+@pytest.mark.release(reason="it searches more inputs and orders of events than CI's samples")
 async def test_no_field_of_an_action_makes_a_fault(web: Web, faults: pytest.LogCaptureFixture) -> None:
     client = await web.token("admin")
     assert web.node.now is not None

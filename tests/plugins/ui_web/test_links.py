@@ -31,6 +31,8 @@ from ralnode.namespace.model.rows import Content, Kind, encode_facts
 from ralnode.node.node import Node
 from ralnode_ui_web import link_admin_views, link_views
 
+pytestmark = pytest.mark.slow
+
 FILES = {
     "trips/rome/a.txt": b"0123456789",
     "trips/rome/day 2/<b>ö?#%.html": b"<script>1</script>",

@@ -58,6 +58,7 @@ async def test_a_node_that_nothing_would_open_again_refuses_to_restart(tmp_path)
         assert node.lifecycle.reopens, "a second request does not turn a restart into a stop"
 
 
+@pytest.mark.release(reason="it repeats with real nodes or commands what shorter tests check in CI")
 @pytest.mark.slow
 async def test_the_button_restarts_a_real_node_and_a_later_stop_wins(tmp_path_factory):
     folder = tmp_path_factory.mktemp("n")

@@ -11,6 +11,8 @@ from ralnode.api import LocalError
 from ralnode_ui_web import accounts, server
 from ralnode_ui_web.accounts import Accounts
 
+pytestmark = pytest.mark.slow
+
 ELSEWHERE = "127.0.0.2"
 """Stands for the machine's address on the network."""
 

@@ -243,6 +243,7 @@ async def test_tokens_are_made_and_removed_on_the_page_and_shown_once(web: Web) 
     assert (await Client(web.port, "ral_" + secret).get("/api/v1/status")).status == 401
 
 
+@pytest.mark.slow
 async def test_the_file_is_the_owners_alone_and_a_readable_one_is_refused(tmp_path: Path) -> None:
     accounts = Accounts(tmp_path)
     await accounts.set_password("admin", PASSWORD)
@@ -262,6 +263,7 @@ async def test_the_file_is_the_owners_alone_and_a_readable_one_is_refused(tmp_pa
             Accounts(tmp_path).load()
 
 
+@pytest.mark.slow
 def test_passwords_are_hashed_with_scrypt_salt_and_normal_form() -> None:
     one, two = passwords.password_hash("grüße an alle"), passwords.password_hash("grüße an alle")
     assert one["hash"] != two["hash"] and (one["n"], one["r"], one["p"]) == (16384, 8, 5)
@@ -279,6 +281,7 @@ def answers_at(address: str, port: int) -> bool:
     return True
 
 
+@pytest.mark.slow
 async def test_the_page_leaves_this_machine_only_with_a_password(tmp_path: Path) -> None:
     web = Web(tmp_path)
     context = web.ui._context

@@ -25,6 +25,8 @@ from waits import until
 from ralnode.api.checks import Level
 from ralnode_ui_web import bounds, decoders, libheif, provide_checks, thumbnails
 
+pytestmark = pytest.mark.slow
+
 ICON = b""
 PHOTO = encoded(quarters())
 

@@ -24,6 +24,8 @@ from ralnode.node.node import Node
 from ralnode_ui_web.repairs import repairs
 from ralnode_ui_web.text_format import address, day
 
+pytestmark = pytest.mark.slow
+
 DATA = random.Random(7).randbytes(14_000_000)
 
 
@@ -311,6 +313,7 @@ async def test_an_upload_may_be_larger_than_the_machine_of_the_page(
         assert (await client.get("/content/film")).body == data
 
 
+@pytest.mark.release(reason="it repeats with real nodes or commands what shorter tests check in CI")
 async def test_the_other_node_is_resized_drained_and_taken_back(
     pair: tuple[Node, Node, Client],
 ) -> None:

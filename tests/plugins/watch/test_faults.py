@@ -13,6 +13,7 @@ from watch_lab import watch_lab
 from ralnode.engine.blockmap.block_rows import LINKED
 
 
+@pytest.mark.slow_cases(spare=2)
 @pytest.mark.parametrize("is_stopped", [False, True])
 @pytest.mark.parametrize("renames", ["cd bc ab", "a0 ba cb", "at ba tb", "at ba cb tc"])
 async def test_chains_and_swaps_of_renames_leave_the_pool_like_the_disk(lab, renames, is_stopped):
@@ -153,6 +154,7 @@ async def test_files_with_untrusted_stamps_are_read_after_a_start_once_the_new_f
     assert len(await lab.versions("a/safe.hc")) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["written", "moved"])
 async def test_a_file_that_was_never_copied_stays_listed_when_its_name_is_reused(tmp_path, how):
     async with watch_lab(tmp_path, "10 MB") as lab:

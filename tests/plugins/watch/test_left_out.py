@@ -6,10 +6,13 @@ import os
 import random
 import shutil
 
+import pytest
 from waits import until
 from watch_lab import watch_lab
 
 from ralnode_watch.folder import FolderWatcher
+
+pytestmark = pytest.mark.slow
 
 
 async def test_a_busy_file_is_listed_while_its_neighbours_arrive(lab):

@@ -14,6 +14,7 @@ from ralnode.api.left_out import FolderSummary, LeftOutFile
 from ralnode_watch.left_out_command import Machine, _lines
 
 
+@pytest.mark.release(reason="a failure would spoil a page's look or a command's words, but no file")
 @pytest.mark.slow
 @pytest.mark.needs_plugin("doctor")
 def test_what_is_left_out_shows_on_every_machine(new_node: Callable[..., CliNode], tmp_path: Path) -> None:

@@ -193,6 +193,8 @@ class Life:
         )
 
 
+@pytest.mark.slow
+@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize(
     "seed",
     [

@@ -298,6 +298,7 @@ async def test_a_request_to_the_node_cannot_widen_a_grant(lab, reader, folder):
     assert not lab.node.watchers
 
 
+@pytest.mark.release(reason="a failure would refuse a write, and lose nothing")
 async def test_a_file_larger_than_this_machine_goes_to_its_peers(tmp_path, reader):
     home, film = Home(tmp_path), random.Random(1).randbytes(24_000_000)
     async with home.node("laptop", "20 MB") as laptop, home.node("nas") as nas, home.node("attic") as attic:

@@ -40,6 +40,7 @@ def start_with(machine, *flags):
     machine.start([sys.executable, "-c", append, *CURRENT]).program = CURRENT
 
 
+@pytest.mark.release(reason="it repeats with real nodes or commands what shorter tests check in CI")
 def test_a_folder_is_added_changed_moved_and_removed(machine):
     files = {"a": b"a", ".env": b"e", "big": os.urandom(400_000)}
     old = write_tree(machine.folder / "Pictures", files | {"x.tmp": b"x", ".DS_Store": b"d"})
@@ -121,6 +122,7 @@ def test_another_user_of_the_socket_can_neither_add_nor_redirect_a_folder(machin
     assert machine.names() == []
 
 
+@pytest.mark.release(reason="it repeats with real nodes or commands what shorter tests check in CI")
 @pytest.mark.needs_plugin("backup")
 def test_several_sources_outlast_a_restore_but_are_new_only_before_it(machine):
     def saved_state():
@@ -145,6 +147,7 @@ def test_several_sources_outlast_a_restore_but_are_new_only_before_it(machine):
     assert not folders(machine)
 
 
+@pytest.mark.release(reason="it installs 636bb0d, whose recordings CI checks")
 def test_an_earlier_releases_folder_keeps_its_ways_when_it_moves_and_another_does_not(machine):
     write_tree(machine.watched, {"2026/a": b"a", ".env": b"e"})
     wait_for(machine.start(release(FORMAT_2)).names)
@@ -173,6 +176,7 @@ def test_a_new_folder_keeps_its_keys_out_until_they_are_asked_for(machine):
     assert machine.read("home") == {"a": b"a", ".ssh/id": b"key"}
 
 
+@pytest.mark.release(reason="it repeats with real nodes or commands what shorter tests check in CI")
 def test_a_key_that_was_stored_by_mistake_can_be_left_out_again_and_removed(machine):
     folder = write_tree(machine.folder / "docs", {"a": b"a", "b": b"b", "tls.key": b"-----BEGIN PRIVATE KEY-----\n"})
     (folder / "tls.key").chmod(0o600)
@@ -187,6 +191,7 @@ def test_a_key_that_was_stored_by_mistake_can_be_left_out_again_and_removed(mach
     assert machine.read("docs") == {"a": b"a"}
 
 
+@pytest.mark.release(reason="it repeats with real nodes or commands what shorter tests check in CI")
 def test_only_a_watch_add_that_changes_nothing_stores_removed_files_again(machine):
     files = {"a": b"a", "b": b"b", "c": b"c", "d": b"d"}
     home = write_tree(machine.folder / "home", files)
