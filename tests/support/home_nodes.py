@@ -12,7 +12,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-from waits import LIMIT_SECONDS
+from waits import LIMIT_SECONDS, watching
 
 from ralnode.api import Source
 from ralnode.control.commands.mutations import join_code
@@ -57,7 +57,10 @@ class Home:
 
     @asynccontextmanager
     async def node(self, name: str, capacity: str = "100 MB", **flags: str) -> AsyncIterator[Node]:
-        """Run a node for the duration of the context. Raise the error that ends its start, if there is one."""
+        """Run a node for the duration of the context. Raise the error that ends its start, if there is one.
+
+        An error that ends it later also ends the waits of `waits`.
+        """
         opened: asyncio.Future[Node] = asyncio.get_running_loop().create_future()
 
         async def on_open(_stack: AsyncExitStack) -> None:
@@ -71,7 +74,8 @@ class Home:
         opened.result()
         self.code = self.code or join_code(node)
         try:
-            yield node
+            with watching(task):
+                yield node
         finally:
             node.request_stop()
             await asyncio.wait_for(task, LIMIT_SECONDS)

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import AsyncExitStack
 from hashlib import sha256
 from pathlib import Path
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from memory_node import MemoryNode
-from waits import until
+from waits import in_background, until
 
 from ralnode.api import NodeInfo
 from ralnode.identity.identity import NodeIdentity
@@ -56,14 +55,8 @@ class Lab:
         node.me, node.shares_with = NodeInfo(identity(name).id, name, 0), readers
         gateway = Running(node, self._folder, options or Libp2pOptions(port=0))
         await gateway.start()
-        task = asyncio.create_task(gateway.wait())
-
-        async def end() -> None:
-            task.cancel()
-            await asyncio.gather(task, return_exceptions=True)
-            await gateway.stop()
-
-        self._stack.push_async_callback(end)
+        self._stack.push_async_callback(gateway.stop)
+        await self._stack.enter_async_context(in_background(gateway.wait()))
         if readers == "lan":
             await until(lambda: gateway.host.port, pause_seconds=0.01)
         return gateway

@@ -447,14 +447,20 @@ def last_json(text):
     return None
 
 
+def _free_ports():
+    """Yield free ports from the range of `waits.free_port`, which a release's Python cannot import."""
+    for port in random.SystemRandom().sample(range(12_000, 20_000), 8_000):
+        with contextlib.suppress(OSError):
+            socket.create_server(("127.0.0.1", port)).close()
+            yield port
+
+
 class Scenario:
     """Runs the steps against one node and collects what they answer."""
 
     def __init__(self, facts, folder):
         self.facts, self.folder = facts, folder
-        with contextlib.ExitStack() as stack:
-            free = [stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(3)]
-        self.ports = dict(zip(("page", "ipfs", "pinning"), free, strict=True))
+        self.ports = dict(zip(("page", "ipfs", "pinning"), _free_ports(), strict=False))
         self.variables = {
             "HOME": str(folder),
             "SMB_KEY": "09" + "00" * 31,  # the base point of X25519, which is a valid public key

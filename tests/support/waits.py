@@ -1,6 +1,7 @@
 """Helpers for tests that start servers: wait for a condition or a settled pool, and choose a port that is free.
 
-Synchronous tests call `wait_for` and asynchronous tests await `until`. A wait ends as soon as its condition holds.
+Synchronous tests call `wait_for` and asynchronous tests await `until`. A wait ends as soon as its condition holds,
+or with the error of a task that is being watched.
 """
 
 import asyncio
@@ -9,8 +10,8 @@ import itertools
 import random
 import socket
 import time
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, contextmanager, suppress
 from typing import Any
 
 from ralnode.api import RalnodeError
@@ -24,6 +25,37 @@ NEVER_SECONDS = 3600
 
 _PORTS = itertools.cycle(random.SystemRandom().sample(range(12_000, 20_000), 8_000))
 """The ports that `free_port` tries. The order is random so that parallel test processes rarely try the same port."""
+_WATCHED_TASKS: list[asyncio.Task[Any]] = []
+
+
+@contextmanager
+def watching(task: asyncio.Task[Any]) -> Iterator[None]:
+    """Within this context, a wait whose condition does not hold raises the error with which this task has ended."""
+    _WATCHED_TASKS.append(task)
+    try:
+        yield
+    finally:
+        _WATCHED_TASKS.remove(task)
+
+
+@asynccontextmanager
+async def in_background(work: Coroutine[Any, Any, Any]) -> AsyncIterator[None]:
+    """Run a coroutine as a watched task, and cancel it at the end of the context. Its error fails the test."""
+    task = asyncio.create_task(work)
+    try:
+        with watching(task):
+            yield
+    finally:
+        task.cancel()
+        await asyncio.wait([task], timeout=LIMIT_SECONDS)
+    if not task.cancelled():
+        task.result()
+
+
+def _raise_error_of_watched_task() -> None:
+    for task in _WATCHED_TASKS:
+        if task.done() and not task.cancelled():
+            task.result()
 
 
 def wait_for(
@@ -45,6 +77,7 @@ def wait_for(
         with suppress(*tolerated):
             if found := condition():
                 return found
+        _raise_error_of_watched_task()
         if time.monotonic() >= deadline:
             awaited = f" for {what}" if what else ""
             raise AssertionError(f"waited {seconds:g} s in vain{awaited}. {explain()}")
@@ -65,6 +98,7 @@ async def until(
                 found = await found
             if found if equals is ... else found == equals:
                 return found
+            _raise_error_of_watched_task()
             await asyncio.sleep(pause_seconds)
 
 

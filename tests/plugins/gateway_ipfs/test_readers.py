@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 from certificates import make_certificate
-from waits import LIMIT_SECONDS, NEVER_SECONDS
+from waits import LIMIT_SECONDS, NEVER_SECONDS, free_port, in_background, until
 
 from ralnode.api.lan import own_addresses
 from ralnode.dag import cid as cids
@@ -27,15 +27,14 @@ def listen_host() -> str:
 @pytest.fixture
 def options(tmp_path) -> IpfsOptions:
     certificate, key = make_certificate(tmp_path / "mine")
-    return IpfsOptions(port=0, tls_port=0, tls_certificate=str(certificate), tls_key=str(key))
+    return IpfsOptions(port=free_port(), tls_port=free_port(), tls_certificate=str(certificate), tls_key=str(key))
 
 
 @pytest.fixture
 async def running(gateway: IpfsGateway, node) -> AsyncIterator[IpfsGateway]:
     node.here[cids.make(cids.RAW, LEAF)] = LEAF
-    task = asyncio.create_task(gateway.wait())
-    yield gateway
-    task.cancel()
+    async with in_background(gateway.wait()):
+        yield gateway
 
 
 @pytest.fixture
@@ -59,9 +58,12 @@ async def answer(host: str, port: int, request: bytes = REQUEST) -> bytes:
 
 async def moved(gateway: IpfsGateway, host: str, *, with_tls: bool = False) -> None:
     """Wait until it listens there. The port for TLS opens after the plain one."""
-    async with asyncio.timeout(LIMIT_SECONDS):
-        while not (now := gateway.listening()).port or now.host != host or (with_tls and not now.tls_port):
-            await asyncio.sleep(0.01)
+
+    def has_moved() -> bool:
+        now = gateway.listening()
+        return bool(now.port and now.host == host and (now.tls_port or not with_tls))
+
+    await until(has_moved, pause_seconds=0.01)
 
 
 async def test_it_opens_to_the_lan_and_closes_while_it_runs(running, node, outer, monkeypatch) -> None:

@@ -12,7 +12,7 @@ from urllib.request import urlopen
 
 import pytest
 from certificates import make_certificate
-from waits import LIMIT_SECONDS, until
+from waits import LIMIT_SECONDS, free_port, in_background, until
 
 from ralnode.api import lanserver
 from ralnode.dag import cid as cids
@@ -35,7 +35,7 @@ def files(tmp_path: Path) -> tuple[Path, Path]:
 
 @pytest.fixture
 def options(files: tuple[Path, Path]) -> IpfsOptions:
-    return IpfsOptions(port=0, tls_port=0, tls_certificate=str(files[0]), tls_key=str(files[1]))
+    return IpfsOptions(port=0, tls_port=free_port(), tls_certificate=str(files[0]), tls_key=str(files[1]))
 
 
 async def read(gateway: IpfsGateway, certificate: Path) -> bytes:
@@ -49,23 +49,22 @@ async def read(gateway: IpfsGateway, certificate: Path) -> bytes:
 async def test_the_same_is_served_over_tls_and_a_new_certificate_counts_at_once(gateway, node, files, caplog) -> None:
     node.here[cids.make(cids.RAW, LEAF)] = LEAF
     assert await read(gateway, files[0]) == LEAF
-    running = asyncio.create_task(gateway.wait())
-    renewed = make_certificate(files[0].parent.parent / "renewed")
-    files[0].write_text("half of a fi")
-    await until(lambda: "keeps its old certificate" in caplog.text, pause_seconds=0.01)
-    for new, old in zip(renewed, files, strict=True):
-        shutil.copy(new, old)
-        os.utime(old, ns=(1, 1))
-    async with asyncio.timeout(LIMIT_SECONDS):
-        while True:
-            try:
-                assert await read(gateway, renewed[0]) == LEAF
-                break
-            except OSError:
-                await asyncio.sleep(0.01)
-    with pytest.raises(OSError, match="certificate verify failed"):
-        await read(gateway, make_certificate(files[0].parent.parent / "other")[0])
-    running.cancel()
+    async with in_background(gateway.wait()):
+        renewed = make_certificate(files[0].parent.parent / "renewed")
+        files[0].write_text("half of a fi")
+        await until(lambda: "keeps its old certificate" in caplog.text, pause_seconds=0.01)
+        for new, old in zip(renewed, files, strict=True):
+            shutil.copy(new, old)
+            os.utime(old, ns=(1, 1))
+        async with asyncio.timeout(LIMIT_SECONDS):
+            while True:
+                try:
+                    assert await read(gateway, renewed[0]) == LEAF
+                    break
+                except OSError:
+                    await asyncio.sleep(0.01)
+        with pytest.raises(OSError, match="certificate verify failed"):
+            await read(gateway, make_certificate(files[0].parent.parent / "other")[0])
 
 
 async def test_a_tls_error_leaves_the_plain_port_alone_is_logged_once_and_ends(again, gateway, files, caplog) -> None:
@@ -73,16 +72,15 @@ async def test_a_tls_error_leaves_the_plain_port_alone_is_logged_once_and_ends(a
     taken = gateway.listening().tls_port
     made = again(IpfsOptions(port=0, tls_port=taken, tls_certificate=str(files[0]), tls_key=str(files[1])))
     await made.start()
-    running = asyncio.create_task(made.wait())
     try:
-        await until(lambda: caplog.records, pause_seconds=0.01)
-        await asyncio.sleep(0.1)  # in which it would be told again
-        assert (made.listening().port > 0, made.listening().tls_port) == (True, 0)
-        assert [record.message[:33] for record in caplog.records] == ["the ipfs gateway does without TLS"]
-        await gateway.stop()
-        await until(lambda: made.listening().tls_port == taken, pause_seconds=0.01)
+        async with in_background(made.wait()):
+            await until(lambda: caplog.records, pause_seconds=0.01)
+            await asyncio.sleep(0.1)  # in which it would be told again
+            assert (made.listening().port > 0, made.listening().tls_port) == (True, 0)
+            assert [record.message[:33] for record in caplog.records] == ["the ipfs gateway does without TLS"]
+            await gateway.stop()
+            await until(lambda: made.listening().tls_port == taken, pause_seconds=0.01)
     finally:
-        running.cancel()
         await made.stop()
 
 

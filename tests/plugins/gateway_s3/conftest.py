@@ -16,7 +16,7 @@ from botocore.config import Config
 from certificates import make_certificate
 from memory_node import MemoryNode
 from starlette.responses import Response
-from waits import NEVER_SECONDS
+from waits import NEVER_SECONDS, free_port
 
 from ralnode.api import Item, ProgramKey
 from ralnode.blocks.small_blocks import SMALL_BYTES_MAX
@@ -99,7 +99,7 @@ def certificate(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, Path]:
 
 @pytest.fixture
 async def gateway(node: MemoryNode, certificate: tuple[Path, Path], tmp_path: Path) -> AsyncIterator[S3Gateway]:
-    options = S3Options(port=0, tls_port=0, tls_certificate=str(certificate[0]), tls_key=str(certificate[1]))
+    options = S3Options(port=free_port(), tls_port=0, tls_certificate=str(certificate[0]), tls_key=str(certificate[1]))
     made = S3Gateway(node.context(tmp_path), options)
     await made.start()
     try:

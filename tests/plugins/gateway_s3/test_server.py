@@ -2,21 +2,18 @@
 
 from __future__ import annotations
 
-import asyncio
-
-from waits import until
+from waits import in_background, until
 
 from ralnode.api import ProgramKey
 
 
 async def test_it_is_open_while_there_is_a_key(gateway, node) -> None:
-    running = asyncio.create_task(gateway.wait())
-    keys, port = node.keys, gateway.ports.port
-    assert gateway.url == f"http://127.0.0.1:{port}"
-    for given, expected in (({}, 0), (keys, port)):
-        node.keys = given
-        await until(lambda: gateway.ports.port, equals=expected, pause_seconds=0.01)
-    running.cancel()
+    async with in_background(gateway.wait()):
+        keys, port = node.keys, gateway.ports.port
+        assert gateway.url == f"http://127.0.0.1:{port}"
+        for given, expected in (({}, 0), (keys, port)):
+            node.keys = given
+            await until(lambda: gateway.ports.port, equals=expected, pause_seconds=0.01)
 
 
 def test_a_key_for_a_folder_comes_with_its_bucket(gateway) -> None:

@@ -2,6 +2,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
+from waits import free_port
 from webdav_drive import Drive
 
 from ralnode_gateway_webdav.options import WebdavOptions
@@ -9,7 +10,7 @@ from ralnode_gateway_webdav.options import WebdavOptions
 
 @pytest.fixture
 async def drive(tmp_path: Path) -> AsyncIterator[Drive]:
-    found = Drive(tmp_path, WebdavOptions(port=0))
+    found = Drive(tmp_path, WebdavOptions(port=free_port()))
     await found.gateway.start()
     yield found
     found.close()

@@ -5,7 +5,7 @@ import socket
 from pathlib import Path
 
 import pytest
-from waits import LIMIT_SECONDS, until
+from waits import in_background, until
 from webdav_drive import Drive, sign_in
 
 from ralnode.api import ConfigError
@@ -55,15 +55,13 @@ async def test_a_key_for_one_folder_sees_nothing_else(drive: Drive) -> None:
 
 async def test_it_listens_while_there_is_a_key(drive: Drive) -> None:
     port, keys = drive.port, dict(drive.node.keys)
-    waiting = asyncio.create_task(drive.gateway.wait())
     drive.node.keys.clear()
-    async with asyncio.timeout(LIMIT_SECONDS):
+    async with in_background(drive.gateway.wait()):
         await until(lambda: not drive.gateway.url)
         with pytest.raises(ConnectionRefusedError):
             await asyncio.to_thread(socket.create_connection, ("127.0.0.1", port))
         drive.node.keys.update(keys)
         await until(lambda: drive.gateway.url)
-    waiting.cancel()
 
 
 async def test_people_are_told_what_to_type(drive: Drive, tmp_path: Path) -> None:

@@ -1,0 +1,39 @@
+"""A wait ends with the error of the task that it depends on, instead of running into its limit."""
+
+import asyncio
+
+import pytest
+from home_nodes import Home
+from waits import NEVER_SECONDS, in_background, until, wait_for
+
+
+async def fail():
+    raise OSError("the port is taken")
+
+
+async def test_an_asynchronous_wait_raises_the_error_of_a_background_task():
+    with pytest.raises(OSError, match="the port is taken"):
+        async with in_background(fail()):
+            await until(lambda: False, NEVER_SECONDS)
+
+
+async def test_a_wait_in_a_thread_raises_that_error_too():
+    with pytest.raises(OSError, match="the port is taken"):
+        async with in_background(fail()):
+            await asyncio.to_thread(wait_for, lambda: False)
+
+
+async def test_an_error_that_no_wait_has_met_fails_the_context():
+    with pytest.raises(OSError, match="the port is taken"):
+        async with in_background(fail()):
+            await asyncio.sleep(0)
+    assert await until(lambda: True)
+
+
+@pytest.mark.slow
+async def test_a_wait_ends_when_a_node_in_this_process_dies(tmp_path):
+    with pytest.raises(Exception) as raised:
+        async with Home(tmp_path).node("attic") as node:
+            node.core_tasks.spawn("a part that fails", fail())
+            await until(lambda: False, NEVER_SECONDS)
+    assert "the port is taken" in str(raised.getrepr(chain=True))
