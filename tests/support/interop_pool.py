@@ -108,10 +108,12 @@ class Pool:
             for path in content.folder.iterdir():  # its own are links: nothing is there twice
                 (shutil.copytree if path.is_dir() else shutil.copy)(path, shelf / path.name)
             count = len(list(shelf.iterdir()))
-            self._wait(lambda: self._has_copies(count), 150, "two copies of everything")
+            self._wait(lambda: self._has_copies(count), LIMIT_SECONDS, "two copies of everything")
         finally:
             donor.kill()
-        self._wait(lambda: self._has_lost_one() and self._has_copies(count), 60, "two copies without the donor's")
+        self._wait(
+            lambda: self._has_lost_one() and self._has_copies(count), LIMIT_SECONDS, "two copies without the donor's"
+        )
         shutil.rmtree(shelf)
         names = [entry["name"] for entry in self.status()["entries"]]
         self.roots = {name: self.client().command("cid", {"path": name})["cid"] for name in names}
