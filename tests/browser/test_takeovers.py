@@ -8,6 +8,7 @@ import socket
 import socketserver
 import threading
 from contextlib import suppress
+from pathlib import Path
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
@@ -98,12 +99,12 @@ def browser(chromium):
 
 
 @pytest.fixture
-def demo(tmp_path, monkeypatch):
+def demo(monkeypatch):
     config = processes.CONFIG.replace("[use]", f'bandwidth_limit = "500kB/s"\n[ui.web]\nhosts = ["{NAME}"]\n[use]')
     monkeypatch.setattr(processes, "CONFIG", config)
     handlers = {each: signal.getsignal(each) for each in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)}
     try:
-        with processes.DemoCluster(tmp_path) as made:
+        with processes.DemoCluster(Path("/tmp")) as made:  # pytest's folders are too long for a socket's path
             made.start((400_000_000, 400_000_000))
             wait_for(lambda: all(len(node.client.command("status")["nodes"]) == 2 for node in made.nodes))
             yield made
