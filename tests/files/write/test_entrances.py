@@ -197,9 +197,7 @@ def test_an_overwrite_keeps_the_owner_and_the_attributes_of_other_entrances(case
 
 
 @pytest.mark.release_cases(spare=4)
-def test_a_file_may_be_larger_than_the_node(case, monkeypatch):
-    # The three nodes share one interpreter, so on a very busy machine the peers may take nothing for a minute.
-    monkeypatch.setattr("ralnode.files.write.admission._STALL_SECONDS", LIMIT_SECONDS)
+def test_a_file_may_be_larger_than_the_node(case):
     case.set(copies=2)
     data = case.write(21 * MB)
     assert case.await_copies()["copies"] >= 2
