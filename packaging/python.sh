@@ -52,8 +52,8 @@ prepare_build_environment() ( # makes .venv-build with $PYTHON, or else the pinn
 
 is_usable_python() { "$1" -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))' >/dev/null 2>&1; }
 
-find_python() {
-    for candidate in ${PYTHON:-} python3 python3.13 python3.12 python3.11 python3.14; do
+find_python() { # [PREFERRED]: prints the first usable one of $PYTHON, the preferred one and those on the path
+    for candidate in ${PYTHON:-} ${1:-} python3 python3.13 python3.12 python3.11 python3.14; do
         if is_usable_python "$candidate"; then
             command -v "$candidate"
             return 0
@@ -80,7 +80,10 @@ install_checkout() { # EXTRAS PIP_INSTALL_COMMAND...: builds with the locked bac
 prepare_environment() { # DIR EXTRAS [PIP_OPTION...]
     environment=$1 extras=$2
     shift 2
-    if ! python=$(find_python); then
+    # The tests are bound by CPU. A distribution optimises its Python, whereas one from pyenv needs up to half as much again.
+    preferred=''
+    [ "$environment" != .venv ] || preferred=/usr/bin/python3
+    if ! python=$(find_python $preferred); then
         if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null 2>&1; then
             echo "installing python3, python3-venv and python3-pip from Debian's packages ..."
             apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -qq -y python3 python3-venv python3-pip >/dev/null
