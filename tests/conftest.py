@@ -9,16 +9,18 @@ from collections.abc import Generator
 from pathlib import Path
 from typing import Any
 
+import cli_fork
 import private_network
 import pytest
 import removed_plugins
+import spawned_node
 import tiers
-from cli_process import Cli
 from hypothesis import HealthCheck, given, settings, strategies
 
 pytest_plugins = ["block_bench", "named_files"]  # fixtures that several folders of tests share
 
 CPU_SECONDS_BEFORE = pytest.StashKey[float]()
+FOLDERS_WITH_REAL_STARTS = ("bench", "frozen", "upgrade")
 
 settings.register_profile("any machine", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("any machine")
@@ -34,7 +36,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--fork-commands",
         action="store_true",
-        help="run commands in forks of one interpreter, except in `executable` tests",
+        help="let forks of one interpreter replace the executable too, except in `executable` tests",
     )
     parser.addoption(
         "--without-plugin",
@@ -127,7 +129,16 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     item.stash[CPU_SECONDS_BEFORE] = sum(os.times()[:4])
-    Cli.may_fork = item.config.getoption("--fork-commands") and not item.get_closest_marker("executable")
+    cli_fork.replaced_programs = _programs_that_forks_replace(item)
+
+
+def _programs_that_forks_replace(item: pytest.Item) -> list[tuple[str, ...]]:
+    folder = item.path.relative_to(tiers.TESTS).parts[0]
+    if item.get_closest_marker("executable") or folder in FOLDERS_WITH_REAL_STARTS:
+        return []
+    if item.config.getoption("--fork-commands"):
+        return [spawned_node.SOURCE, spawned_node.CURRENT]
+    return [spawned_node.SOURCE]
 
 
 @pytest.hookimpl(tryfirst=True)

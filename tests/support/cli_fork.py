@@ -1,116 +1,204 @@
-"""Runs command lines in forks of an interpreter that has already imported the command line.
+"""Starts commands and nodes as forks of an interpreter that has already imported the product.
 
-Imports take most of a short command's time. A fork skips them, but unlike a call of `main()` in the test's own process,
-it has its own pipes, environment, working directory and exit code, and it leaves no state for the next command.
+Imports take most of the time of a short command and of a node's start. A fork skips them. Unlike a call of `main()` in the
+test's own process, it is a child process with its own streams, environment, working directory and exit code. All forks of
+one test process share a hash seed, so the tests of upgrades and the household still start real programs.
+
+`popen` and `run` stand in for `subprocess.Popen` and `subprocess.run`. They start the real program whenever a fork might
+behave differently.
 """
 
 import atexit
+import ctypes
 import functools
 import gc
 import importlib
 import json
 import os
-import signal
+import pkgutil
 import socket
 import subprocess
 import sys
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+import threading
+from contextlib import contextmanager
+from pathlib import Path
+
+replaced_programs = []
+"""The beginnings of the command lines that a fork may run. tests/conftest.py sets them for each test."""
+
+_FIRST_ENVIRONMENT = dict(os.environ)
+_READ_AT_START = ("LD_", "PYTHON", "LANG", "LC_", "TZ", "TMPDIR")
+"""The beginnings of the variables that the loader, the interpreter or an import reads only once."""
+_SUPPORTED_OPTIONS = {"cwd", "env", "stdin", "stdout", "stderr", "text", "encoding", "errors", "start_new_session"}
+_PR_SET_CHILD_SUBREAPER = 36
+_REQUEST_BYTES_MAX = 1 << 17
+_ONE_REQUEST = threading.Lock()
 
 
-def can_run(environment):
-    """Tell whether a fork would honour this environment. The loader and the interpreter read some variables only once."""
-    return not any(name.startswith(("LD_", "PYTHON", "LANG", "LC_", "TZ")) for name in environment)
+def popen(args, **options):
+    """Start a command line as `subprocess.Popen` does, in a fork if one can run it."""
+    words = [os.fspath(word) for word in args]
+    for program in replaced_programs:
+        if words[: len(program)] == list(program) and _can_honour(words, options):
+            return _Fork(words[len(program) :], **options)
+    return subprocess.Popen(args, **options)
 
 
-def run(arguments, *, cwd, env, stdin, timeout_seconds):
-    """Run `ralnode ARGUMENTS`, and return its exit code, standard output and standard error."""
-    (in_read, in_write), (out_read, out_write), (err_read, err_write) = os.pipe(), os.pipe(), os.pipe()
-    ours, theirs = socket.socketpair()
-    request = {"arguments": arguments, "cwd": str(cwd), "env": env, "timeout_seconds": timeout_seconds}
-    with ours, ThreadPoolExecutor(3) as threads:
-        with theirs:
-            socket.send_fds(_server(), [b"\0"], [in_read, out_write, err_write, theirs.fileno()])
-        for descriptor in (in_read, out_write, err_write):
-            os.close(descriptor)
-        ours.sendall(json.dumps(request).encode())
-        ours.shutdown(socket.SHUT_WR)
-        threads.submit(_write, in_write, stdin)
-        out, err = threads.submit(_read, out_read), threads.submit(_read, err_read)
-        code = int(_read(os.dup(ours.fileno())))
-    if code == -signal.SIGALRM:
-        raise subprocess.TimeoutExpired(arguments, timeout_seconds, out.result(), err.result())
-    return code, out.result(), err.result()
+def run(args, *, input=None, capture_output=False, timeout=None, check=False, **options):
+    """Run a command line to its end as `subprocess.run` does, in a fork if one can run it."""
+    if input is not None:
+        options["stdin"] = subprocess.PIPE
+    if capture_output:
+        options["stdout"] = options["stderr"] = subprocess.PIPE
+    with popen(args, **options) as process:
+        try:
+            out, err = process.communicate(input, timeout)
+        finally:
+            process.kill()
+    done = subprocess.CompletedProcess(args, process.returncode, out, err)
+    if check:
+        done.check_returncode()
+    return done
 
 
-def _write(descriptor, text):
-    with suppress(BrokenPipeError), os.fdopen(descriptor, "w") as pipe:
-        pipe.write(text)
+def _can_honour(words, options):
+    """Tell whether a fork would treat this command line and these options of `Popen` as a new interpreter does."""
+    environment = options.get("env") or os.environ
+    changed = [name for name, value in environment.items() if _FIRST_ENVIRONMENT.get(name) != value]
+    if any(name.startswith(_READ_AT_START) for name in changed):
+        return False
+    output = options.get("stdout")
+    writes_to_terminal = isinstance(output, int) and output >= 0 and os.isatty(output)
+    fits_a_request = len(json.dumps([words, dict(environment)], default=str)) < _REQUEST_BYTES_MAX // 2
+    return options.keys() <= _SUPPORTED_OPTIONS and fits_a_request and not writes_to_terminal
 
 
-def _read(descriptor):
-    with os.fdopen(descriptor) as pipe:
-        return pipe.read()
+class _Fork(subprocess.Popen):
+    """`ralnode ARGUMENTS` in a fork. `Popen` makes the pipes and waits for the process, and only the start differs."""
+
+    def __init__(self, arguments, *, cwd=None, env=None, start_new_session=False, **options):
+        self._request = {
+            "arguments": arguments,
+            "cwd": str(Path(cwd or ".").absolute()),
+            "env": {name: os.fspath(value) for name, value in (os.environ if env is None else env).items()},
+            "start_new_session": start_new_session,
+        }
+        super().__init__(arguments, **options)
+
+    def _execute_child(self, *parameters):
+        pipes = parameters[10:16]
+        child_in, _, _, child_out, _, child_err = pipes
+        streams = [number if end == -1 else end for number, end in enumerate((child_in, child_out, child_err))]
+        with _ONE_REQUEST, _adopting_orphans():
+            server = _server(_surroundings())
+            socket.send_fds(server, [json.dumps(self._request).encode()], streams)
+            self.pid = int(server.recv(32))
+        self._child_created = True
+        self._close_pipe_fds(*pipes)
+
+
+@contextmanager
+def _adopting_orphans():
+    """Let this process become the parent of a fork, so that it gets the exit code and counts the CPU time."""
+    prctl = ctypes.CDLL(None).prctl
+    prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+    try:
+        yield
+    finally:
+        prctl(_PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0)
+
+
+def _surroundings():
+    """Return what a child inherits from the calling thread, and a request cannot carry."""
+    namespaces = Path("/proc/thread-self/ns")
+    return os.geteuid(), (namespaces / "net").readlink(), (namespaces / "mnt").readlink()
 
 
 @functools.cache
-def _server():
+def _server(_for_surroundings):
     """Start the interpreter that forks, and return the socket to it. It ends when this socket is closed."""
-    ours, theirs = socket.socketpair()
+    ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
+    command = [sys.executable, "-P", __file__]
     with theirs:
-        process = subprocess.Popen([sys.executable, "-P", __file__], stdin=theirs, stdout=subprocess.DEVNULL, cwd="/")
+        process = subprocess.Popen(command, stdin=theirs, stdout=subprocess.DEVNULL, cwd="/", env=_FIRST_ENVIRONMENT)
     atexit.register(process.wait)
     atexit.register(ours.close)
     return ours
 
 
-def _import_commands():
-    from ralnode.cli import command_table, main, plugin_commands  # noqa: PLC0415
+def _import_product():
+    """Import the core and the bundled plugins, and return the program's entry point."""
+    from importlib.metadata import entry_points  # noqa: PLC0415
+
+    from ralnode.cli import main  # noqa: PLC0415
 
     os.environ.update([main.ONE_THREAD, main.SMALL_PAGES])
-    bundled = [declare() for declare in plugin_commands.builtin_commands().values()]
-    for command in [*command_table.CORE_COMMANDS.values(), *bundled]:
-        if isinstance(command, command_table.BuiltinCommand):
-            importlib.import_module(command.target.partition(":")[0])
+    gc.disable()
+    plugins = {point.module.partition(".")[0] for point in entry_points(group="ralnode.plugins")}
+    for package in map(importlib.import_module, ["ralnode", *sorted(plugins)]):
+        _import_submodules(package)
     gc.freeze()
+    gc.enable()
     return main.entry
 
 
+def _import_submodules(package):
+    for found in pkgutil.iter_modules(getattr(package, "__path__", [])):
+        if found.name not in ("__main__", "testing", "thumbnail_worker"):
+            _import_submodules(importlib.import_module(f"{package.__name__}.{found.name}"))
+
+
 def _serve():
-    """Fork for each request. Return in the fork that is to run the command, after giving it the request's surroundings."""
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)
-    with socket.socket(fileno=os.dup(0)) as requests:
+    """Fork for each request, and answer with the fork's pid. Only a fork returns, with its request and its streams."""
+    with socket.socket(fileno=os.dup(0)) as caller:
         while True:
-            _, descriptors, _, _ = socket.recv_fds(requests, 1, 4)
-            if not descriptors:
-                sys.exit()
-            if os.fork() == 0:
-                break
-            for descriptor in descriptors:
-                os.close(descriptor)
-    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-    *streams, caller = descriptors
-    request = json.loads(_read(os.dup(caller)))
-    if command := os.fork():
-        os.write(caller, b"%d" % os.waitstatus_to_exitcode(os.waitpid(command, 0)[1]))
-        os._exit(0)
-    for number, descriptor in enumerate(streams):
-        os.dup2(descriptor, number)
-    for descriptor in descriptors:
-        os.close(descriptor)
+            request, streams, _, _ = socket.recv_fds(caller, _REQUEST_BYTES_MAX, 3)
+            if not request:
+                os._exit(0)
+            pid = _fork_orphan()
+            if pid == 0:
+                return json.loads(request), streams
+            for stream in streams:
+                os.close(stream)
+            caller.send(b"%d" % pid)
+
+
+def _fork_orphan():
+    """Act as `os.fork`, but through a process in between. That has ended on return, so the test has adopted the fork."""
+    reading, writing = os.pipe()
+    between = os.fork()
+    if between == 0:
+        pid = os.fork()
+        if pid:
+            os.write(writing, b"%d" % pid)
+            os._exit(0)
+    else:
+        os.waitpid(between, 0)
+        pid = int(os.read(reading, 32))
+    os.close(reading)
+    os.close(writing)
+    return pid
+
+
+def _become(request, streams):
+    """Give this process the streams, folder, environment and arguments of a request."""
+    for number, stream in enumerate(streams):
+        os.dup2(stream, number)
+        os.close(stream)
     # Python noted at its start whether the earlier streams could seek.
     sys.stdin, sys.stdout = (
         open(number, mode, encoding=old.encoding, errors=old.errors, closefd=False)  # noqa: SIM115
         for number, mode, old in ((0, "r", sys.stdin), (1, "w", sys.stdout))
     )
+    if request["start_new_session"]:
+        os.setsid()
     os.chdir(request["cwd"])
     os.environ.clear()
     os.environ.update(request["env"])
     sys.argv[1:] = request["arguments"]
-    signal.alarm(request["timeout_seconds"])
 
 
 if __name__ == "__main__":
-    entry = _import_commands()
-    _serve()
+    entry = _import_product()
+    _become(*_serve())
     entry()

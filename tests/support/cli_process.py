@@ -8,7 +8,7 @@ import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, ClassVar
+from typing import Any
 
 import cli_fork
 import pytest
@@ -37,8 +37,6 @@ class Cli:
     home: Path
     socket: Path | None = None
     env: dict[str, str] = field(default_factory=dict)
-    may_fork: ClassVar[bool] = False
-    """Whether a call may use `cli_fork` in place of the program. tests/conftest.py sets this for each test."""
 
     def environment(self) -> dict[str, str]:
         base = clean_environment(self.home)
@@ -48,16 +46,13 @@ class Cli:
         return {**base, "COLUMNS": "100", "TERM": "dumb", "NO_COLOR": "1", **self.env}
 
     def start(self, *arguments: str | Path, **options: Any) -> subprocess.Popen[str]:
-        return subprocess.Popen(
+        return cli_fork.popen(
             [*self.program, *map(str, arguments)], cwd=self.home, env=self.environment(), text=True,
             stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, **options,
         )  # fmt: skip
 
     def __call__(self, *arguments: str | Path, stdin: str | None = None) -> Result:
-        if self.may_fork and self.program in PROGRAMS.values() and cli_fork.can_run(self.env):
-            surroundings = {"cwd": self.home, "env": self.environment(), "stdin": stdin or ""}
-            return Result(*cli_fork.run([*map(str, arguments)], **surroundings, timeout_seconds=LIMIT_SECONDS))
-        done = subprocess.run(
+        done = cli_fork.run(
             [*self.program, *map(str, arguments)], cwd=self.home, env=self.environment(), text=True, input=stdin or "",
             capture_output=True, timeout=LIMIT_SECONDS, check=False,
         )  # fmt: skip

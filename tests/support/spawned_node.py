@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Self
 
+import cli_fork
 from waits import LIMIT_SECONDS, free_port, wait_for
 
 from ralnode.api import RalnodeError
@@ -84,7 +85,7 @@ class SpawnedNode:
         return self
 
     def _spawn(self, **popen_options: Any) -> Any:
-        return subprocess.Popen(**self.invocation(*self.arguments), **popen_options)
+        return cli_fork.popen(**self.invocation(*self.arguments), **popen_options)
 
     def start(self) -> Self:
         """Start the process, and wait until the node is ready."""
