@@ -15,6 +15,7 @@ import pytest
 import removed_plugins
 import spawned_node
 import tiers
+import waits
 from hypothesis import HealthCheck, given, settings, strategies
 
 pytest_plugins = ["block_bench", "named_files"]  # fixtures that several folders of tests share
@@ -130,6 +131,12 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 def pytest_runtest_setup(item: pytest.Item) -> None:
     item.stash[CPU_SECONDS_BEFORE] = sum(os.times()[:4])
     cli_fork.replaced_programs = _programs_that_forks_replace(item)
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> None:
+    if nextitem is None or nextitem.path != item.path:
+        waits.unwatch_ended_processes()
 
 
 def _programs_that_forks_replace(item: pytest.Item) -> list[tuple[str, ...]]:

@@ -1,9 +1,11 @@
-"""A wait ends with the error of the task that it depends on, instead of running into its limit."""
+"""A wait ends with the error of the task or node that it depends on, instead of running into its limit."""
 
 import asyncio
 
 import pytest
+from cli_process import CliNode
 from home_nodes import Home
+from spawned_node import SOURCE
 from waits import NEVER_SECONDS, in_background, until, wait_for
 
 
@@ -37,3 +39,17 @@ async def test_a_wait_ends_when_a_node_in_this_process_dies(tmp_path):
             node.core_tasks.spawn("a part that fails", fail())
             await until(lambda: False, NEVER_SECONDS)
     assert "the port is taken" in str(raised.getrepr(chain=True))
+
+
+@pytest.mark.slow
+async def test_every_wait_ends_with_the_log_of_a_spawned_node_that_has_died(tmp_path):
+    node = CliNode(SOURCE, tmp_path, "--capacity", "no size").launch()
+    with pytest.raises(AssertionError, match=r"(?s)ended with the code .*no size"):
+        wait_for(lambda: False, NEVER_SECONDS)
+    with pytest.raises(AssertionError, match=r"(?s)ended with the code .*no size"):
+        await until(lambda: False, NEVER_SECONDS)
+    assert wait_for(lambda: not node.is_running)
+
+    assert node.wait() != 0
+    answers = iter([False, True])
+    assert wait_for(lambda: next(answers))

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from waits import wait_for
+from waits import wait_for, watch_process
 
 from ralnode.api import RalnodeError
 from ralnode_command_demo.processes import DemoCluster, DemoNode
@@ -109,6 +109,8 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
             for number, (name, size_bytes) in enumerate(FILES.items()):
                 (demo.files / name).write_bytes(random.Random(number).randbytes(size_bytes))
             demo.start(CAPACITIES)
+            for node in demo.nodes:
+                watch_process(node._process, node.log_tail)
             demo.seed()
             made = Cluster(demo)
             wait_for(made.is_well, what="four nodes with two copies", tolerated=())

@@ -12,7 +12,7 @@ from pathlib import Path
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
-from waits import wait_for
+from waits import wait_for, watch_process
 
 from ralnode_command_demo import processes
 
@@ -106,6 +106,8 @@ def demo(monkeypatch):
     try:
         with processes.DemoCluster(Path("/tmp")) as made:  # pytest's folders are too long for a socket's path
             made.start((400_000_000, 400_000_000))
+            for node in made.nodes:
+                watch_process(node._process, node.log_tail)
             wait_for(lambda: all(len(node.client.command("status")["nodes"]) == 2 for node in made.nodes))
             yield made
     finally:

@@ -16,6 +16,7 @@ import os
 import signal
 import subprocess
 import sys
+import threading
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from types import TracebackType
@@ -46,6 +47,7 @@ class Lan:
         spaces = "-n" if os.geteuid() == 0 else "-Urn"
         argv = [*unshare, spaces, "--kill-child", "-pf", "--mount-proc", sys.executable, str(DAEMON)]
         pipe = subprocess.PIPE
+        self._one_command = threading.Lock()
         try:
             self._daemon = subprocess.Popen(
                 [*argv, str(count), str(seed), str(folder or "")],
@@ -62,6 +64,10 @@ class Lan:
     @staticmethod
     def address(number: int) -> str:
         return f"10.77.0.{number}"
+
+    @property
+    def is_closed(self) -> bool:
+        return self._daemon.poll() is not None
 
     # --- processes
 
@@ -154,12 +160,13 @@ class Lan:
 
     def _do(self, command: str, **arguments: Any) -> Any:
         assert self._daemon.stdin is not None
-        try:
-            self._daemon.stdin.write(json.dumps({"do": command, **arguments}) + "\n")
-            self._daemon.stdin.flush()
-        except BrokenPipeError as error:
-            raise RuntimeError("the LAN has ended") from error
-        return self._read_answer()
+        with self._one_command:
+            try:
+                self._daemon.stdin.write(json.dumps({"do": command, **arguments}) + "\n")
+                self._daemon.stdin.flush()
+            except BrokenPipeError as error:
+                raise RuntimeError("the LAN has ended") from error
+            return self._read_answer()
 
     def _read_answer(self) -> Any:
         assert self._daemon.stdout is not None

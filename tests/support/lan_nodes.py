@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 import secrets
 import shlex
 import sys
@@ -64,6 +65,8 @@ class _LanProcess:
     pid: int
 
     def poll(self) -> int | None:
+        if self.lan.is_closed:
+            return -signal.SIGKILL
         return self.lan.poll(self.pid)
 
     def wait(self, timeout: float = 30.0) -> int:

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Self
 
 import cli_fork
-from waits import LIMIT_SECONDS, free_port, wait_for
+from waits import LIMIT_SECONDS, free_port, unwatch_process, wait_for, watch_process
 
 from ralnode.api import RalnodeError
 from ralnode.cli.client import NodeClient
@@ -49,8 +49,11 @@ class SpawnedNode:
     """A node that runs as `program *arguments`, and may be started again after it has ended.
 
     `folder` is its home and working directory, and holds its log and control socket, so its path must be short.
-    `env` is added to its environment.
+    `env` is added to its environment. If the node ends with an error, every wait fails, unless the test has called `wait`.
     """
+
+    may_die = False
+    """Whether the node's faults are meant to end it now and then, so that its end fails no wait."""
 
     def __init__(
         self, program: Sequence[str], folder: Path, *arguments: str | Path, env: Mapping[str, str] | None = None
@@ -79,9 +82,12 @@ class SpawnedNode:
 
     def launch(self, **popen_options: Any) -> Self:
         """Start the process without waiting for it. Its output goes to the log, unless `popen_options` redirect it."""
+        unwatch_process(self.process)
         with self.log.open("ab") as log:
             self._log_start = log.tell()
             self.process = self._spawn(**{"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log, **popen_options})
+        if not self.may_die:
+            watch_process(self.process, lambda: f"{self.name}\n{self.new_log()}")
         return self
 
     def _spawn(self, **popen_options: Any) -> Any:
@@ -130,6 +136,7 @@ class SpawnedNode:
 
     def wait(self) -> int:
         """Wait for the node to end, and return its exit code. A crash fails the test and shows the node's log."""
+        unwatch_process(self.process)
         try:
             code: int = self.process.wait(LIMIT_SECONDS)
         finally:
@@ -144,6 +151,7 @@ class SpawnedNode:
 
     def kill(self) -> None:
         """End the node without warning, as a power cut would."""
+        unwatch_process(self.process)
         if self.is_running:
             self.process.send_signal(signal.SIGKILL)
             self.process.wait()
@@ -153,6 +161,8 @@ class SpawnedNode:
 
     def new_log(self) -> str:
         """Return what the node has logged since its last start."""
+        if not self.log.exists():
+            return ""
         return self.log.read_bytes()[self._log_start :].decode(errors="replace")
 
     def log_tail(self, line_count: int = 8) -> str:

@@ -1,13 +1,14 @@
 """Helpers for tests that start servers: wait for a condition or a settled pool, and choose a port that is free.
 
 Synchronous tests call `wait_for` and asynchronous tests await `until`. A wait ends as soon as its condition holds,
-or with the error of a task that is being watched.
+or with the error of a watched task or process that has died.
 """
 
 import asyncio
 import inspect
 import itertools
 import random
+import signal
 import socket
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping, Sequence
@@ -26,6 +27,10 @@ NEVER_SECONDS = 3600
 _PORTS = itertools.cycle(random.SystemRandom().sample(range(12_000, 20_000), 8_000))
 """The ports that `free_port` tries. The order is random so that parallel test processes rarely try the same port."""
 _WATCHED_TASKS: list[asyncio.Task[Any]] = []
+_WATCHED_PROCESSES: dict[Any, Callable[[], str]] = {}
+"""Each watched process, with the function that returns its name and its log."""
+_ORDINARY_ENDS = (None, 0, -signal.SIGKILL, -signal.SIGTERM)
+"""The results of `poll` for a process that runs, has stopped cleanly, or was ended by a test."""
 
 
 @contextmanager
@@ -52,6 +57,32 @@ async def in_background(work: Coroutine[Any, Any, Any]) -> AsyncIterator[None]:
         task.result()
 
 
+def watch_process(process: Any, describe: Callable[[], str]) -> None:
+    """Let a wait whose condition does not hold fail if this `Popen` has ended with an error. `describe` returns the
+    process's name and log. The watch lasts until `unwatch_process`, or until the process and its file of tests have ended.
+    """
+    _WATCHED_PROCESSES[process] = describe
+
+
+def unwatch_process(process: Any) -> None:
+    _WATCHED_PROCESSES.pop(process, None)
+
+
+def unwatch_ended_processes() -> None:
+    for process in list(_WATCHED_PROCESSES):
+        if process.poll() is not None:
+            unwatch_process(process)
+
+
+def _describe_dead_process() -> str:
+    """Describe a watched process that has ended with an error, or return an empty string if there is none."""
+    for process, describe in list(_WATCHED_PROCESSES.items()):
+        code = process.poll()
+        if code not in _ORDINARY_ENDS:
+            return f"a process has ended with the code {code}: {describe()}"
+    return ""
+
+
 def _raise_error_of_watched_task() -> None:
     for task in _WATCHED_TASKS:
         if task.done() and not task.cancelled():
@@ -74,9 +105,11 @@ def wait_for(
     """
     deadline = time.monotonic() + seconds
     while True:
+        death = _describe_dead_process()  # This comes first, because the condition may be that very death.
         with suppress(*tolerated):
             if found := condition():
                 return found
+        assert not death, death
         _raise_error_of_watched_task()
         if time.monotonic() >= deadline:
             awaited = f" for {what}" if what else ""
@@ -93,11 +126,13 @@ async def until(
     """
     async with asyncio.timeout(seconds):
         while True:
+            death = _describe_dead_process()
             found = condition()
             if inspect.iscoroutine(found):
                 found = await found
             if found if equals is ... else found == equals:
                 return found
+            assert not death, death
             _raise_error_of_watched_task()
             await asyncio.sleep(pause_seconds)
 

@@ -54,6 +54,8 @@ LAYOUTS = {
 class Node(Machine):
     """Its ports follow from its place in the layout, so it needs a network of its own."""
 
+    may_die = True
+
     def __init__(self, folder, layout, code, library):
         super().__init__(folder, code, None, "")
         self.host, self.disk, self.shim = self.name[0], DataFolder(self.data), Shim(folder / "shim")

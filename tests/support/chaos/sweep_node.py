@@ -54,6 +54,8 @@ class _Fork:
 class ForkedNode(SpawnedNode):
     """One data folder, and the process that has it now. The caller must have no other thread when it calls `launch`."""
 
+    may_die = True
+
     def __init__(self, folder):
         super().__init__((), folder)
         self.data = folder / "data"
