@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import os
-import signal
 import secrets
 import shlex
+import signal
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
