@@ -1,12 +1,14 @@
 """Data folders and backups that the releases really wrote open whole."""
 
-import itertools
+import hashlib
 import json
+import os
+import shutil
 import signal
 import sqlite3
 import sys
 from contextlib import closing
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 
 import pytest
@@ -111,22 +113,43 @@ async def test_a_released_data_folder_opens_whole_without_hashing_its_blocks(poo
     assert "read again" not in caplog.text
 
 
+def moments_of_a_start(machine):
+    """Start a node, and yield while it is stopped before each commit and each sync, and once more when it has ended."""
+    machine.program = (sys.executable, Path(__file__).with_name("halting_start.py"))
+    process = machine.launch().process
+    while os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT).si_code == os.CLD_STOPPED:
+        yield
+        process.send_signal(signal.SIGCONT)
+    assert machine.wait() == 0, machine.read_log()
+    yield
+
+
+def digests(folder):
+    """Return a digest of each file below a folder, and None for each folder, by path."""
+    return {path: hashlib.sha256(path.read_bytes()).digest() if path.is_file() else None for path in folder.rglob("*")}
+
+
 @pytest.mark.slow
 @pytest.mark.release_cases("*[636bb0d]", "*[cbab1f56]", "*[6f10d071]")
-@pytest.mark.slow
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("commit", RELEASES)
-async def test_an_upgrade_may_be_killed_before_any_commit(pool, commit):
-    for step in itertools.count(1):
-        machine = pool.machine(f"m{step}", gateway="pinning", joins=False)
-        secrets = unpack(commit, machine)
-        machine.program = (sys.executable, Path(__file__).with_name("killed_start.py"), str(step))
-        done = machine.attempt("run")
-        assert done.returncode in (0, -signal.SIGKILL), done.stderr
+async def test_an_upgrade_may_be_killed_before_any_commit(pool, commit, monkeypatch):
+    """Each different state of the data folder that a kill could leave is copied, and the copy must open whole."""
+    monkeypatch.setattr(hashlib, "scrypt", cache(hashlib.scrypt))  # all copies hold the same passwords
+    upgrading = pool.machine("attic", gateway="pinning", joins=False)
+    secrets = unpack(commit, upgrading)
+    states, killed = [], []
+    for _ in moments_of_a_start(upgrading):
+        state = digests(upgrading.data)
+        if state not in states:
+            states.append(state)
+            machine = pool.machine(f"m{len(states)}", gateway="pinning", joins=False)
+            machine.silence_notifications()
+            shutil.copytree(upgrading.data, machine.data)
+            killed.append(machine)
+    assert len(killed) > 3
+    for machine in killed:
         await check_folder(machine, commit, secrets)
-        if done.returncode == 0:
-            break
-    assert step > 3
 
 
 @pytest.mark.release_cases("*[*5bd0c8b]", "*[*636bb0d]", "*[*cbab1f56]", "*[*6f10d071]")
