@@ -19,6 +19,7 @@ from inboxes import Http, Inbox
 from mounts import needs_fuse
 from reader_process import ANNA, ReaderProcess, write_as
 from releases import V0_4, Pool, is_since
+from restic_keys import PASSWORD, make_repository
 from smart_machine import SmartMachine
 from spawned_node import CURRENT
 from waits import wait_for
@@ -230,8 +231,8 @@ def test_the_upgrade_of_watched_folders_ends_when_none_needs_it(system, monkeypa
 @pytest.mark.skipif(not shutil.which("restic"), reason="no restic on this machine: apt-get install restic")
 @pytest.mark.needs_plugin("offsite")
 def test_the_off_site_copy_runs(system):
-    (system.root / "etc/ralnode/offsite.password").write_text("only for this test")
+    (system.root / "etc/ralnode/offsite.password").write_text(PASSWORD)
     invocation = system.invocation("ralnode-offsite.service", RESTIC_REPOSITORY=str(system.root / "repository"))
-    subprocess.run(["restic", "init"], env=invocation["env"], check=True)
+    make_repository(system.root / "repository")
     subprocess.run(**invocation, check=True)
     assert b"/our photos/beach.jpg" in subprocess.check_output(["restic", "ls", "latest"], env=invocation["env"])

@@ -10,10 +10,12 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from helper_processes import wait_while_running
 from interop_recipes import filled, recipe
 from mounts import describe_tree, differences
 from page_status import node, status
 from releases import FORMAT_2, ROOT, Pool, release, write_tree
+from restic_keys import PASSWORD, lower_key_cost, make_repository
 from waits import wait_for
 
 from ralnode.api import Health, LocalError
@@ -65,6 +67,8 @@ class Owner:
         lines = [line.replace("=REPOSITORY", f"={self.folder}/repository") for line in recipe("offsite setup")]
         done = self.shell(machine, *lines)
         assert done.returncode == 0, done.stderr
+        if (self.folder / "repository").exists():  # a test may have replaced restic
+            lower_key_cost(self.folder / "repository", (self.etc / "offsite.password").read_text().strip())
 
     def attempt(self, machine, *lines, **words):
         unit = (ROOT / "systemd/ralnode-offsite.service").read_text().splitlines()
@@ -101,7 +105,6 @@ def contents(folder):
     return {str(path.relative_to(folder)): (path.read_bytes(), int(path.stat().st_mtime)) for path in files}
 
 
-@pytest.mark.slow
 @pytest.mark.slow
 @needs_tools
 def test_after_every_node_is_deleted_both_states_come_back_from_the_copy_alone(tmp_path):
@@ -390,9 +393,9 @@ def test_a_change_in_one_folder_does_not_excuse_a_snapshot_that_lacks_another():
 @pytest.fixture
 def repository(tmp_path, monkeypatch):
     monkeypatch.setenv("RESTIC_REPOSITORY", str(tmp_path / "repository"))
-    monkeypatch.setenv("RESTIC_PASSWORD", "secret")
+    monkeypatch.setenv("RESTIC_PASSWORD", PASSWORD)
     monkeypatch.setenv("RESTIC_CACHE_DIR", str(tmp_path / "cache"))
-    subprocess.run(["restic", "init", "--quiet"], check=True, stdout=subprocess.DEVNULL)
+    make_repository(tmp_path / "repository")
     return tmp_path / "repository"
 
 
@@ -401,7 +404,8 @@ def repository(tmp_path, monkeypatch):
 def test_a_snapshot_is_tagged_once_another_backup_has_left_the_repository(repository, tmp_path, monkeypatch):
     snapshot = restic.back_up(write_tree(tmp_path / "pool", {"a": b"a"}), {}, read_all=False)
     with subprocess.Popen(["restic", "backup", "--stdin", "--quiet"], stdin=subprocess.PIPE) as other:
-        wait_for(lambda: any(len(each.name) == 64 for each in (repository / "locks").iterdir()))
+        locks = repository / "locks"
+        wait_while_running(other, lambda: any(len(each.name) == 64 for each in locks.iterdir()), "its lock")
         with monkeypatch.context() as impatient, pytest.raises(LocalError, match="has locked"):
             impatient.setattr(restic, "LOCK_WAIT_SECONDS", 0)
             restic.mark_complete(snapshot)

@@ -9,8 +9,10 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from helper_processes import wait_while_running
 from mounts import Mount, describe_tree, differences
 from releases import V0_2, V0_3, Pool, release, write_tree
+from restic_keys import PASSWORD, make_repository
 from waits import wait_for
 
 from ralnode_offsite.configuration import HOUSEHOLD_NAME
@@ -40,11 +42,11 @@ class Repository:
     def __init__(self, folder):
         self.folder, self.path, self.password = folder, folder / "repository", folder / "password"
         script = f'#!/bin/sh\necho "$1 $$" >>{folder}/calls\nexec {shutil.which("restic")} "$@"\n'
-        write_tree(folder, {"password": b"secret\n", "bin/restic": script.encode()})
+        write_tree(folder, {"password": f"{PASSWORD}\n".encode(), "bin/restic": script.encode()})
         (folder / "bin/restic").chmod(0o755)
         (folder / "tmp").mkdir()
         self.variables = {"RESTIC_REPOSITORY": str(self.path), "RESTIC_PASSWORD_FILE": str(self.password)}
-        self.restic("init")
+        make_repository(self.path)
 
     @property
     def calls(self):
@@ -166,7 +168,7 @@ def test_an_interrupted_restore_leaves_only_whole_files_and_resumes_its_own_snap
             command.send_signal(signal.SIGSTOP)
             return found
 
-        wait_for(lambda: is_unfinished(new))
+        wait_while_running(command, lambda: is_unfinished(new), "the restore to begin")
         wait_for(has_stored_some, pause_seconds=0.001)
         mount_pid = int(dict(repository.calls)["mount"])
         {
