@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from rich.console import Console
+from waits import free_port
 
 from ralnode.api import ClusterStatus, GatewayStatus, Health
 from ralnode.cli.render.status import overview
@@ -58,8 +59,8 @@ def test_the_status_leaves_out_ipfs_until_other_devices_can_use_it() -> None:
 def test_a_gateway_whose_port_is_taken_says_so_and_opens_when_it_is_free(
     new_node: Callable[..., Any], tmp_path: Path
 ) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as other_program:
-        port = other_program.getsockname()[1]
+    port = free_port()
+    with socket.create_server(("127.0.0.1", port)):
         config = tmp_path / "ralnode.toml"
         config.write_text(f'[use]\ngateway = ["ipfs"]\n[gateway.ipfs]\nport = {port}\n')
         node = new_node("--config", str(config), "--name", "attic", "--capacity", "100MB")

@@ -9,8 +9,8 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
+from helper_processes import wait_while_running
 from spawned_node import LOOPBACK
-from waits import wait_for
 
 needs_cleaner = pytest.mark.skipif(not shutil.which("systemd-tmpfiles"), reason="needs Debian's package systemd")
 
@@ -49,8 +49,9 @@ def assert_survives_cleaning(place):
 @needs_cleaner
 def test_the_cleaner_leaves_the_files_of_a_running_node(one_file, place):
     control = place / "node.sock"
-    with running([one_file, "--socket", control, "run", "--data", "data", "--capacity", "50MB", *LOOPBACK], place):
-        wait_for(control.exists)
+    command = [one_file, "--socket", control, "run", "--data", "data", "--capacity", "50MB", *LOOPBACK]
+    with running(command, place) as node:
+        wait_while_running(node, control.exists, "the node")
         assert_survives_cleaning(place)
     assert not list((place / "tmp").glob("_MEI*/share")), "the executable still removes its files when it ends"
 

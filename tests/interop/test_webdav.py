@@ -17,6 +17,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import pytest
+from helper_processes import wait_while_running
 from interop_pool import SingleNode
 from interop_tools import run, tool
 from waits import LIMIT_SECONDS, wait_for
@@ -102,7 +103,7 @@ def mounted(node: SingleNode, folder: Path, cache: Path) -> Iterator[subprocess.
     command = [sys.executable, "-m", "ralnode", "--socket", str(node.socket), "mount", str(folder)]
     process = subprocess.Popen(command, env={**os.environ, "XDG_CACHE_HOME": str(cache)})
     try:
-        wait_for(lambda: os.path.ismount(folder), what="the mount", tolerated=())
+        wait_while_running(process, lambda: os.path.ismount(folder), "the mount")
         yield process
     finally:
         process.send_signal(signal.SIGTERM)

@@ -7,7 +7,7 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
-from waits import LIMIT_SECONDS, until
+from waits import in_background, until
 
 from ralnode.api import Address, Instant, SendDatagram
 from ralnode.core.loop.core_loop import CoreLoop
@@ -104,24 +104,22 @@ async def test_events_of_one_moment_are_one_batch() -> None:
     for event in events:
         inbox.offer(event)
     made = shell(engine, inbox, carried)
-    running = asyncio.create_task(made.run())
-    await until(lambda: made.change_count, pause_seconds=0.001)
+    async with in_background(made.run()):
+        await until(lambda: made.change_count, pause_seconds=0.001)
     assert engine.batches == [events]
     assert carried == [datagram("3")]
     assert made.change_count == 1
-    running.cancel()
 
 
 async def test_the_timer_comes_as_a_tick_when_it_is_due() -> None:
     engine, loop = Engine(), asyncio.get_running_loop()
     engine.wake_at = began = loop.time() + 0.03
     made = shell(engine, Inbox(), [])
-    running = asyncio.create_task(made.run())
-    await asyncio.wait_for(engine.ticks.wait(), LIMIT_SECONDS)
+    async with in_background(made.run()):
+        await until(engine.ticks.is_set, pause_seconds=0)
     assert loop.time() >= began - 0.002
     assert engine.batches == [[ev.Ticked()]]
     assert made.change_count == 0, "idle chatter is no change for a page"
-    running.cancel()
 
 
 async def test_a_timer_that_stands_still_does_not_take_a_whole_core() -> None:
@@ -134,9 +132,8 @@ async def test_a_timer_that_stands_still_does_not_take_a_whole_core() -> None:
     engine.wake_at = 0.0
     loop = asyncio.get_running_loop()
     began = loop.time()
-    running = asyncio.create_task(shell(engine, Inbox(), []).run())
-    await until(lambda: len(engine.batches) > 5, pause_seconds=0.1)
-    running.cancel()
+    async with in_background(shell(engine, Inbox(), []).run()):
+        await until(lambda: len(engine.batches) > 5, pause_seconds=0.1)
     assert len(engine.batches) < 600 * (loop.time() - began), "the loop spins"
 
 

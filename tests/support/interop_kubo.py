@@ -11,9 +11,10 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
+from helper_processes import wait_while_running
 from interop_recipes import filled, recipe
 from interop_tools import run
-from waits import LIMIT_SECONDS, free_port, wait_for
+from waits import LIMIT_SECONDS, free_port
 
 
 class Kubo:
@@ -68,10 +69,7 @@ class Kubo:
             self._process = subprocess.Popen(
                 [self._program, "daemon"], env=self._environment(), stdin=subprocess.DEVNULL, stdout=log, stderr=log
             )
-        try:
-            wait_for(lambda: "Daemon is ready" in self.log(), what="the daemon", tolerated=())
-        except AssertionError as error:
-            raise AssertionError(f"{error}:\n{self.log()[-3000:]}") from None
+        wait_while_running(self._process, lambda: "Daemon is ready" in self.log(), "Kubo", explain=self.log)
         return self
 
     @property

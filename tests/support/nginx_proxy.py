@@ -11,11 +11,12 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 
 from certificates import make_certificate
+from helper_processes import wait_while_running
 from interop_recipes import recipe
 from interop_tools import tool
 from page_client import Answer
 from spawned_node import CURRENT, Ports, SpawnedNode
-from waits import LIMIT_SECONDS, free_port, wait_for
+from waits import LIMIT_SECONDS, free_port
 
 _NODE = """
 [node]
@@ -65,8 +66,9 @@ class ProxiedNode:
         with subprocess.Popen([program, "-p", folder, "-c", folder / "nginx.conf", "-e", "stderr"]) as nginx:
             try:
                 self.node.start()
-                assert nginx.poll() is None, "nginx has not started"
-                wait_for(lambda: self.ask("GET", "/nas/readyz").status == 200, what="nginx", tolerated=(OSError,))
+                wait_while_running(
+                    nginx, lambda: self.ask("GET", "/nas/readyz").status == 200, "nginx", tolerated=(OSError,)
+                )
                 yield
             finally:
                 nginx.kill()

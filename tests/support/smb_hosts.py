@@ -9,7 +9,8 @@ import subprocess
 from contextlib import suppress
 
 import pytest
-from waits import free_port, wait_for
+from helper_processes import wait_while_running
+from waits import free_port
 
 from ralnode_command_mount.smb.places import Places
 
@@ -103,7 +104,7 @@ class Samba:
         command = [SMBD, "--foreground", "--no-process-group", f"--configfile={self.config}", f"-l{self.state}"]
         self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, start_new_session=True)
         try:
-            wait_for(lambda: socket.create_connection(("127.0.0.1", self.port)).close() is None, tolerated=(OSError,))
+            self.wait_until_listening()
         except BaseException:
             self.__exit__()
             raise
@@ -113,6 +114,13 @@ class Samba:
         with suppress(ProcessLookupError):
             os.killpg(self.process.pid, signal.SIGKILL)
         self.process.wait()
+
+    def wait_until_listening(self):
+        def is_listening():
+            socket.create_connection(("127.0.0.1", self.port)).close()
+            return True
+
+        wait_while_running(self.process, is_listening, "smbd", tolerated=(OSError,))
 
     def client_command(self, share, user):
         """Return the command line of smbclient. An empty `user` connects anonymously."""

@@ -2,7 +2,6 @@
 
 import os
 import pwd
-import socket
 import subprocess
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -14,7 +13,6 @@ from mounts import Mount
 from releases import Pool
 from smb_client import SmbClient
 from smb_hosts import PASSWORD, SMBD, Samba
-from waits import wait_for
 
 from ralnode_command_mount.client.file_numbers import NUMBERS_VARIABLE
 from ralnode_command_mount.client.presentation import SMB_VARIABLE
@@ -83,7 +81,7 @@ def smb_lab(tree=None, *, more="", local_options=None):
         command += [f"--configfile={samba.config}", f"-l{samba.state}"]
         samba.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, start_new_session=True)
         stack.push(samba)
-        wait_for(lambda: socket.create_connection(("127.0.0.1", samba.port)).close() is None, tolerated=(OSError,))
+        samba.wait_until_listening()
         yield Lab(mount, local, samba, prefix)
 
 

@@ -55,7 +55,12 @@ class StockKubo:
         self._log = self._folder / "log"
         self._log.unlink(missing_ok=True)
         self._pid = self._lan.spawn(self._number, [str(self._program), "daemon"], self._environment, self._log)
-        wait_for(lambda: "Daemon is ready" in self._log.read_text(), what="Kubo")
+
+        def is_ready() -> bool:
+            assert self._lan.running(self._pid), f"Kubo has ended:\n{self._log.read_text()}"
+            return "Daemon is ready" in self._log.read_text()
+
+        wait_for(is_ready, what="Kubo")
 
     def kill(self) -> None:
         self._lan.kill(self._pid)

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from described import leaves_of, root_of
 from privileges import as_plain_user
-from waits import until
+from waits import until, watching
 
 from ralnode.api import Held, LocalError, NotFoundError, StorageFullError, UsageError
 from ralnode.api.limits import KIB, MIB
@@ -324,8 +324,8 @@ async def test_slow_disk_stops_the_reading(make_bench) -> None:
         yield UploadEntry("", "file", 200 * MIB, chunks=chunks())
 
     task = asyncio.create_task(bench.ingest.add_tree("slow", entries(), uploaded_totals(200 * MIB, 1), AddOptions()))
-    await storage.asked.wait()
-    await until(lambda: sent_bytes >= 20 * MIB)
+    with watching(task):
+        await until(lambda: storage.asked.is_set() and sent_bytes >= 20 * MIB)
     with contextlib.suppress(TimeoutError):
         await asyncio.wait_for(idle.wait(), 1)
     assert sent_bytes <= 60 * MIB
@@ -340,7 +340,8 @@ async def test_cancelled_add_leaves_nothing_running(make_bench, tmp_path: Path) 
     (tmp_path / "x").write_bytes(content("x", 50 * MIB))
     before = len(asyncio.all_tasks())
     task = asyncio.create_task(bench.ingest.add_path(tmp_path / "x", AddOptions()))
-    await storage.asked.wait()
+    with watching(task):
+        await until(storage.asked.is_set, pause_seconds=0.001)
     task.cancel()
     storage.go.set()  # what the store has taken it stores, and the room for it is reserved until then
     with pytest.raises(asyncio.CancelledError):

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 from grouped_pools import leaves_of
 from home_nodes import Home, add, know_each_other, whole
-from waits import LIMIT_SECONDS, NEVER_SECONDS, until
+from waits import LIMIT_SECONDS, NEVER_SECONDS, until, watching
 
 from ralnode.api import ChangedError, Condition, Held, LocalError
 from ralnode.api.limits import KIB, MIB
@@ -296,7 +296,8 @@ async def test_a_write_with_sync_has_no_name_before_its_copy_and_falls_back_to_r
         await make_folder(writer, "safe", {"sync": True})
         calls = silence(peer)
         writing = asyncio.create_task(put(writer, "safe/file", b"content"))
-        await until(lambda: calls)
+        with watching(writing):
+            await until(lambda: calls)
         assert not await knows(writer, "safe/file")
         calls[0].set_exception(recipients.UnavailableError("the disk is full"))
         del peer.peer_calls.handlers[Method.STORE_BLOCKS]

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 from home_nodes import Home, add, know_each_other, whole
-from waits import until
+from waits import until, watching
 
 from ralnode.api import StorageFullError
 from ralnode.files.write import admission
@@ -123,7 +123,8 @@ async def test_uploads_that_count_on_the_same_trash_do_not_waste_it(tmp_path):
             yield noise(20)
 
         other = asyncio.create_task(node.tree.stage(paused(), path="other", size_bytes=20 * MIB))
-        await has_begun.wait()
+        with watching(other):
+            await until(has_begun.is_set)
         with pytest.raises(StorageFullError):
             await put(node, "film", noise(20))
         assert node.engine.content_set.trash_bytes == 26 * MIB

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from home_nodes import Home, whole
-from waits import until
+from waits import until, watching
 
 from ralnode.api import RefusedError, StorageFullError
 from ralnode.engine.blockmap.content_set import HIDDEN
@@ -60,7 +60,8 @@ async def test_a_film_goes_in_through_a_machine_that_is_smaller(pool: list[Node]
     film, small = tmp_path / "film", pool[0]
     film.write_bytes(b"".join([piece async for piece in pieces(FILM_BYTES)]))
     adding = asyncio.create_task(small.ingest.add_path(film, AddOptions()))
-    await until(lambda: any(node.engine.content_set.parts() for node in pool[1:]))
+    with watching(adding):
+        await until(lambda: any(node.engine.content_set.parts() for node in pool[1:]))
     assert not any(node.engine.content_set.entries for node in pool), "nobody is shown a part"
     await small.publish(await adding)
     usage = small.storage.usage()
@@ -101,7 +102,8 @@ async def test_an_add_that_needs_all_machines_waits_for_one_that_restarts(tmp_pa
         async with home.node("cat", "60 MB"):
             await until(lambda: ann.engine.active_plan is not None and len(ann.engine.active_plan.holders) == 3)
             adding = asyncio.create_task(ann.ingest.add_path(film, AddOptions()))
-            await until(ann.engine.content_set.parts)
+            with watching(adding):
+                await until(ann.engine.content_set.parts)
         await until(lambda: ann.engine.active_plan is not None and len(ann.engine.active_plan.holders) == 2)
         await asyncio.wait([adding], timeout=3)
         assert not adding.done()

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 from home_nodes import Home, add, know_each_other, whole
 from tables import drop
-from waits import LIMIT_SECONDS, until
+from waits import LIMIT_SECONDS, until, watching
 
 from ralnode.api import (
     BadNameError,
@@ -154,7 +154,8 @@ async def test_the_md5_is_that_of_all_content_when_the_disk_is_quicker(node: Nod
     film, go_on = Random(1).randbytes(2 * MIB), threading.Event()
     node.staging._md5_thread.run(lambda: go_on.wait(LIMIT_SECONDS))
     staging = asyncio.create_task(node.api.tree.stage(pieces(film)))
-    await until(lambda: node.storage.usage().block_count == 3)
+    with watching(staging):
+        await until(lambda: node.storage.usage().block_count == 3)
     go_on.set()
     assert (await staging).md5 == hashlib.md5(film, usedforsecurity=False).hexdigest()
 

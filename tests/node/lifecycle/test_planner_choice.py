@@ -11,7 +11,7 @@ import pytest
 from grouped_pools import has_settled, leaves_of, nodes_with_copies
 from home_nodes import Home, add, know_each_other, whole
 from rotting import rot
-from waits import until
+from waits import until, watching
 
 from ralnode.api import Health, NotFoundError, Plan, PluginError, Provider, RefusedError
 from ralnode.api.safety import is_safe
@@ -309,7 +309,8 @@ async def test_a_slow_command_does_not_overrule_a_later_choice(lab):
     await until(lambda: a.engine.active_plan)
     lab.mirror.plan = lambda view: tried.append(view) or lab.hang() or everything(view)
     slow = asyncio.create_task(use(a, "mirror"))
-    await until(lambda: tried)
+    with watching(slow):
+        await until(lambda: tried)
     await use(a, "random")
     lab.released.set()
     with pytest.raises(RefusedError, match="somebody has chosen random meanwhile"):

@@ -9,6 +9,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from helper_processes import wait_while_running
 from mounts import Mount, needs_fuse
 from releases import V0_2, Pool, release, write_tree
 from waits import wait_for
@@ -152,6 +153,6 @@ def test_an_earlier_release_gets_rclone_also_for_a_backup():
             assert mount.stop() == 0
         invocation = old.invocation("mount", mount.path, "--read-only", "--for-backup")
         with subprocess.Popen(**invocation, stdin=subprocess.PIPE) as process:  # it ends with its input
-            wait_for(lambda: os.path.ismount(mount.path))
+            wait_while_running(process, lambda: os.path.ismount(mount.path), "the mount")
             assert (mount / "letter").read_bytes() == b"dear Ann"
         assert process.returncode == 0 and not key_names(old)

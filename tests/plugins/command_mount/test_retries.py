@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+from helper_processes import wait_while_running
 from mount_clients import MIB, RawMount, contents, fails_with, opened, versions
 from mounts import Mount, needs_fuse
 from releases import Pool
@@ -78,7 +79,7 @@ def start_waiting(*command):
         looks.append([Path(f"/proc/{process.pid}/{name}").read_text() for name in ("wchan", "status")])
         return "request_wait" in looks[-1][0] and looks[-5:] == [looks[-1]] * 5
 
-    wait_for(is_waiting)
+    wait_while_running(process, is_waiting, "the program to block")
     return process
 
 

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
+from helper_processes import wait_while_running
 from mounts import Mount, needs_fuse
 from releases import Pool
 from smb_hosts import Samba, describe_host, make_host, needs_samba, unit_command
@@ -179,7 +180,7 @@ def test_a_connected_client_writes_nothing_below_a_stopped_mount_and_is_cut_off_
         mount.stop()
         try:
             client.stdin.write(b"put upload meanwhile\n")
-            wait_for(lambda: "NT_STATUS" in (state / "said").read_text())
+            wait_while_running(client, lambda: "NT_STATUS" in (state / "said").read_text(), "the refusal")
             assert not list(mount.path.iterdir())
         finally:
             mount.start()
