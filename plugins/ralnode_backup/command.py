@@ -20,7 +20,6 @@ from ralnode.api.files import atomic_write
 from ralnode.api.paths import path_argument
 from ralnode.api.quantities import format_size
 from ralnode.cli.context import global_options, load_config, load_plugins, node_client
-from ralnode.cli.lazy import load
 from ralnode.cli.option_checks import refuse_together
 from ralnode.cli.output import show
 from ralnode.cli.ownership import owned_by_caller
@@ -87,7 +86,11 @@ def command(
     passphrase = read_passphrase(passphrase_file, ask=encrypt, twice=True)
     archive, was_running = _archive(ctx, data)
     contents = unpack(archive)
-    payload: bytes = load("ralnode_backup.encryption", "seal")(archive, passphrase) if passphrase else archive
+    payload = archive
+    if passphrase:
+        from ralnode_backup.encryption import seal
+
+        payload = seal(archive, passphrase)
     if output == Path("-"):
         sys.stdout.buffer.write(payload)
         sys.stdout.buffer.flush()
@@ -101,6 +104,8 @@ def command(
 
 def _archive(ctx: typer.Context, data: Path | None) -> tuple[bytes, bool]:
     """Return the archive, and whether a running node made it."""
+    from ralnode_backup.collector import collect_offline
+
     if data is None:
         try:
             frames = node_client(ctx).frames("/v1/backup")
@@ -109,8 +114,7 @@ def _archive(ctx: typer.Context, data: Path | None) -> tuple[bytes, bool]:
             if global_options(ctx).socket or global_options(ctx).node:
                 raise
     config = load_config(ctx, {"node.data_dir": str(data.absolute()) if data else None})
-    collect = load("ralnode_backup.collector", "collect_offline")
-    return pack(asyncio.run(collect(config, load_plugins(), os.environ))), False
+    return pack(asyncio.run(collect_offline(config, load_plugins(), os.environ))), False
 
 
 def _output_path(output: Path | None, name: str, *, is_sealed: bool) -> Path:

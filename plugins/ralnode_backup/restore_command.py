@@ -21,7 +21,6 @@ from ralnode.api import LocalError, NotFoundError, RefusedError, UsageError
 from ralnode.api.limits import GIB
 from ralnode.api.paths import path_argument
 from ralnode.cli.context import global_options, load_config, load_plugins
-from ralnode.cli.lazy import load
 from ralnode.cli.output import show
 from ralnode.cli.path_arguments import file_path, local_path
 from ralnode.cli.text import clean, count, files
@@ -59,23 +58,25 @@ def command(
       ralnode restore ralnode-attic-20261122-201500.tar && ralnode run
       sudo ralnode restore /mnt/usb/attic.tar && sudo systemctl start ralnode
     """
+    from ralnode_backup.restore import restore
+
     if global_options(ctx).node:
         raise RefusedError("a node is restored on its own machine; leave --node out")
     contents = _load_backup(file, passphrase_file)
     config = load_config(ctx, {"node.data_dir": str(data.absolute()) if data else None})
-    restore = load("ralnode_backup.restore", "restore")
-    done: Restored = asyncio.run(restore(contents, config, load_plugins(), os.environ, force=force))
+    done = asyncio.run(restore(contents, config, load_plugins(), os.environ, force=force))
     answer = asdict(contents.about) | asdict(done) | backup_keys(ctx, contents)
     show(ctx, answer, lambda _: _format(contents.about, done))
 
 
 def _load_backup(file: Path, passphrase_file: Path | None) -> Contents:
     """Read, decrypt and unpack a backup. Prompt for the passphrase if one is needed and no file has it."""
+    from ralnode_backup.encryption import is_sealed, unseal
+
     with _suggesting_undelete(file):
         raw = _read(file)
-    sealing = load("ralnode_backup.encryption")
-    if sealing.is_sealed(raw):
-        raw = sealing.unseal(raw, read_passphrase(passphrase_file, ask=True, twice=False))
+    if is_sealed(raw):
+        raw = unseal(raw, read_passphrase(passphrase_file, ask=True, twice=False))
     elif passphrase_file is not None:
         raise UsageError(f"{file} is not encrypted; if it is the right file, leave --passphrase-file out")
     with _suggesting_undelete(file):

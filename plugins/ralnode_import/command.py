@@ -18,7 +18,6 @@ from ralnode.cli.client import NodeClient
 from ralnode.cli.commands.add import format_added
 from ralnode.cli.context import node_client
 from ralnode.cli.destination_options import Copies, Name, Priority, Replace, To, destination_params
-from ralnode.cli.lazy import load
 from ralnode.cli.path_arguments import file_path
 from ralnode.cli.plugin_options import PluginOptions
 from ralnode.cli.progress import Meter, read_results
@@ -102,10 +101,11 @@ def _measure(
     ctx: typer.Context, client: NodeClient, stream: IO[bytes], params: dict[str, Any], size_bytes: int
 ) -> dict[str, int]:
     """Return the parameters that tell the node how much of the file is new."""
-    measurement = load("ralnode.cli.source_measurement")
+    from ralnode.cli.source_measurement import car_blocks, measure
+
     with Meter(ctx, "measuring", size_bytes) as meter:
         try:
-            found = dict(measurement.measure(client, params, measurement.car_blocks(_pieces(stream), meter.advance)))
+            found = dict(measure(client, params, car_blocks(_pieces(stream), meter.advance)))
         except DagError as error:
             raise LocalError(f"the file changed while it was read: {error}. Nothing was sent") from error
     stream.seek(0)

@@ -10,7 +10,6 @@ from rich.text import Text
 
 from ralnode.api import RefusedError
 from ralnode.cli.context import global_options
-from ralnode.cli.lazy import load
 from ralnode.cli.output import show
 from ralnode.cli.path_arguments import local_path
 from ralnode.cli.text import clean
@@ -30,9 +29,11 @@ def command(
     Examples:
       ralnode move-data ~/.local/share/ralnode /mnt/disk1/ralnode
     """
+    from ralnode_install.relocation import move_node
+
     if global_options(ctx).node:
         raise RefusedError("a node is moved on its own machine; leave --node out")
     folder = target.absolute()
-    load("ralnode_install.relocation", "move_node")(source, folder)
+    move_node(source, folder)
     text = Text(f"the node is now in {clean(str(folder))}. Start it with that folder as data_dir or --data")
     show(ctx, {"data_dir": str(folder)}, lambda _: text)

@@ -12,7 +12,6 @@ import typer
 
 from ralnode.api import RalnodeError, UsageError
 from ralnode.cli.context import global_options, node_client
-from ralnode.cli.lazy import load
 from ralnode.cli.output import show
 from ralnode.cli.text import clean
 
@@ -44,7 +43,9 @@ def watch_status(ctx: typer.Context) -> Iterator[dict[str, Any]]:
 
 def show_added(ctx: typer.Context, added: AddedAnswer, human: Callable[[AddedAnswer], RenderableType]) -> None:
     """Print what was added; with `--json` a folder gets its CID, too."""
-    keys = load("ralnode.control.protocol.adds", "describe_added")(added)
+    from ralnode.control.protocol.adds import describe_added
+
+    keys = describe_added(added)
     if global_options(ctx).json and added.is_folder and not added.root:
         try:
             keys["root"] = node_client(ctx).command("cid", {"path": added.path})["cid"]

@@ -18,14 +18,12 @@ import typer
 from typer.core import TyperCommand
 
 from ralnode.cli.arguments import CommandLine, GlobalOptions
-from ralnode.cli.command_table import CORE_COMMANDS, FORMER_NAMES, RESERVED, BuiltinCommand
+from ralnode.cli.command_table import CORE_COMMANDS, FORMER_NAMES, RESERVED, BuiltinCommand, import_target
 from ralnode.cli.grouped_help import group_listing
-from ralnode.cli.lazy import load
 from ralnode.cliapi import CommandPlugin
 
 COMPLETION_VARIABLE: Final = "_RALNODE_COMPLETE"
 """The environment variable that a shell sets when it asks for completions."""
-PLUGIN_COMMANDS: Final = "ralnode.cli.plugin_commands"
 
 GLOBAL_OPTIONS_HINT: Final = (
     "All commands take --json, --node NAME, --socket PATH, --config FILE and --debug (see ralnode --help)."
@@ -47,15 +45,22 @@ def build(line: CommandLine) -> typer.Typer:
     app.callback(invoke_without_command=True)(root)
     loads_all = COMPLETION_VARIABLE in os.environ
     word = "" if loads_all or line.word is None else FORMER_NAMES.get(line.word, line.word)
-    if word and line.word not in RESERVED and load(PLUGIN_COMMANDS, "add_in_place_of_built_in")(app, word):
-        return app
+    if word and line.word not in RESERVED:
+        from ralnode.cli.plugin_commands import add_in_place_of_built_in
+
+        if add_in_place_of_built_in(app, word):
+            return app
     commands: dict[str, CommandPlugin] = dict(CORE_COMMANDS)
     if word and (word not in commands or word not in RESERVED):
-        commands |= load(PLUGIN_COMMANDS, "find_builtin")(word)
+        from ralnode.cli.plugin_commands import find_builtin
+
+        commands |= find_builtin(word)
     targets = {name: _load_target(name, each, line) for name, each in commands.items() if loads_all or name == word}
     listed, offered = list(commands), typer.Typer()
     if _needs_plugins(line, commands.get(word), targets.get(word)):
-        for name, command in load(PLUGIN_COMMANDS, "find_commands")(offered).items():
+        from ralnode.cli.plugin_commands import find_commands
+
+        for name, command in find_commands(offered).items():
             if name in targets:
                 continue
             target = _load_target(name, command, line) if loads_all or _is_invoked(name, line) else None
@@ -74,7 +79,9 @@ def build(line: CommandLine) -> typer.Typer:
         if name in targets:
             _add_command(app, former, commands[name], targets[name], hidden=True)
     if loads_all or word == "leftovers":
-        app.command("leftovers", hidden=True)(load("ralnode.compat.cli.commands", "leftovers"))
+        from ralnode.compat.cli.commands import leftovers
+
+        app.command("leftovers", hidden=True)(leftovers)
     app.info.cls = group_listing(listed)
     app.registered_commands += offered.registered_commands
     app.registered_groups += offered.registered_groups
@@ -94,7 +101,9 @@ def _needs_plugins(line: CommandLine, command: CommandPlugin | None, target: Any
     warn about third-party plugins.
     """
     if command is None:
-        return line.rest != ("--version",) or load(PLUGIN_COMMANDS, "may_have_third_party_plugins")(os.environ)
+        from ralnode.cli.plugin_commands import may_have_third_party_plugins
+
+        return line.rest != ("--version",) or may_have_third_party_plugins(os.environ)
     if not (isinstance(command, BuiltinCommand) and isinstance(target, typer.Typer)):
         return False
     following = line.rest[1] if len(line.rest) > 1 else "-"
@@ -109,15 +118,19 @@ def _load_target(name: str, command: CommandPlugin, line: CommandLine) -> Any:
     A broken plugin fails its own command lines. For other lines, such as a completion, the result is None.
     """
     if command is CORE_COMMANDS.get(name):
-        target = load(*command.target.split(":"))
+        target = import_target(command.target)
     else:
-        target = load(PLUGIN_COMMANDS, "load_target")(name, command, is_required=_is_invoked(name, line))
+        from ralnode.cli.plugin_commands import load_target
+
+        target = load_target(name, command, is_required=_is_invoked(name, line))
     if isinstance(target, typer.Typer):
         target = copy(target)  # plugins may add subcommands, and the module's own group must stay as it is
         target.registered_commands = list(target.registered_commands)
     elif isinstance(command, BuiltinCommand) and "plugin_options" in getattr(target, "__annotations__", ()):
+        from ralnode.cli.plugin_options import with_plugin_options
+
         words = None if COMPLETION_VARIABLE in os.environ else line.rest
-        target = load("ralnode.cli.plugin_options", "with_plugin_options")(name, target, words)
+        target = with_plugin_options(name, target, words)
     return target
 
 
@@ -129,7 +142,9 @@ def _add_subcommand(parent: CommandPlugin | None, group: Any, name: str, command
     if is_group and not deeper and all(each.name != word for each in group.registered_commands):
         group.command(word, help=None if target else command.summary)(target or _not_loaded)
     elif group is not None or not is_builtin:
-        load(PLUGIN_COMMANDS, "warn")(
+        from ralnode.cli.plugin_commands import warn
+
+        warn(
             f"ignored a plugin's command {name.replace('.', ' ')!r}: it is no new subcommand of a core group such as `plan`"
         )
 
@@ -167,7 +182,9 @@ def _not_loaded() -> None:
 
 def _show_version(wanted: bool) -> None:
     if wanted:
-        typer.echo(load("ralnode.cli.versions", "headline")())
+        from ralnode.cli.versions import headline
+
+        typer.echo(headline())
         raise typer.Exit
 
 

@@ -7,7 +7,8 @@ both together.
 
 from __future__ import annotations
 
-from typing import Final
+from importlib import import_module
+from typing import Any, Final
 
 from ralnode.cliapi import ACCESS, ADVANCED, CLUSTER, FILES, NODE, SAFETY, CommandPlugin
 
@@ -84,3 +85,9 @@ RESERVED: Final = frozenset({
     "uninstall", "verify", "version",
 })  # fmt: skip
 """The words of release 636bb0d. Any other was free for `register_commands`, so a plugin that took it keeps it."""
+
+
+def import_target(target: str) -> Any:
+    """Import the function or group that a command declares as its `target`, in the form `module:name`."""
+    module, name = target.split(":")
+    return getattr(import_module(module), name)

@@ -11,7 +11,6 @@ import typer
 
 from ralnode.cli.arguments import GlobalOptions
 from ralnode.cli.client import NodeClient
-from ralnode.cli.lazy import load
 from ralnode.control.protocol.socket_path import VARIABLE, check_length, client_sockets
 
 if TYPE_CHECKING:
@@ -25,15 +24,16 @@ def global_options(ctx: typer.Context) -> GlobalOptions:
 
 def load_config(ctx: typer.Context, flags: Mapping[str, Any] | None = None) -> Config:
     """Load the effective configuration, with `flags` overriding the file. Raise ConfigError if it is invalid."""
-    config: Config = load("ralnode.core.config.effective", "load")(os.environ, flags, global_options(ctx).config)
-    return config
+    from ralnode.core.config import effective
+
+    return effective.load(os.environ, flags, global_options(ctx).config)
 
 
 def load_plugins(extra: Sequence[Path] = ()) -> PluginSet:
     """Load the plugins of this machine, and those in the `extra` folders."""
-    where = load("ralnode.core.plugins.finder", "Where")(os.environ, tuple(extra))
-    found: PluginSet = load("ralnode.core.plugins.host", "load")(where)
-    return found
+    from ralnode.core.plugins import finder, host
+
+    return host.load(finder.Where(os.environ, tuple(extra)))
 
 
 def data_dir(ctx: typer.Context) -> Path:

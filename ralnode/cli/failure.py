@@ -14,7 +14,6 @@ import typer
 from ralnode.api.errors import LocalError, RalnodeError, UsageError
 from ralnode.cli.arguments import CommandLine
 from ralnode.cli.command_table import CORE_COMMANDS, FORMER_NAMES
-from ralnode.cli.lazy import load
 from ralnode.cli.text import clean
 
 SOFTWARE_FAULT: Final = 70
@@ -43,12 +42,18 @@ def describe(error: Exception, word: str | None) -> tuple[str, int, str]:
     explain = getattr(error, "format_message", None)
     if callable(explain):  # typer's own complaints about the command line
         text = str(explain())
-        is_known = (
-            word in CORE_COMMANDS | FORMER_NAMES or word in load("ralnode.cli.plugin_commands", "builtin_commands")()
-        )
-        help_of = f"ralnode {word} --help" if is_known else "ralnode --help"
+        help_of = f"ralnode {word} --help" if _is_known(word) else "ralnode --help"
         return f"{text}{'' if text[-1:] in '.?!' else '.'} See: {help_of}", UsageError.exit_code, UsageError.__name__
     if isinstance(error, OSError):
         return f"{error.strerror or error}: {error.filename or 'no file named'}", LocalError.exit_code, "LocalError"
     message = f"this is a bug in ralnode: {type(error).__name__}: {error}. Please run it again with --debug and report the output"
     return message, SOFTWARE_FAULT, type(error).__name__
+
+
+def _is_known(word: str | None) -> bool:
+    """Tell whether a word is a command of the core or of a bundled plugin."""
+    if word in CORE_COMMANDS | FORMER_NAMES:
+        return True
+    from ralnode.cli.plugin_commands import builtin_commands
+
+    return word in builtin_commands()

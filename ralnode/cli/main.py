@@ -15,9 +15,8 @@ from typing import Any, Final
 import typer
 
 from ralnode.cli.arguments import split_line
-from ralnode.cli.assembly import PLUGIN_COMMANDS, build
+from ralnode.cli.assembly import build
 from ralnode.cli.command_table import RESERVED
-from ralnode.cli.lazy import load
 from ralnode.cli.option_checks import refuse_repeated
 from ralnode.cli.path_errors import restore_path_errors
 
@@ -47,8 +46,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     line = split_line(sys.argv[1:] if arguments is None else arguments)
     try:
         if not sys.stdout:
+            from ralnode.api.errors import LocalError
+
             message = "standard output is closed. To discard the output, redirect it to /dev/null"
-            raise load("ralnode.api.errors", "LocalError")(message)
+            raise LocalError(message)
         command, words = typer.main.get_command(build(line)), [*line.options, *line.rest]
         refuse_repeated(command, words)
         result = command(args=words, prog_name="ralnode", standalone_mode=False)
@@ -63,7 +64,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
             return _reader_is_gone()
         raise
     except Exception as error:
-        return int(load("ralnode.cli.failure", "report")(error, line))
+        from ralnode.cli.failure import report
+
+        return report(error, line)
 
 
 def _reader_is_gone() -> int:
@@ -77,8 +80,12 @@ def entry() -> Any:
     restore_path_errors()
     line = split_line(sys.argv[1:])
     is_daemon_line = len(sys.argv) == 3 and not line.options and line.rest[0].startswith("--")
-    if is_daemon_line and (daemon := load(PLUGIN_COMMANDS, "find_daemon")(line.rest[0].removeprefix("--"))):
-        sys.exit(daemon(Path(line.rest[1])))
+    if is_daemon_line:
+        from ralnode.cli.plugin_commands import find_daemon
+
+        daemon = find_daemon(line.rest[0].removeprefix("--"))
+        if daemon:
+            sys.exit(daemon(Path(line.rest[1])))
     gc.set_threshold(YOUNG_OBJECTS_MAX)
     code = main()
     if line.word in RESERVED:  # a plugin's command may leave a file for the collector to close

@@ -13,8 +13,6 @@ from typing import Any, Final, NoReturn
 
 import typer
 
-from ralnode.cli.lazy import load
-
 _TEXT_TYPES: Final = ("text", "str")
 """The names that versions of typer give to the type of a text option."""
 
@@ -72,4 +70,6 @@ def _given(ctx: typer.Context, flags: Sequence[str]) -> list[str]:
 
 
 def _refuse(reason: str) -> NoReturn:
-    raise load("ralnode.api.errors", "UsageError")(f"{reason}. Nothing was changed")
+    from ralnode.api.errors import UsageError
+
+    raise UsageError(f"{reason}. Nothing was changed")

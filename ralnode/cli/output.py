@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import typer
 
 from ralnode.cli.context import global_options
-from ralnode.cli.lazy import load
 from ralnode.cli.text import clean_lines
 from ralnode.control.protocol.jsonable import to_jsonable
 
@@ -37,7 +36,9 @@ def show_text(text: RenderableType) -> None:
         sys.stdout.write(clean_lines(text) + "\n")
         sys.stdout.flush()
     else:
-        load("ralnode.cli.console", "print_keeping_words_whole")(text)
+        from ralnode.cli.console import print_keeping_words_whole
+
+        print_keeping_words_whole(text)
 
 
 def show_json(answer: Any) -> None:

@@ -15,8 +15,7 @@ from typing import Any, Final, cast
 
 import typer
 
-from ralnode.cli.command_table import CORE_COMMANDS, FORMER_NAMES, RESERVED, BuiltinCommand, OptionPlugin
-from ralnode.cli.lazy import load
+from ralnode.cli.command_table import CORE_COMMANDS, FORMER_NAMES, RESERVED, BuiltinCommand, OptionPlugin, import_target
 from ralnode.cliapi import COMMAND_GROUP, PLUGINS, CommandPlugin
 
 DAEMON_GROUP: Final = "ralnode.daemons"
@@ -33,7 +32,9 @@ def find_builtin(word: str) -> dict[str, CommandPlugin]:
         return {word: theirs[1]}
     builtin = builtin_commands()
     if word not in builtin and any(name.startswith(f"{word}.") for name in builtin):
-        raise load("ralnode.api.errors", "PluginError")(f"No such command {word!r}: the plugin {word} is missing")
+        from ralnode.api.errors import PluginError
+
+        raise PluginError(f"No such command {word!r}: the plugin {word} is missing")
     if "." in word or not (declare := builtin.get(word)):
         return {}
     with _loading(word):
@@ -66,7 +67,7 @@ def find_option_handlers(word: str, flags: Collection[str]) -> list[Callable[...
         command, _, option = name.partition(".")
         if command == word and option:
             with _loading(name, is_required=f"--{option}" in flags):
-                handlers.append(load(*declare().target.split(":")))
+                handlers.append(import_target(declare().target))
     return handlers
 
 
@@ -92,8 +93,7 @@ def add_in_place_of_built_in(app: typer.Typer, word: str) -> bool:
 def load_target(name: str, command: CommandPlugin, *, is_required: bool = True) -> Any:
     """Import the code of a plugin's command. If that fails, raise PluginError, or warn and return None."""
     with _loading(name, is_required=is_required):
-        module, attribute = command.target.split(":")
-        return load(module, attribute)
+        return import_target(command.target)
 
 
 def builtin_commands(group: str = COMMAND_GROUP) -> dict[str, Callable[[], Any]]:
@@ -108,10 +108,14 @@ def _loading(name: str, *, is_required: bool = True) -> Iterator[None]:
     try:
         yield
     except (Exception, SystemExit) as error:
+        from ralnode.core.plugins.python_advice import advice_for
+
         message = f"the plugin for the command {name!r} cannot be loaded: {type(error).__name__}: {error}"
-        message += load("ralnode.core.plugins.python_advice", "advice_for")(error)
+        message += advice_for(error)
         if is_required:
-            raise load("ralnode.api.errors", "PluginError")(message) from error
+            from ralnode.api.errors import PluginError
+
+            raise PluginError(message) from error
         warn(message)
 
 
@@ -144,13 +148,16 @@ def _find_third_party(offered: typer.Typer, taken: Collection[str]) -> dict[str,
 
 
 def _is_newer(word: str) -> bool:
-    return word in load("ralnode.core.plugins.finder", "NEWER_COMMANDS")
+    from ralnode.core.plugins.finder import NEWER_COMMANDS
+
+    return word in NEWER_COMMANDS
 
 
 def _ask_plugins(offered: typer.Typer) -> Any:
     """Let the plugins that are not built in add their commands, each with its name filled in. Return the `PluginSet`."""
-    where = load("ralnode.core.plugins.finder", "Where")(os.environ)
-    plugins = load("ralnode.core.plugins.host", "load")(where, builtin=False)
+    from ralnode.core.plugins import finder, host
+
+    plugins = host.load(finder.Where(os.environ), builtin=False)
     plugins.register_commands(offered)
     for each in offered.registered_commands:
         each.name = each.name or cast("Any", each.callback).__name__.lower().replace("_", "-")  # as typer does
@@ -172,5 +179,6 @@ def may_have_third_party_plugins(environ: Mapping[str, str]) -> bool:
 
 def warn(text: str) -> None:
     """Print a warning about a plugin to standard error."""
-    clean = load("ralnode.cli.text", "clean")  # that module imports the whole API, which would slow `--help`
+    from ralnode.cli.text import clean  # that module imports the whole API, which would slow `--help`
+
     typer.echo(f"ralnode: {clean(text)}", err=True)

@@ -14,8 +14,6 @@ from typing import Any
 
 import typer
 
-from ralnode.cli.lazy import load
-
 PluginOptions = Callable[[Mapping[str, Any]], Any]
 """A function that calls the handlers with the command's parameters for the node, and returns the first result that is
 not None.
@@ -32,7 +30,11 @@ def with_plugin_options(
     own = inspect.signature(command, eval_str=True).parameters
     flags = {each.partition("=")[0] for each in argv or () if each.startswith("-") and each != "-"}
     needs_plugins = argv is None or any(flag[2:].replace("-", "_") not in own for flag in flags)
-    handlers = load("ralnode.cli.plugin_commands", "find_option_handlers")(command_name, flags) if needs_plugins else []
+    handlers = []
+    if needs_plugins:
+        from ralnode.cli.plugin_commands import find_option_handlers
+
+        handlers = find_option_handlers(command_name, flags)
     options = {handler: _list_options(handler) for handler in handlers}
 
     @wraps(command)

@@ -11,7 +11,6 @@ import typer
 
 from ralnode.api import UnavailableError
 from ralnode.cli.context import global_options
-from ralnode.cli.lazy import load
 from ralnode.cli.output import can_show_progress
 from ralnode.cli.text import clean
 from ralnode.control.protocol.adds import AddedAnswer, AddProgress
@@ -73,9 +72,12 @@ class Meter:
 
 
 def _new_progress() -> Progress:
-    rich, console = load("rich.progress"), load("ralnode.cli.console", "TextConsole")(stderr=True)
-    progress: Progress = rich.Progress(
+    from rich import progress as rich
+
+    from ralnode.cli.console import TextConsole
+
+    console = TextConsole(stderr=True)
+    return rich.Progress(
         rich.TextColumn("{task.description}", markup=False), rich.BarColumn(), rich.DownloadColumn(),
         rich.TransferSpeedColumn(), rich.TimeRemainingColumn(), console=console, transient=True,
     )  # fmt: skip
-    return progress

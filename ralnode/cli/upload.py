@@ -19,7 +19,6 @@ import typer
 from ralnode.api import NotFoundError
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import node_client
-from ralnode.cli.lazy import load
 from ralnode.cli.progress import Meter, read_results
 from ralnode.cli.upload_frames import (
     LENT_BYTES_MIN,
@@ -95,11 +94,12 @@ class Sender:
         self, found: UploadTotals, offsets: Offsets, excludes: Excludes | None, *, hidden: bool
     ) -> dict[str, int]:
         """Hash the source, and return the parameters that tell the node how much of it is new."""
-        measuring = load("ralnode.cli.source_measurement")
+        from ralnode.cli import source_measurement
+
         items = with_lineage(scan(self._top, hidden=hidden, selection=self._selection(excludes)))
         with Meter(self._ctx, f"measuring {pool_name(self._top.name)}", found.content_bytes) as meter:
-            blocks = measuring.file_blocks(items, offsets, self._params, meter.advance)
-            return dict(measuring.measure(self._client, self._params, blocks))
+            blocks = source_measurement.file_blocks(items, offsets, self._params, meter.advance)
+            return dict(source_measurement.measure(self._client, self._params, blocks))
 
     def stored_roots(self, items: Sequence[Item]) -> Sequence[str | None]:
         """Return for each file the CID under which this add has stored it.
@@ -115,11 +115,13 @@ class Sender:
         """Read a file again, and return the CID that this add would give it now. `advance` gets each count of bytes
         done. Raise RalnodeError if it cannot be read.
         """
-        hashing = load("ralnode.cli.local_cid")
+        from ralnode.cli import local_cid
+        from ralnode.dag.cid import to_text
+
         overrides = [self._params.get(name) for name in ("chunk_size", "max_links", "raw_leaves")]
-        profile = hashing.choose_profile(self._params["profile"], *overrides)
-        built = hashing.hash_path(Path(item.origin), profile, advance, hidden=True)
-        return str(load("ralnode.dag.cid").to_text(built.cid))
+        profile = local_cid.choose_profile(self._params["profile"], *overrides)
+        built = local_cid.hash_path(Path(item.origin), profile, advance, hidden=True)
+        return to_text(built.cid)
 
     def _offsets(self, items: Sequence[Item]) -> Sequence[int]:
         """Ask the node how many bytes of each file it has already. For small files, first ask about one of each folder.

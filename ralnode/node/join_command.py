@@ -21,7 +21,6 @@ from ralnode.cli.commands.capacity import parse_capacity
 from ralnode.cli.commands.stop import wait_until_gone
 from ralnode.cli.commands.storage import FULL_ACCESS
 from ralnode.cli.context import data_dir, global_options, node_client
-from ralnode.cli.lazy import load
 from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import show
 from ralnode.cli.secret_arguments import read_secret
@@ -93,34 +92,43 @@ def command(
       ralnode join ral1abc… --no-storage
       ralnode join ral1abc… --again    after ralnode rotate on another machine
     """
+    from ralnode.cli import systemd_service
+    from ralnode.identity.join_code import JoinCode
+
     refuse_given(ctx, "--node", because="run this on the machine that is to join")
     pasted = " ".join(read_secret(word) for word in code if word not in ("sudo", "ralnode", "join"))
-    found: JoinCode = load("ralnode.identity.join_code", "JoinCode").decode(pasted)
+    found = JoinCode.decode(pasted)
     folder = data_dir(ctx)
     capacity_bytes = parse_capacity(capacity) if capacity else 0
     state = _join(ctx, found, folder, again=again, as_laptop=no_storage)
     if capacity_bytes and state == "told":
         node_client(ctx).command("capacity", {"capacity_bytes": capacity_bytes})
     elif capacity_bytes:
-        with load("ralnode.identity.data_dir", "DataDir")(folder) as opened:
+        from ralnode.identity.data_dir import DataDir
+
+        with DataDir(folder) as opened:
             opened.declare_capacity(capacity_bytes)
-        load("ralnode.cli.systemd_service", "chown_to_folder_owner")(folder)
+        systemd_service.chown_to_folder_owner(folder)
     is_usual = global_options(ctx).config is None and global_options(ctx).socket is None
-    if state == "stored" and run is not True and is_usual and load("ralnode.cli.systemd_service", "start")(os.environ):
+    if state == "stored" and run is not True and is_usual and systemd_service.start(os.environ):
         state = "started"
     at_terminal = sys.stdout.isatty() and not global_options(ctx).json
     runs = state == "stored" and (at_terminal if run is None else run)
     warning = f"A laptop keeps no copies for others. {FULL_ACCESS}" if no_storage else ""
     show(ctx, Joined(state, str(folder), tuple(map(str, found.addresses)), warning), partial(_format, runs=runs))
     if runs:
-        ctx.invoke(load("ralnode.node.run_command", "command"), ctx=ctx)
+        from ralnode.node import run_command
+
+        ctx.invoke(run_command.command, ctx=ctx)
 
 
 def _join(ctx: typer.Context, found: JoinCode, folder: Path, *, again: bool, as_laptop: bool) -> str:
     """Join with this code, and return the state for `Joined`. Raise RalnodeError if the join is refused or fails."""
+    from ralnode.identity.join_code import JoinCode
+
     client = node_client(ctx)
     try:
-        mine: JoinCode = load("ralnode.identity.join_code", "JoinCode").decode(client.command("invite")["code"])
+        mine = JoinCode.decode(client.command("invite")["code"])
     except UnavailableError:
         store(folder, found, again=again, as_laptop=as_laptop)
         return "stored"
@@ -143,7 +151,9 @@ def _check_outlives_the_node(folder: Path, *, again: bool) -> None:
     """Raise RefusedError if the node is a container's first process. Stopping it would end this command before anything
     is saved.
     """
-    lock: Path = folder / load("ralnode.identity.data_dir", "LOCK_FILE")
+    from ralnode.identity.data_dir import LOCK_FILE
+
+    lock = folder / LOCK_FILE
     if not lock.exists() or lock.read_text(encoding="utf-8").strip() != "1":
         return
     if again:
@@ -157,6 +167,8 @@ def _check_outlives_the_node(folder: Path, *, again: bool) -> None:
 
 def _leave_empty_cluster(client: NodeClient, folder: Path) -> None:
     """Leave the running node's present pool. Raise RefusedError unless that pool has one node and no files."""
+    from ralnode.identity.identity import SECRET_FILE
+
     nodes, sources = client.ask(NodesAnswer, "nodes").nodes, client.command("entries")["entries"]
     if len(nodes) > 1 or sources:
         unit = unit_of_copies(nodes)
@@ -167,34 +179,42 @@ def _leave_empty_cluster(client: NodeClient, folder: Path) -> None:
             "use another data folder for the new pool ([node] data_dir)"
         )
     wait_until_gone(int(client.command("stop")["pid"]))
-    (folder / load("ralnode.identity.identity", "SECRET_FILE")).unlink(missing_ok=True)
+    (folder / SECRET_FILE).unlink(missing_ok=True)
 
 
 def store(folder: Path, code: JoinCode, *, again: bool = False, as_laptop: bool = False) -> None:
     """Save the secret and the peers' addresses in the data folder, whose lock keeps a node from starting meanwhile."""
-    load("ralnode.identity.data_dir_record", "DataDirRecord").of(folder, os.environ).check()
-    with load("ralnode.identity.data_dir", "DataDir")(folder) as opened:
+    from ralnode.cli import systemd_service
+    from ralnode.identity.data_dir import DataDir
+    from ralnode.identity.data_dir_record import DataDirRecord
+    from ralnode.identity.identity import replace_secret, store_secret
+
+    DataDirRecord.of(folder, os.environ).check()
+    with DataDir(folder) as opened:
         if as_laptop and not opened.is_laptop():
             _make_laptop(opened, code, again=again)
-        load("ralnode.identity.identity", "replace_secret" if again else "store_secret")(folder, code.secret)
+        save_secret = replace_secret if again else store_secret
+        save_secret(folder, code.secret)
         opened.remember_hints(code.addresses)
-    load("ralnode.cli.systemd_service", "chown_to_folder_owner")(folder)
+    systemd_service.chown_to_folder_owner(folder)
 
 
 def _make_laptop(data: DataDir, code: JoinCode, *, again: bool) -> None:
     """Make a new member a laptop. Raise RefusedError if the node has run in this pool: only a running node can check
     that the others have room for its copies.
     """
-    identity = partial(load, "ralnode.identity.identity")
-    has_secret, has_run = ((data.path / identity(name)).exists() for name in ("SECRET_FILE", "KEY_FILE"))
+    from ralnode.blocks.capacity import LAPTOP_CAPACITY_BYTES
+    from ralnode.identity.identity import KEY_FILE, SECRET_FILE, store_secret
+
+    has_secret = (data.path / SECRET_FILE).exists()
+    has_run = (data.path / KEY_FILE).exists()
     if has_secret and not again:
-        identity("store_secret")(data.path, code.secret)  # raises if the node belongs to another pool
+        store_secret(data.path, code.secret)  # raises if the node belongs to another pool
     if has_secret and has_run:
         raise RefusedError(_STORES_ALREADY)
     data.declare_laptop(True)
-    default_bytes = load("ralnode.blocks.capacity", "LAPTOP_CAPACITY_BYTES")
-    if has_run and (data.wanted_capacity(None) or 0) > default_bytes and not data.is_capacity_configured():
-        data.declare_capacity(default_bytes)  # the empty service had taken half of the disk
+    if has_run and (data.wanted_capacity(None) or 0) > LAPTOP_CAPACITY_BYTES and not data.is_capacity_configured():
+        data.declare_capacity(LAPTOP_CAPACITY_BYTES)  # the empty service had taken half of the disk
 
 
 def _format(joined: Joined, *, runs: bool) -> Text:

@@ -6,21 +6,16 @@ from __future__ import annotations
 
 import asyncio
 import os
-from typing import TYPE_CHECKING
 
 import typer
 from rich.text import Text
 
 from ralnode.api import NotFoundError
 from ralnode.cli.context import load_config, load_plugins
-from ralnode.cli.lazy import load
 from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import show
 from ralnode.cli.progress import Meter
 from ralnode.cli.text import count
-
-if TYPE_CHECKING:
-    from ralnode.internal.offline_store import Rebuilt
 
 
 def command(ctx: typer.Context) -> None:
@@ -30,13 +25,14 @@ def command(ctx: typer.Context) -> None:
     Example:
       ralnode stop && ralnode rebuild-index && ralnode run
     """
+    from ralnode.internal.offline_store import rebuild_index
+
     refuse_given(ctx, "--node", because="an index is rebuilt on its own machine")
     config = load_config(ctx)
     folder = config.node.data_dir
     if folder is None or not folder.is_dir():
         raise NotFoundError(f"there is no node in {folder}; point [node] data_dir (or --config) to the right place")
     plugins = load_plugins()
-    rebuild = load("ralnode.internal.offline_store", "rebuild_index")
     with Meter(ctx, "rebuilding the index", None) as meter:
-        found: Rebuilt = asyncio.run(rebuild(config, plugins, os.environ, meter.at))
+        found = asyncio.run(rebuild_index(config, plugins, os.environ, meter.at))
     show(ctx, found, lambda done: Text(f"the index was rebuilt: {count(done.block_count, 'block')}"))

@@ -17,7 +17,6 @@ import typer
 from ralnode.api import READERS_SHORT, RalnodeError, RefusedError, UsageError
 from ralnode.api.quantities import format_size
 from ralnode.cli.context import global_options, load_config, load_plugins
-from ralnode.cli.lazy import load
 from ralnode.cli.path_arguments import local_path
 from ralnode.cli.secret_arguments import read_secret
 from ralnode.cli.text import clean
@@ -26,8 +25,6 @@ from ralnode.control.protocol.socket_path import node_socket
 if TYPE_CHECKING:
     from ralnode.api import NodeInfo
     from ralnode.core.config.effective import Config
-    from ralnode.identity.join_code import JoinCode
-    from ralnode.node.main import NodeProcess
     from ralnode.node.node import Node
 
 Text = str | None
@@ -97,10 +94,15 @@ def command(
     config = load_config(ctx, {**{f"node.{key}": value for key, value in flags.items()}, "use.planner": planner})
     assert config.node.data_dir is not None, "config.load fills it in"
     if join:  # kept, so that the next `ralnode run` needs no code
-        code: JoinCode = load("ralnode.identity.join_code", "JoinCode").decode(read_secret(join))
-        load("ralnode.identity.last_start", "check_data_dir")(config, os.environ)
-        current = load("ralnode.identity.identity", "successor")(config.node.data_dir, code.secret)
-        load("ralnode.node.join_command", "store")(config.node.data_dir, replace(code, secret=current))
+        from ralnode.identity.identity import successor
+        from ralnode.identity.join_code import JoinCode
+        from ralnode.identity.last_start import check_data_dir
+        from ralnode.node.join_command import store
+
+        code = JoinCode.decode(read_secret(join))
+        check_data_dir(config, os.environ)
+        current = successor(config.node.data_dir, code.secret)
+        store(config.node.data_dir, replace(code, secret=current))
     raise typer.Exit(_run(ctx, config, tuple(plugins_dir or ()), folders, no_sources=no_sources))
 
 
@@ -111,16 +113,20 @@ def _absolute(path: Path | None) -> str | None:
 def _run(
     ctx: typer.Context, config: Config, plugins_dirs: tuple[Path, ...], sources: list[Path], *, no_sources: bool
 ) -> int:
+    from ralnode.identity.identity import SECRET_FILE
+    from ralnode.identity.join_source import find_join_code
+    from ralnode.node.main import NodeProcess
+
     assert config.node.data_dir is not None, "config.load fills it in"
     socket_path = node_socket(global_options(ctx).socket, os.environ, config.node.data_dir)
     plugins = load_plugins(plugins_dirs)
-    has_join_code = load("ralnode.identity.join_source", "find_join_code")(config.node, os.environ) is not None
-    is_first = not (config.node.data_dir / load("ralnode.identity.identity", "SECRET_FILE")).exists()
+    has_join_code = find_join_code(config.node, os.environ) is not None
+    is_first = not (config.node.data_dir / SECRET_FILE).exists()
 
     async def ready(node: Node) -> None:
         await _greet(ctx, node, socket_path, founded=is_first and not has_join_code)
 
-    process: NodeProcess = load("ralnode.node.main", "NodeProcess")(
+    process = NodeProcess(
         config, plugins, os.environ, socket_path, on_ready=ready, sources=sources, no_sources=no_sources
     )
     return process.run()
@@ -130,8 +136,10 @@ async def _greet(ctx: typer.Context, node: Node, socket_path: Path, *, founded: 
     """Print how to reach the started node. The join code and the sign-in link are secrets, so only a terminal gets
     them.
     """
+    from ralnode.control.commands.mutations import join_code
+
     me, is_terminal = node.engine.me, sys.stdout.isatty()
-    code = load("ralnode.control.commands.mutations", "join_code")(node) if founded and is_terminal else ""
+    code = join_code(node) if founded and is_terminal else ""
     link = await _login_link(node) if is_terminal else ""
     if global_options(ctx).json:
         table: dict[str, Any] = {
@@ -164,7 +172,8 @@ async def _greet(ctx: typer.Context, node: Node, socket_path: Path, *, founded: 
 
 async def _login_link(node: Node) -> str:
     """Return a one-time sign-in link, or an empty string if a password is set or there is no page with sign-in."""
-    run = load("ralnode.control.commands.registry", "run")
+    from ralnode.control.commands.registry import run
+
     try:
         shown = await run(node, "page", {"action": "show"})
         return "" if shown["accounts"] else str((await run(node, "page", {"action": "link"}))["link"])

@@ -82,7 +82,7 @@ class MountExtension(NodeExtension):
         return [Route(SOCKET_ROUTE, self._listen, methods=["POST"])]
 
     async def _listen(self, request: Request) -> JSONResponse:
-        from ralnode_command_mount.node.server import MountServer  # noqa: PLC0415 - most nodes never need it
+        from ralnode_command_mount.node.server import MountServer  # most nodes never need it
 
         async with self._lock:
             if self._server is None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -12,7 +12,6 @@ from ralnode.api.tree_answers import ListingLine, TrashAnswer
 from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import node_client
-from ralnode.cli.lazy import load
 from ralnode.cli.output import show
 from ralnode.cli.text import clean
 from ralnode.control.protocol.jsonable import from_jsonable
@@ -54,19 +53,23 @@ def command(
     if len(given) > 1:
         raise UsageError(f"{given[0]} and {given[1]} do not go together; leave one out")
     if recursive:
-        load("ralnode.cli.paged_results", "show_all_below")(ctx, path)
+        from ralnode.cli.paged_results import show_all_below
+
+        show_all_below(ctx, path)
     elif damaged:
-        load("ralnode.cli.damaged_files", "show_damaged")(ctx, path)
+        from ralnode.cli.damaged_files import show_damaged
+
+        show_damaged(ctx, path)
     elif cid:
         show(ctx, client.ask(CidAnswer, "cid", {"path": path}), lambda answer: answer.cid)
     elif deleted:
         answer = client.ask(TrashAnswer, "trash", {"path": path})
-        show(ctx, answer, lambda found: _renderers().trash(found, time.time_ns() // 1_000_000))
+        show(ctx, answer, _trash)
     elif not path:
         ask_and_show(ctx, EntriesAnswer, "entries", {}, lambda found: _top(client, found))
     else:
         lines = [from_jsonable(ListingLine, line) for line in client.lines("GET", "/v1/list", {"ref": path})]
-        show(ctx, ListingAnswer(lines[0], tuple(lines[1:])), lambda found: _renderers().listing(found))
+        show(ctx, ListingAnswer(lines[0], tuple(lines[1:])), _listing)
 
 
 def _top(client: NodeClient, found: EntriesAnswer) -> RenderableType:
@@ -77,11 +80,18 @@ def _top(client: NodeClient, found: EntriesAnswer) -> RenderableType:
         status = client.ask(ClusterStatus, "status")
         if status.health is not Health.HEALTHY or status.trash_bytes:
             return clean(status.sentence)
-    files = _renderers()
-    table: RenderableType = files.table(sorted(found.entries, key=lambda entry: files.natural_key(entry.name)))
-    return table
+    from ralnode.cli.render import files
+
+    return files.table(sorted(found.entries, key=lambda entry: files.natural_key(entry.name)))
 
 
-def _renderers() -> Any:
-    """Import the renderers, which `--json` does not need."""
-    return load("ralnode.cli.render.files")
+def _trash(found: TrashAnswer) -> RenderableType:
+    from ralnode.cli.render import files
+
+    return files.trash(found, time.time_ns() // 1_000_000)
+
+
+def _listing(found: ListingAnswer) -> RenderableType:
+    from ralnode.cli.render import files
+
+    return files.listing(found)

@@ -52,7 +52,7 @@ def command(
       ralnode manual folders#quotas
       ralnode manual --search time machine
     """
-    from ralnode.manual import terminal  # noqa: PLC0415 - completion imports every command, and needs no parser
+    from ralnode.manual import terminal
 
     refuse_given(ctx, "--node", because="this shows the manual of this program only")
     columns = min(shutil.get_terminal_size().columns, COLUMNS_MAX) if sys.stdout.isatty() else PIPED_COLUMNS

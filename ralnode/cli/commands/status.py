@@ -12,7 +12,6 @@ from ralnode.api import ClusterStatus, Health, UnavailableError, UsageError
 from ralnode.api.safety import is_safe
 from ralnode.cli.answer_output import ask_and_show, watch_status
 from ralnode.cli.context import global_options, node_client
-from ralnode.cli.lazy import load
 from ralnode.cli.output import show_json, show_text
 from ralnode.control.protocol.jsonable import from_jsonable
 
@@ -48,8 +47,9 @@ def command(
 
 
 def _overview(status: ClusterStatus) -> RenderableType:
-    rendered: RenderableType = load("ralnode.cli.render.status", "overview")(status)
-    return rendered
+    from ralnode.cli.render.status import overview
+
+    return overview(status)
 
 
 def _check(ctx: typer.Context) -> None:
@@ -67,7 +67,9 @@ def _check(ctx: typer.Context) -> None:
 
 def _watch(ctx: typer.Context) -> None:
     """Print the status after every change, and raise UnavailableError when the node stops."""
-    out, lines = load("ralnode.cli.console", "console")(), watch_status(ctx)
+    from ralnode.cli.console import console
+
+    out, lines = console(), watch_status(ctx)
     statuses = (from_jsonable(ClusterStatus, line) for line in lines)
     if global_options(ctx).json:
         for line in lines:
@@ -76,7 +78,9 @@ def _watch(ctx: typer.Context) -> None:
         for status in statuses:
             out.print(_overview(status))
     else:
-        with load("rich.live", "Live")(console=out, screen=True, auto_refresh=False) as live:
+        from rich.live import Live
+
+        with Live(console=out, screen=True, auto_refresh=False) as live:
             for status in statuses:
                 live.update(_overview(status), refresh=True)
     raise UnavailableError("the node has stopped")

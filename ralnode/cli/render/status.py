@@ -10,7 +10,6 @@ from rich.text import Text
 from ralnode.api import READERS_SHORT, Address, ClusterStatus, GatewayStatus, Health, Liveness
 from ralnode.api.machines import by_host, unit_of_copies
 from ralnode.api.quantities import format_duration, format_size
-from ralnode.cli.lazy import load
 from ralnode.cli.render import health, nodes
 from ralnode.cli.text import clean, count
 
@@ -37,7 +36,8 @@ def overview(status: ClusterStatus) -> RenderableType:
     ]
     parts += [Text(), nodes.table(status.nodes), Text()]
     if unhealthy:
-        files = load("ralnode.cli.render.files")
+        from ralnode.cli.render import files
+
         unhealthy.sort(key=lambda entry: (_WORST_FIRST.index(entry.health), files.natural_key(entry.name)))
         parts += [files.table(unhealthy[:FILES_SHOWN_MAX]), Text()]
     if status.entries:
