@@ -12,6 +12,7 @@ from typing import Any
 import cli_fork
 import private_network
 import pytest
+import release_parts
 import removed_plugins
 import spawned_node
 import tiers
@@ -34,6 +35,7 @@ if (
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--private-network", action="store_true", help="give each test process its own network (root)")
     parser.addoption("--tier", action="append", choices=tiers.TIERS, help="run only this tier; may be repeated")
+    parser.addoption("--part", choices=release_parts.NAMES, help="run only the tests of this part of the release check")
     parser.addoption(
         "--fork-commands",
         action="store_true",
@@ -56,7 +58,10 @@ def pytest_cmdline_main(config: pytest.Config) -> int | None:
     return removed_plugins.run_pytest_without(names, config.invocation_params.args, config.invocation_params.dir)
 
 
-def pytest_ignore_collect(collection_path: Path) -> bool | None:
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    part = config.getoption("--part")
+    if part and collection_path.is_file() and not release_parts.collects(part, collection_path):
+        return True
     is_own_test = removed_plugins.is_in_folder_of_absent_plugin(collection_path)
     return is_own_test or removed_plugins.file_needs_absent_plugin(collection_path) or None
 
@@ -110,9 +115,10 @@ def pytest_collection() -> Generator[None, Any, Any]:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Generator[None, Any, Any]:
-    """Mark the tests before `-m` selects among them. Then deselect by plugin and tier, and put long files first."""
+    """Mark the tests before `-m` selects among them. Then deselect by plugin, tier and part, and put long files first."""
     table = tiers.Table.load()
     config.stash[tiers.STALE_MARKERS] = table.mark(items, config.args)
+    config.stash[release_parts.MISPLACED_TESTS] = release_parts.find_misplaced(items)
     result = yield
     if unable := set(filter(removed_plugins.item_needs_absent_plugin, items)):
         config.hook.pytest_deselected(items=list(unable))
@@ -120,6 +126,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if wanted := config.getoption("--tier"):
         config.hook.pytest_deselected(items=[item for item in items if tiers.tier_of(item) not in wanted])
         items[:] = [item for item in items if tiers.tier_of(item) in wanted]
+    if part := config.getoption("--part"):
+        config.hook.pytest_deselected(items=[item for item in items if part not in release_parts.parts_of(item)])
+        items[:] = [item for item in items if part in release_parts.parts_of(item)]
     if hasattr(config, "workerinput"):  # a long file that starts late would run alone at the end
         ranks = {item.path: len(table.start_first) for item in items if item.get_closest_marker("slow")}
         ranks |= {tiers.TESTS / path: rank for rank, path in enumerate(table.start_first)}

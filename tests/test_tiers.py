@@ -1,10 +1,12 @@
-"""The markers select the cases that they name, and the tests of every invariant and every past loss of data stay in CI."""
+"""Markers select the cases that they name, every test is in a part, and the tests of invariants and losses stay in CI."""
 
 import re
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import pytest
+import release_parts
 import tiers
 from removed_plugins import REMOVABLE, is_in_folder_of_absent_plugin
 
@@ -16,9 +18,41 @@ def test_every_marker_for_cases_matches_a_case(pytestconfig):
     assert pytestconfig.stash[tiers.STALE_MARKERS] == [], "remove or correct these markers"
 
 
+def test_every_test_is_in_exactly_one_part_of_the_release_check(pytestconfig):
+    """Judge all tests that this run has collected, before any was deselected."""
+    assert pytestconfig.stash[release_parts.MISPLACED_TESTS] == {}, "correct the marker, or packaging/parts.toml"
+
+
+@pytest.mark.parametrize(
+    ("file", "markers", "parts"),
+    [
+        ("sim/test_a.py", [], ["quick"]),
+        ("sim/test_a.py", ["slow"], ["simulator"]),
+        ("similar/test_a.py", ["release"], ["node"]),
+        ("plugins/command_mount/test_a.py", ["slow"], ["mount"]),
+        ("cluster/test_error_sweep.py", ["slow"], ["sweep-1"]),
+        ("cluster/test_error_sweep.py", ["release", "sweep-2"], ["sweep-2"]),
+        ("cluster/test_error_sweep.py", ["release", "sweep-2", "sweep-3"], ["sweep-2", "sweep-3"]),
+        ("cluster/test_error_sweep.py", ["release", "sweep-99"], []),
+        ("sim/test_a.py", ["slow", "sweep-2"], []),
+        ("sim/test_a.py", ["simulator"], []),
+    ],
+)
+def test_tier_path_and_marker_decide_the_part_of_a_test(file, markers, parts):
+    item = SimpleNamespace(
+        nodeid=file,
+        path=tiers.TESTS / file,
+        get_closest_marker=lambda name: name in markers,
+        iter_markers=lambda _name: [pytest.mark.part(name) for name in markers if name not in tiers.TIERS],
+    )
+    assert release_parts.parts_of(item) == parts
+    assert release_parts.find_misplaced([item]) == ({} if len(parts) == 1 else {file: parts})
+    assert all(release_parts.collects(part, item.path) for part in parts)
+
+
 def test_the_table_names_only_files_and_folders_that_exist():
     table = tiers.Table.load()
-    paths = [tiers.TESTS / name for name in (*table.slow_folders, *table.start_first)]
+    paths = [tiers.TESTS / name for name in (*table.slow_folders, *table.start_first, *release_parts.PATHS)]
     assert [path for path in paths if not (path.exists() or is_in_folder_of_absent_plugin(path))] == []
 
 

@@ -1,8 +1,8 @@
 # Sourced by systemd-test: the units that `ralnode mount --unit` prints, from the one-file executable and from the installed one.
 # cron and sshd are Debian's. A script that writes to the mount when it starts and stops stands in for Docker.
-[ -c /dev/fuse ] && [ -x dist/ralnode ] || { echo "skipped: mounts, which need /dev/fuse and dist/ralnode" >&2; return 0; }
+[ -c /dev/fuse ] && [ -x dist/ralnode ] || { skip_part "mounts, which need /dev/fuse and dist/ralnode"; return 0; }
 mount_packages='fuse3 cron openssh-server e2fsprogs'
-fetch_packages seven "$mount_packages" || { echo "skipped: mounts, since fuse3 could not be fetched" >&2; return 0; }
+fetch_packages seven "$mount_packages" || { skip_part "mounts, since fuse3 could not be fetched"; return 0; }
 boot seven; here=$booted
 install_mount() { # UNIT COMMAND...
     unit=$1

@@ -1,7 +1,7 @@
 # Sourced by systemd-test: a folder is shared through Debian's Samba, on a machine of its own.
-[ -c /dev/fuse ] || { echo "skipped: SMB shares, which need /dev/fuse" >&2; return 0; }
+[ -c /dev/fuse ] || { skip_part "SMB shares, which need /dev/fuse"; return 0; }
 samba_packages='samba samba-vfs-modules fuse3 smbclient avahi-daemon avahi-utils wsdd2'
-fetch_packages six "$samba_packages" || { echo "skipped: SMB shares, since Samba could not be fetched" >&2; return 0; }
+fetch_packages six "$samba_packages" || { skip_part "SMB shares, since Samba could not be fetched"; return 0; }
 boot six; here=$booted
 smb() { on "$here" smbclient //127.0.0.1/photos --user "$1%secret" -c "$2"; } # USER COMMANDS
 fetched() { smb anna 'get holiday/film /root/fetched' && on "$here" sh -c 'cmp /root/film /root/fetched && rm /root/fetched'; }

@@ -16,12 +16,14 @@ import shutil
 from random import Random
 
 import pytest
-from chaos.sweep import Case, Sweep, all_cases, one_for_each_call
+import release_parts
+from chaos.sweep import Case, Sweep, all_cases, one_for_each_call, share_of
 
 CASE = os.environ.get("RALNODE_SWEEP_CASE", "")
 ONLY = os.environ.get("RALNODE_SWEEP_ONLY", "")
 SEED = int(os.environ.get("RALNODE_SWEEP_SEED", "0"))
 WORKER_COUNT = int(os.environ.get("RALNODE_SWEEP_WORKERS", "6"))
+SHARE_COUNT = 1 if ONLY else len(release_parts.numbered("sweep"))
 SAMPLE_COUNT = 14
 FAILED_ONCE = (
     "put/write:names.db-wal:2/ENOSPC/disk",
@@ -56,9 +58,11 @@ def test_a_sample_of_failing_file_operations_is_named_and_loses_nothing():
 
 @pytest.mark.needs_plugin("watch")
 @pytest.mark.release
-@pytest.mark.timeout(6 * 3600)
-def test_every_failing_file_operation_is_named_and_loses_nothing():
+@pytest.mark.timeout(6 * 3600 if ONLY else 2 * 3600)
+@pytest.mark.parametrize("share", release_parts.dealt_out(range(1, SHARE_COUNT + 1), "sweep"))
+def test_every_failing_file_operation_is_named_and_loses_nothing(share):
     with Sweep(WORKER_COUNT) as sweep:
         calls = all_cases(sweep.trace())
         matching = [case for cases in calls for case in cases if re.search(ONLY, str(case))]
-        check(sweep, matching if ONLY else one_for_each_call(calls, SEED))
+        cases = matching if ONLY else one_for_each_call(calls, SEED)
+        check(sweep, [case for case in cases if share_of(case, SHARE_COUNT) == share])

@@ -82,6 +82,7 @@ def test_a_household_gets_true_answers_in_time_for_three_minutes():
 
 
 @pytest.mark.release
+@pytest.mark.part("household-long")
 @pytest.mark.timeout(1200 + 60 * (MINUTES or 30))
 def test_a_household_gets_true_answers_in_time_for_thirty_minutes():
     check(live(MINUTES or 30))

@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
+import release_parts
 from mounts import needs_fuse
 from smb_hosts import PASSWORD
 from smb_lab import SUITES, USER, samba_tree, smb_lab
@@ -78,7 +79,7 @@ def compare(lab, name, shares):
     return None
 
 
-@pytest.mark.parametrize("group", GROUPS)
+@pytest.mark.parametrize("group", release_parts.dealt_out(GROUPS, "smbtorture"))
 def test_a_mount_passes_what_a_local_folder_passes(lab, group):
     names = [line.rpartition(".")[0] for line in smbtorture(lab, "--list").splitlines() if line.startswith(group)]
     shares = ["backup"] if group in CACHING_GROUPS else ["ordinary", "backup"]

@@ -1,29 +1,48 @@
 """packaging/check runs the right steps for each mode, and hides no failure. The programs that it calls are stand-ins."""
 
+import re
 import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+import release_parts
 
 ROOT = Path(__file__).parents[2]
 STAND_IN = """#!/bin/sh
-[ "${1:-}" != --version ] || exec echo 'Python 3.11.7'
-echo "$0 $*${RALNODE_SYSTEMD_PART:-}" >>calls
-case "$0 $*" in *$FAILING*) echo "the stand-in fails" && exit "$CODE" ;; esac
+echo "$0 $*${RALNODE_SYSTEMD_PART:-}${RALNODE_SUITE:+ $RALNODE_SUITE}${RALNODE_FROZEN:+ (frozen)}" >>calls
+for word; do
+    case $word in *.xml) echo "<testsuite>$CASES</testsuite>" >"$word" ;; esac
+done
+case "$0 $*" in
+'packaging/build ') mkdir -p dist && echo program >dist/ralnode ;;
+'packaging/build --arch arm64') mkdir -p dist/arm64 && echo program >dist/arm64/ralnode ;;
+esac
+case "$0 $*" in *$FAILING*) echo "the stand-in fails" && eval "$MEANWHILE" && exit "$CODE" ;; esac
 """
 PROGRAMS = [
-    *(f".venv{suffix}/bin/python" for suffix in ("", "-3.12", "-3.13", "-3.14")),
+    *(f".venv{suffix}/bin/python" for suffix in ("", "-3.11", "-3.12", "-3.13", "-3.14")),
     *(f".venv/bin/{name}" for name in ("ruff", "lint-imports", "mypy")),
     *(f"packaging/{name}" for name in ("build", "deb", "deb-test", "systemd-test", "install")),
 ]
 TOOLS = """
 uname() { echo x86_64; }
 python_of() { echo python; }
+install_packages() { packaging/install "$1"; }
 install_basic_tools() { packaging/install basic; }
 install_ci_tools() { packaging/install ci; }
 install_release_tools() { packaging/install release; }
+"""
+PYTHON = f"""
+find_python() {{ echo {sys.executable}; }}
+prepare_environment() {{ :; }}
+"""
+FEW_PARTS = """
+part = [
+    { names = ["simulator"], about = "", needs = [], tests = ["sim"] },
+    { names = ["deb-trixie"], about = "", needs = [] },
+]
 """
 
 
@@ -34,18 +53,46 @@ def check(tmp_path):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(STAND_IN)
         (tmp_path / name).chmod(0o755)
-    (tmp_path / "packaging/python.sh").write_text("prepare_environment() { :; }; prepare_build_environment() { :; }")
+    (tmp_path / "packaging/python.sh").write_text(PYTHON)
     (tmp_path / "packaging/tools.sh").write_text(TOOLS)
-    shutil.copy(ROOT / "packaging/check", tmp_path / "packaging")
+    for name in ("check", "parts.sh", "parts.py", "parts.toml"):
+        shutil.copy(ROOT / "packaging" / name, tmp_path / "packaging")
 
-    def run(*arguments, failing="nothing fails", code=1):
+    def run(*arguments, failing="nothing fails", code=1, **variables):
         (tmp_path / "calls").write_text("")
-        environment = {"PATH": "/usr/bin:/bin", "FAILING": failing, "CODE": str(code)}
+        environment = {"PATH": "/usr/bin:/bin", "HOME": str(tmp_path / "home"), "FAILING": failing, "CODE": str(code)}
+        environment |= {"CASES": "<testcase/>", **variables}
         command = ["sh", tmp_path / "packaging/check", *arguments]
         done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
         return done, (tmp_path / "calls").read_text()
 
     return run
+
+
+@pytest.fixture
+def commit(check, tmp_path):
+    """Make the folder a repository with a table of two parts. Return a function that commits, and gives the short hash."""
+    (tmp_path / "packaging/parts.toml").write_text(FEW_PARTS)
+    (tmp_path / ".gitignore").write_text("calls\nbuild/\ndist/\nhome/\n")
+
+    def git(*arguments):
+        environment = {"PATH": "/usr/bin:/bin", "GIT_CONFIG_NOSYSTEM": "1"}
+        command = ["git", "-c", "user.name=test", "-c", "user.email=test@example.org", *arguments]
+        return subprocess.check_output(command, cwd=tmp_path, env=environment, text=True)
+
+    def run():
+        git("add", "--all")
+        git("commit", "--allow-empty", "--message", "a change")
+        return git("rev-parse", "HEAD")[:8]
+
+    git("init", "--quiet")
+    run()
+    return run
+
+
+def summary_of(part, done):
+    """Return what the summary at the end of a run says about a part, as one line."""
+    return " ".join(re.search(rf"^{part} (.*\n(    .*\n)*)", done.stdout, re.M)[1].split())
 
 
 def test_the_quick_check_installs_nothing_and_keeps_its_times(check, tmp_path):
@@ -60,17 +107,154 @@ def test_a_path_runs_all_its_tests(check):
     assert "tests.xml tests/sim\n" in check("tests/sim")[1]
 
 
-def test_ci_and_what_it_leaves_out_add_up_to_the_release_check(check):
-    parts = ["quick.xml", "slow.xml --tier slow", "--tier release", "3.12/", "3.13/", "--arch arm64"]
-    everything, ci, rest = (check(mode)[1] for mode in ("--release", "--all", "--release-only"))
-    for part in parts:
-        assert part in everything
-        assert (part in ci) != (part in rest), part
-    assert "deb-test \n" in everything and "deb-test bookworm" in ci and "deb-test trixie" in rest
-    assert "systemd-test readme\n" in ci and "systemd-test \n" not in ci
-    assert "systemd-test \n" in everything and "systemd-test \n" in rest
-    assert "3.14/" in everything and "3.14/" not in ci
-    assert "install ci" in ci and "install release" not in ci
+@pytest.mark.slow
+def test_the_release_check_runs_every_test_and_every_other_step(check):
+    done, calls = check("--release")
+    assert done.returncode == 0
+    assert sorted(re.findall(r"--part (\S+)", calls)) == sorted(release_parts.NAMES)
+    assert not re.search(r"--part .*--tier|--fork-commands", calls)
+    from_source = {name for name in release_parts.NAMES if f"--part {name} (frozen)" not in calls}
+    assert from_source == {"quick", "simulator", *release_parts.numbered("sweep")}
+    for step in ("mypy", "lint-imports", "packaging/build \n", "--arch arm64", "deb-test bookworm", "deb-test trixie"):
+        assert calls.count(step) == 1, step
+    assert len(set(re.findall(r"venv-3\.\d+", calls))) == 3
+    systemd_parts = re.search(r"^'' \| (.*)\) ;;", (ROOT / "packaging/systemd-test").read_text(), re.M)[1].split(" | ")
+    assert set(re.findall(r"systemd-test (\w+)", calls)) == set(systemd_parts)
+    assert "systemd-test readme bookworm" in calls and "systemd-test readme trixie" in calls
+
+
+@pytest.mark.slow
+def test_ci_runs_what_release_only_leaves_out(check):
+    def chosen(mode):
+        command = [sys.executable, ROOT / "packaging/parts.py", "choose", mode, "", ""]
+        lines = subprocess.check_output(command, env={"RALNODE_CHECK_RECORD": "/dev/null"}, text=True).split()
+        return {line.partition(":")[0] for line in lines}
+
+    assert chosen("release") - chosen("release-only") == {"style", "build", "quick", "deb-bookworm"}
+    assert "--part simulator --tier release" in check("--release-only", "--part", "simulator")[1]
+    _, ci = check("--all")
+    for step in ("mypy", "packaging/build \n", "--tier quick\n", "--tier slow", "deb-test bookworm", "install ci"):
+        assert step in ci
+    assert re.findall(r"systemd-test (.*)", ci) == ["readme"]
+    assert not re.search(r"install release|arm64|venv-3|trixie", ci)
+
+
+def test_the_list_of_parts_sets_nothing_up(check, tmp_path):
+    done, calls = check("--release", "--list")
+    assert (done.returncode, calls) == (0, "")
+    assert summary_of("sweep-6", done) == "due never a share of the error sweep"
+    assert not (tmp_path / "build").exists()
+
+
+@pytest.mark.slow
+def test_a_part_does_only_its_own_set_up(check):
+    _, calls = check("--release", "--part", "sweep-2")
+    assert [line.split()[-1] for line in calls.splitlines() if "check_times" not in line] == ["basic", "sweep-2"]
+
+
+@pytest.mark.slow
+def test_a_build_is_reused_until_a_source_or_a_built_file_changes(check, tmp_path):
+    def builds(part="deb-trixie", **options):
+        return "packaging/build" in check("--release", f"--part={part}", **options)[1]
+
+    (tmp_path / "packaging/source").write_text("a source")
+    assert builds()
+    assert not builds()
+    (tmp_path / "packaging/source").unlink()
+    assert builds()
+    (tmp_path / "dist/ralnode").write_text("another program")
+    assert builds()
+    assert builds("build", failing="make_image")
+    assert builds()
+
+
+@pytest.mark.slow
+def test_a_failed_set_up_fails_each_part_that_needs_it_and_is_tried_once(check):
+    done, calls = check("--release", "--part=node", "--part=simulator", "--part=deb-trixie", failing="packaging/build")
+    assert (done.returncode, done.stderr.splitlines()[-1]) == (1, "FAILED: node, deb-trixie")
+    assert re.findall(r"packaging/build|--part \w+|deb-test", calls) == ["packaging/build", "--part simulator"]
+
+
+@pytest.mark.slow
+def test_a_pass_is_recorded_with_its_commit_and_outlives_the_reports(check, commit, tmp_path):
+    first = commit()
+    on_demand = '<testcase/><testcase><skipped message="more nodes run on demand"/></testcase>'
+    done, _ = check("--release", "-n", "6", "-x", "--tb=short", CASES=on_demand, RALNODE_DEBIAN_MIRROR="mirror")
+    assert f"2 of 2 parts have passed on {first}." in done.stdout
+    shutil.rmtree(tmp_path / "build")
+    commit()
+    assert re.fullmatch(rf"due {first} \d+\.\d min", summary_of("simulator", check("--release", "--list")[0]))
+    assert summary_of("simulator", check("--release", "--list", "--since", first)[0]).startswith("done")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("arguments", "settings", "verdict"),
+    [
+        ("--release", {"failing": "pytest"}, "FAILED on"),
+        ("--release", {"failing": "pytest", "code": 77}, "skipped on"),
+        ("--release", {"failing": "pytest", "code": 5, "CASES": ""}, "no test was selected"),
+        ("--release", {"CASES": '<testcase/><testcase><skipped message="no cc"/></testcase>'}, "because: no cc"),
+        ("--release", {"RALNODE_SIM_SEEDS": "1"}, "with RALNODE_SIM_SEEDS set"),
+        ("--release", {"PYTEST_ADDOPTS": "--lf"}, "with PYTEST_ADDOPTS set"),
+        ("--release", {"failing": "pytest", "code": 0, "MEANWHILE": "touch new"}, "the checkout changed meanwhile"),
+        ("--release -n 2 -k rare", {}, "with the options -n 2 -k rare"),
+        ("--release --without-plugin watch", {}, "with the options --without-plugin watch"),
+        ("--release-only", {}, "only the release tier"),
+    ],
+)
+def test_a_run_that_proves_less_than_the_whole_part_is_no_pass(check, commit, arguments, settings, verdict):
+    summary = summary_of("simulator", check(*arguments.split(), "--part", "simulator", **settings)[0])
+    assert summary.startswith("due never then") and verdict in summary
+
+
+@pytest.mark.slow
+def test_uncommitted_changes_neither_earn_nor_inherit_a_pass(check, commit, tmp_path):
+    check("--release", "--part", "deb-trixie")
+    (tmp_path / "new").touch()
+    assert "deb-test" in check("--release", "--continue")[1]
+    (tmp_path / "new").unlink()
+    summary = summary_of("simulator", check("--release", "--list")[0])
+    assert summary.startswith("due never then not counted") and "uncommitted changes" in summary
+
+
+@pytest.mark.slow
+def test_a_later_failure_shows_until_the_whole_part_passes_again(check, commit):
+    first = commit()
+    check("--release")
+    check("--release", "--part", "simulator", failing="pytest")
+    summary = summary_of("simulator", check("--release", "--part", "simulator", "-k", "rare")[0])
+    assert summary.startswith(f"due {first}") and f"then FAILED on {first}" in summary
+    done, calls = check("--release", "--continue")
+    assert "--part simulator" in calls and "deb-test" not in calls
+    assert "then" not in summary_of("simulator", done)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("signal", ["INT", "KILL"])
+def test_an_interrupted_run_continues_with_the_part_that_it_was_in(check, commit, signal):
+    first = commit()
+    pid_of_check = "$(readlink build/check/latest | sed 's/.*-//')"
+    check("--release", failing="deb-test", code=0, MEANWHILE=f"kill -s {signal} {pid_of_check}")
+    assert summary_of("deb-trixie", check("--release", "--list")[0]) == f"due never then interrupted on {first}"
+    done, calls = check("--release", "--continue")
+    assert (done.returncode, calls) == (0, "packaging/deb-test trixie\n")
+
+
+@pytest.mark.slow
+def test_after_a_mend_earlier_passes_count_only_from_the_named_commit_on(check, commit):
+    first = commit()
+    check("--release", failing="deb-test")
+    second = commit()
+    assert check("--release", "--continue", "--since", first)[1] == "packaging/deb-test trixie\n"
+    calls = check("--release", "--continue", "--since", second)[1]
+    assert "--part simulator" in calls and "deb-test" not in calls
+
+
+def test_a_damaged_record_is_named(check, tmp_path):
+    (tmp_path / "record").write_text('{"part": "sim')
+    done, _ = check("--release", "--list", RALNODE_CHECK_RECORD=str(tmp_path / "record"))
+    assert done.returncode == 64 and "line 1 of" in done.stderr
 
 
 @pytest.mark.parametrize(
@@ -102,9 +286,14 @@ def test_an_option_must_select_a_test_in_some_run_but_not_in_each(check):
     assert (done.returncode, done.stderr) == (1, "FAILED: no test was selected\n")
 
 
-@pytest.mark.parametrize("arguments", [("--all", "--release"), ("--release", "tests/sim"), ("tests/sim", "--all")])
+@pytest.mark.parametrize(
+    "arguments",
+    ["--all --release", "--release tests/sim", "tests/sim --all", "--all --part quick", "--continue", "--release --part",
+     "--release --part none", "--release --part --list", "--release-only --part quick", "--release --list --part quick",
+     "--release --since HEAD", "--release --continue --since none"],
+)  # fmt: skip
 def test_contradicting_arguments_are_refused(check, arguments):
-    done, calls = check(*arguments)
+    done, calls = check(*arguments.split())
     assert (done.returncode, calls) == (64, "")
 
 

@@ -12,6 +12,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import zlib
 from collections import Counter, defaultdict
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
@@ -68,6 +69,15 @@ def one_for_each_call(calls, seed):
         lost_writes = (each for each in cases if (each.call, each.error) == ("sync", "EIO") and each.scope != "file")
         chosen += dict.fromkeys([cases[faults.pop()], *lost_writes])
     return chosen
+
+
+def share_of(case, share_count):
+    """Return the share of the sweep that runs this case, counted from 1.
+
+    Each share makes its own trace, and traces differ a little. So the call's name decides, and not its position or error.
+    """
+    call = f"{case.step}/{case.call}:{case.file}:{case.number}"
+    return zlib.crc32(call.encode()) % share_count + 1
 
 
 def _faults(does):
