@@ -107,7 +107,7 @@ def test_a_path_runs_all_its_tests(check):
     assert "tests.xml tests/sim\n" in check("tests/sim")[1]
 
 
-@pytest.mark.slow
+@pytest.mark.release(reason="it concerns only the release check, and CI runs some parts in the same way")
 def test_the_release_check_runs_every_test_and_every_other_step(check):
     done, calls = check("--release")
     assert done.returncode == 0
@@ -124,12 +124,13 @@ def test_the_release_check_runs_every_test_and_every_other_step(check):
 
 
 @pytest.mark.slow
-def test_ci_runs_what_release_only_leaves_out(check):
+def test_the_release_check_has_all_parts_of_the_tests_and_ci_runs_what_release_only_leaves_out(check):
     def chosen(mode):
         command = [sys.executable, ROOT / "packaging/parts.py", "choose", mode, "", ""]
         lines = subprocess.check_output(command, env={"RALNODE_CHECK_RECORD": "/dev/null"}, text=True).split()
         return {line.partition(":")[0] for line in lines}
 
+    assert chosen("release") >= set(release_parts.NAMES)
     assert chosen("release") - chosen("release-only") == {"style", "build", "quick", "deb-bookworm"}
     assert "--part simulator --tier release" in check("--release-only", "--part", "simulator")[1]
     _, ci = check("--all")
@@ -188,6 +189,7 @@ def test_a_pass_is_recorded_with_its_commit_and_outlives_the_reports(check, comm
 
 
 @pytest.mark.slow
+@pytest.mark.release_cases(spare=3)
 @pytest.mark.parametrize(
     ("arguments", "settings", "verdict"),
     [
