@@ -66,3 +66,14 @@ def test_every_failing_file_operation_is_named_and_loses_nothing(share):
         matching = [case for cases in calls for case in cases if re.search(ONLY, str(case))]
         cases = matching if ONLY else one_for_each_call(calls, SEED)
         check(sweep, [case for case in cases if share_of(case, SHARE_COUNT) == share])
+
+
+def test_each_call_is_in_one_share_whatever_its_error_and_its_place_in_the_trace():
+    writes = ["write names.db 4"] * 60
+    shares = {}
+    for trace in ({"put": writes}, {"put": ["sync names.db 8", *writes]}):
+        for cases in all_cases(trace):
+            for case in cases:
+                shares.setdefault((case.call, case.number), set()).add(share_of(case, 6))
+    assert all(len(found) == 1 for found in shares.values())
+    assert set().union(*shares.values()) == {1, 2, 3, 4, 5, 6}
