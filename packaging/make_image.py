@@ -41,6 +41,9 @@ LICENCES: Final = [
 FOLDERS: Final = ("data", "tmp")
 """Every user may write there: whoever runs the node makes a folder of his own in /data."""
 
+GZIP_LEVEL: Final = 6
+"""Level 9 takes almost three times as long, and saves less than one per cent."""
+
 SECOND: Final = 1_000_000_000
 RUN: Final[Mapping[str, Any]] = {
     "User": f"{USER}:{USER}",
@@ -151,7 +154,7 @@ def image(program: Path, version: str, built: str, architecture: str) -> bytes:
         "rootfs": {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]},
         "history": [{"created": built, "created_by": "packaging/image"}],
     }  # fmt: skip
-    layers = [blob(gzip.compress(layer, mtime=0), "application/vnd.oci.image.layer.v1.tar+gzip")]
+    layers = [blob(gzip.compress(layer, GZIP_LEVEL, mtime=0), "application/vnd.oci.image.layer.v1.tar+gzip")]
     settings = blob(text(config), "application/vnd.oci.image.config.v1+json")
     kind = "application/vnd.oci.image.manifest.v1+json"
     manifest = blob(text({"schemaVersion": 2, "mediaType": kind, "config": settings, "layers": layers}), kind)
