@@ -184,11 +184,11 @@ async def check_life_goes_on(store: SqliteStorage, history: History) -> None:
     await store.put([*new, gone])
     await store.put(history.blocks)
     await store.delete([gone.key])  # gives back space, that of damaged blocks too
-    for block in (*new, *history.blocks):
-        assert await store.get(block.key) == block.data, "what was stored after the recovery is lost"
+    stored = [*new, *history.blocks]
+    for block, data in zip(stored, await store.get_many(keys_of(stored)), strict=True):
+        assert data == block.data, "what was stored after the recovery is lost"
 
 
-@pytest.mark.slow
 @pytest.mark.slow
 @pytest.mark.parametrize("first", FILES)
 async def test_every_whole_block_is_there_after_any_two_files_were_damaged(
