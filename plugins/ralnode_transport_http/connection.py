@@ -202,7 +202,7 @@ class Connection(asyncio.Protocol):
                 self._sender.flush()
         except RalnodeError as error:  # a stream failed; its missing last chunk tells the peer so
             self._server.log.info("ended the answer to %s early: %s", self._address, error)
-            self._transport.close()
+            self.close()
             self._set_deadline(self._server.stall_seconds)
         except OSError as error:  # TimeoutError is one: the peer reads nothing
             self._server.log.info("gave up answering %s: %s", self._address, str(error) or type(error).__name__)
@@ -219,7 +219,7 @@ class Connection(asyncio.Protocol):
         if self._transport.is_closing():
             return
         if not self._keep_alive:
-            self._transport.close()
+            self.close()
             self._set_deadline(self._server.stall_seconds)
         else:
             self._parser.reset()
@@ -261,8 +261,9 @@ class Connection(asyncio.Protocol):
     # --- ending -----------------------------------------------------------------------------------------------------
 
     def close(self) -> None:
-        """Close the connection cleanly. Call this only between requests."""
-        self._transport.close()
+        """Close the connection cleanly. Call this only when no response is being sent."""
+        if not self._transport.is_closing():  # after a second close, asyncio's TLS transport fails in `abort`
+            self._transport.close()
 
     def abort(self) -> None:
         self._transport.abort()

@@ -3,11 +3,12 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from waits import LIMIT_SECONDS
+from waits import LIMIT_SECONDS, until
 
-from ralnode.api import Context, Identity, Transport
+from ralnode.api import Context, Identity, Transport, UnavailableError
 from ralnode.identity.identity import open_identity
 from ralnode.testing.transport_contract import TransportContract
+from ralnode.testing.transport_under_test import Node
 from ralnode_transport_http import HttpOptions, HttpTransport
 
 
@@ -20,3 +21,13 @@ class TestHttpTransport(TransportContract):
 
     def identity(self, folder: Path, secret: bytes) -> Identity:
         return open_identity(folder, secret)
+
+    async def test_a_stop_succeeds_while_a_connection_is_already_closing(self, us: Node, them: Node) -> None:
+        """A response that fails closes its connection, which stays listed until the peer has confirmed that."""
+        await us.transport.sync(them.peer, b"")
+        (connection,) = them.transport._listener._server.connections
+        await until(lambda: connection.task is None)
+        connection.close()
+        await them.transport.stop()
+        with pytest.raises(UnavailableError):
+            await us.transport.sync(them.peer, b"")
