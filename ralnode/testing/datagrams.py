@@ -144,5 +144,6 @@ class DatagramNetwork:
             return
         self.counters["delivered"] += 1
         now = self.clock.now()
-        self._trace = zlib.crc32(data, zlib.crc32(f"{now.seconds:.9f}{source}{destination}".encode(), self._trace))
+        line = f"{now.seconds:.9f} {source.host}:{source.port} {destination.host}:{destination.port}"
+        self._trace = zlib.crc32(data, zlib.crc32(line.encode(), self._trace))
         receiver(data, source, now)

@@ -21,8 +21,9 @@ from __future__ import annotations
 import zlib
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
-from typing import Final, Protocol
+from typing import Any, Final, Protocol
+
+import numpy as np
 
 from ralnode.api import Address, BlockKey, Health, Held, Instant, Liveness, NodeId, Plan, Root, View
 from ralnode.engine import events as ev
@@ -134,14 +135,14 @@ class Safety:
     def before(self, node: Machine, event: Event) -> None:
         assert self.world is not None
         self.event_count += 1
-        line = f"{self.world.clock.seconds:.9f} {node.name} {_in_short(event)!r}"
+        line = f"{self.world.clock.seconds:.9f} {node.name} {_describe(event)}"
         self.trace = zlib.crc32(line.encode(), self.trace)
 
     def worked(self, node: Machine, event: Event, calls: int) -> None:
         """Check L6: no event may stall the event loop, where gossip probes wait for their answers."""
         self.calls_max = max(self.calls_max, calls)
         if calls > TURN_CALLS_MAX * max(1, len(self.nodes) // SMALL_NODES):
-            raise self._violation("L6", node, f"took {calls:,} function calls for {_in_short(event)!r}")
+            raise self._violation("L6", node, f"took {calls:,} function calls for {_describe(event)}")
 
     def after(self, machine: Machine) -> None:
         node = self._watched(machine)
@@ -246,9 +247,9 @@ class Safety:
     # --- after each event -------------------------------------------------------------------------------------------
 
     def _quota_is_kept(self, node: Watched) -> None:
-        usage = node.disk.usage()
-        if usage.used_bytes + usage.reserved_bytes > node.disk.used_bytes_max or usage.reserved_bytes < 0:
-            raise self._violation("S3", node, f"uses {usage}")
+        disk = node.disk
+        if disk.used_bytes + disk.reserved_bytes > disk.used_bytes_max or disk.reserved_bytes < 0:
+            raise self._violation("S3", node, f"uses {disk.usage()}")
 
     def _numbers_are_used_once(self, node: Watched, items: Mapping[bytes, bytes | None]) -> None:
         """Check S6: a record's number never stands for different bytes, unless the node has lost its disk."""
@@ -386,11 +387,20 @@ class Safety:
         return InvariantError(f"{rule} at {self.world.clock.seconds:.3f} s, seed {self.world.seed}: {node.name} {what}")
 
 
-def _in_short(event: Event) -> object:
-    """Replace an event's sync body by its checksum, since printing it would take longer than handling it."""
-    if isinstance(event, ev.SyncRequested | ev.SyncAnswered):
-        return replace(event, body=zlib.crc32(event.body).to_bytes(4, "big"))
-    return event
+def _describe(value: Any) -> str:
+    """Return a text for an event or a part of it, with a checksum in place of each array and byte string.
+
+    Printing those would take longer than handling the event.
+    """
+    if isinstance(value, bytes):
+        return f"#{zlib.crc32(value):08x}"
+    if isinstance(value, np.ndarray):
+        return _describe(value.tobytes())
+    if isinstance(value, tuple | list):
+        return f"({', '.join(map(_describe, value))})"
+    if (field_names := getattr(value, "__dataclass_fields__", None)) is not None:
+        return type(value).__name__ + _describe([getattr(value, name) for name in field_names])
+    return repr(value)
 
 
 def _state(engine: Engine, now: Instant) -> object:
