@@ -10,6 +10,8 @@ Run it with `asyncio_mode = "auto"`. Each test starts a few transports on loopba
 from __future__ import annotations
 
 import asyncio
+import random
+from contextlib import suppress
 
 import numpy as np
 import pytest
@@ -270,7 +272,8 @@ class TransportContract(TransportLiesContract):
         with pytest.raises(LocalError):
             await make_node("late", port=us.transport.port)
 
-    async def test_a_port_is_free_again_after_the_stop(self, us: Node, them: Node, make_node: MakeNode) -> None:
+    async def test_a_port_is_free_again_after_the_stop(self, us: Node, make_node: MakeNode) -> None:
+        them = await _on_a_lasting_port(make_node, "them")
         port = them.transport.port
         await us.transport.sync(them.peer, b"")
         await them.transport.stop()
@@ -285,3 +288,12 @@ class TransportContract(TransportLiesContract):
         task.cancel()
         with pytest.raises(asyncio.CancelledError):
             await task
+
+
+async def _on_a_lasting_port(make_node: MakeNode, name: str) -> Node:
+    """Start a node on a port that the kernel never assigns, so that no other socket gets it while the node is down."""
+    *ports, last_port = random.SystemRandom().sample(range(12_000, 20_000), 20)
+    for port in ports:
+        with suppress(LocalError):  # the port is taken
+            return await make_node(name, port=port)
+    return await make_node(name, port=last_port)

@@ -14,7 +14,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 from page_status import ScriptedNode, ScriptedTree, status
-from waits import LIMIT_SECONDS
+from waits import LIMIT_SECONDS, free_port
 
 from ralnode.api import (
     ClusterStatus,
@@ -306,7 +306,7 @@ class Web:
     def __init__(self, folder: Path, **options: Any) -> None:
         self.folder = folder
         self.node = RecordingNode()
-        settings = Settings("attic", "home", "", folder, "127.0.0.1", 0, 0, 0, 0, 0, ())
+        settings = Settings("attic", "home", "", folder, "127.0.0.1", 0, 0, free_port(), 0, 0, ())
         context = Context(settings, FakeIdentity("attic"), self.node, logging.getLogger("t"), random.Random(1), 1)  # type: ignore[arg-type]
         self.ui = WebUi(context, WebOptions(**options))
 

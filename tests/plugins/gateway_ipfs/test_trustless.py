@@ -4,11 +4,11 @@ import asyncio
 from pathlib import Path
 
 import pytest
+from waits import free_port
 
 from ralnode.api import ConfigError, LocalError
 from ralnode.dag import cid as cids
 from ralnode_gateway_ipfs.options import IpfsOptions
-from ralnode_gateway_ipfs.server import IpfsGateway
 
 FIXTURES = Path(__file__).parent / "fixtures"
 RAW, CAR = "application/vnd.ipld.raw", "application/vnd.ipld.car"
@@ -309,20 +309,30 @@ class TestBusy:
         assert [answer.status for answer in await asyncio.gather(*waiting)] == [200, 200]
 
 
-async def test_a_port_that_is_taken_is_reported_and_does_not_keep_the_node_from_starting(gateway, again) -> None:
-    second = again(IpfsOptions(port=int(gateway.url.rsplit(":", 1)[1])))
-    await second.start()
-    with pytest.raises(LocalError, match="leave 'ipfs' out of"):
-        await second.wait()
-    await gateway.stop()
+async def test_a_port_that_is_taken_is_reported_and_does_not_keep_the_node_from_starting(again) -> None:
+    options = IpfsOptions(port=free_port())
+    first, second = again(options), again(options)
+    await first.start()
+    try:
+        await second.start()
+        with pytest.raises(LocalError, match="leave 'ipfs' out of"):
+            await second.wait()
+    finally:
+        await first.stop()
     await second.start()
     await second.stop()
 
 
-async def test_a_gateway_can_be_stopped_and_started(gateway: IpfsGateway) -> None:
+async def test_a_gateway_can_be_stopped_and_started(again) -> None:
+    port = free_port()
+    gateway = again(IpfsOptions(port=port))
+    await gateway.start()
     await gateway.stop()
     await gateway.start()
-    assert gateway.url.startswith("http://127.0.0.1:")
+    try:
+        assert gateway.url.startswith(f"http://127.0.0.1:{port}")
+    finally:
+        await gateway.stop()
 
 
 @pytest.mark.parametrize(
