@@ -6,6 +6,7 @@ from contextlib import AsyncExitStack
 
 import pytest
 from page_uploads import Upload
+from waits import watching
 
 from ralnode.api import UnavailableError
 from ralnode_ui_web import upload_slots, upload_views
@@ -56,7 +57,8 @@ async def test_five_people_upload_at_once_without_a_refusal(house):
 async def test_an_upload_waits_for_its_slot(ann, one_slot):
     async with Upload(ann, "film").stalled() as finish:
         waiting = asyncio.create_task((photo := Upload(ann, "photo")).send())
-        await photo.reaches("queued")
+        with watching(waiting):
+            await photo.reaches("queued")
         assert "201 Created" in await finish()
         assert (await waiting).status == 201
     await photo.reaches("unknown")

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import pytest
 from memory_dags import file_of
 from unix_http import UnixConnection
-from waits import LIMIT_SECONDS, until
+from waits import LIMIT_SECONDS, until, watching
 
 from ralnode.api import (
     Block,
@@ -424,8 +424,10 @@ async def test_a_slow_disk_slows_the_client(client: NodeClient, node: ControlNod
     node.storage.put = slow
     params = {"name": "f", "content_bytes": 300 * MIB, "entry_count": 1}
     sending = asyncio.create_task(off_loop(lambda: list(client.upload("/v1/add", params, body()))))
+    with watching(sending):
+        await until(lambda: sent)
     seen = -1
-    while sent != seen or not sent:
+    while sent != seen:
         seen = sent
         await asyncio.sleep(0.5)
     assert sent < 80 * MIB

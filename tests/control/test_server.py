@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from waits import until, watching
 
 from ralnode.api import ConfigError, LocalError
 from ralnode.control.server import bind, serve_control
@@ -92,7 +93,8 @@ async def test_an_answer_that_hangs_is_cut_when_the_node_stops(place: Path, monk
 
     async with serve_control(hang, place):
         asking = asyncio.create_task(ask(place))
-        await begun.wait()
+        with watching(asking):
+            await until(begun.is_set, pause_seconds=0.001)
     assert ended == ["cut"]
     await asyncio.gather(asking, return_exceptions=True)
 
@@ -108,7 +110,8 @@ async def test_nobody_is_served_beyond_the_limit(place: Path, monkeypatch: pytes
 
     async with serve_control(wait, place):
         first = asyncio.create_task(ask(place))
-        await begun.wait()
+        with watching(first):
+            await until(begun.is_set, pause_seconds=0.001)
         assert b" 503 " in await ask(place)
         release.set()
         assert (await first).endswith(b"hello")

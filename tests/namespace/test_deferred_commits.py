@@ -10,7 +10,7 @@ from contextlib import closing
 
 import pytest
 from named_files import file
-from waits import LIMIT_SECONDS, NEVER_SECONDS, until
+from waits import LIMIT_SECONDS, NEVER_SECONDS, until, watching
 
 from ralnode.api import LocalError
 from ralnode.namespace.integrity import durability
@@ -100,7 +100,8 @@ async def test_no_commit_is_deferred_while_a_delta_is_being_made(attic):
     sending = asyncio.create_task(
         attic.namespace_db.write_delta({}, lambda _frame: (has_begun.set(), may_end.wait(LIMIT_SECONDS)))
     )
-    await until(has_begun.is_set)
+    with watching(sending):
+        await until(has_begun.is_set)
     await defer(attic, "new")
     may_end.set()
     await sending

@@ -4,6 +4,7 @@ import asyncio
 import threading
 
 from home_nodes import Home
+from waits import until, watching
 
 from ralnode.namespace.model.rows import Content, Kind
 
@@ -21,7 +22,8 @@ async def test_a_change_in_the_middle_of_a_query_is_not_seen(tmp_path):
 
         reading = asyncio.create_task(names.read(query))
         try:
-            await asyncio.to_thread(has_begun.wait)
+            with watching(reading):
+                await until(has_begun.is_set, pause_seconds=0.001)
             await names.change(lambda batch: batch.delete("clips"))
         finally:
             has_changed.set()

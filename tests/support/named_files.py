@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
+from waits import watching
 
 from ralnode.api import Instant, NodeId
 from ralnode.engine.blockmap.content_set import ContentSet
@@ -58,6 +59,7 @@ def file(text: str) -> Content:
 async def machines(folder: Path) -> AsyncIterator[MakeMachine]:
     """Closes them at the end."""
     made: list[tuple[Machine, asyncio.Task[None]]] = []
+    watches = ExitStack()
 
     def make(name: str) -> Machine:
         (folder / name).mkdir()
@@ -66,10 +68,13 @@ async def machines(folder: Path) -> AsyncIterator[MakeMachine]:
         namespace_db = NamespaceDb(names, folder / name, lambda: machine.now, lambda event: machine.tell(event))
         machine = Machine(me, names, namespace_db)
         machine.tell(names.everything())
-        made.append((machine, asyncio.create_task(namespace_db.run())))
+        task = asyncio.create_task(namespace_db.run())
+        watches.enter_context(watching(task))
+        made.append((machine, task))
         return machine
 
-    yield make
+    with watches:
+        yield make
     for machine, task in made:
         task.cancel()
         await asyncio.wait([task])

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 from libp2p_lab import Lab
-from waits import LIMIT_SECONDS, NEVER_SECONDS, until
+from waits import LIMIT_SECONDS, NEVER_SECONDS, until, watching
 
 from ralnode.api import UnavailableError
 from ralnode.dag import cid as cids
@@ -220,7 +220,8 @@ async def test_a_dial_that_fails_after_its_fetch_has_ended_leaves_no_traceback(
     async with await asyncio.start_server(lambda _, writer: knocks.append(writer), "127.0.0.1", 0) as silent:
         address = reader.address._replace(port=silent.sockets[0].getsockname()[1])
         reading = asyncio.create_task(reader.fetch(b"", address))
-        await until(lambda: knocks, pause_seconds=0.01)
+        with watching(reading):
+            await until(lambda: knocks, pause_seconds=0.01)
         (dial,) = reader.host._dials.values()
         reading.cancel()
         await until(lambda: len(dial._callbacks) == 1, pause_seconds=0.01)  # nobody waits for it

@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 from boto3.s3.transfer import TransferConfig
 from botocore.exceptions import ClientError
+from waits import until, watching
 
 from ralnode.api import Facts
 from ralnode.testing.memory_tree import MemoryTree
@@ -257,7 +258,8 @@ async def test_a_part_that_comes_while_its_upload_becomes_a_file_takes_nothing_f
     monkeypatch.setattr(node.tree, "put", slowly)
     monkeypatch.setattr(node.tree, "forget", noted)
     completing = asyncio.create_task(s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]}))
-    await joining.wait()
+    with watching(completing):
+        await until(joining.is_set, pause_seconds=0.001)
     late = asyncio.create_task(refusal(s3.upload_part(**upload, PartNumber=1, Body=b"second")))
     await asyncio.sleep(0.2)
     may_end.set()

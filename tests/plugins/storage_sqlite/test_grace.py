@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from waits import until
+from waits import LIMIT_SECONDS
 
 from ralnode.api import Held, StorageFullError
 from ralnode.blocks import staging_grace
@@ -92,5 +92,5 @@ async def test_the_grace_lasts_while_an_owner_reclaims_its_blocks(restart, monke
         for block in STAGED[:3]:
             assert await store.get(block.key) == block.data
             await store.put([block], staged=True)
-    await until(running.done)
+    await asyncio.wait_for(running, LIMIT_SECONDS)
     assert await store.held(keys_of(STAGED)) == [Held.CACHED] * 3 + [Held.NO] * 5

@@ -9,7 +9,7 @@ from itertools import product
 
 import pytest
 from failing_disk import FailingDisk, zero_root_page
-from waits import until
+from waits import until, watching
 
 from ralnode.api import Held, StorageError, StorageFullError
 from ralnode.testing.store_under_test import keys_of, make_block, make_blocks, write_file
@@ -237,10 +237,11 @@ async def test_thirty_seconds_of_spinning_up_are_no_hang(open_store, disk):
     await store.put(BLOCKS)
     threads = store._open.parts.threads
     with disk.hanging("read"):
-        reading = asyncio.ensure_future(store.get(KEYS[0]))
-        await until(lambda: threads.advance(0).read_seconds > 0)
-        threads.advance(30)
-        await until(lambda: threads.advance(0).read_seconds > 30.2)
+        reading = asyncio.create_task(store.get(KEYS[0]))
+        with watching(reading):
+            await until(lambda: threads.advance(0).read_seconds > 0)
+            threads.advance(30)
+            await until(lambda: threads.advance(0).read_seconds > 30.2)
         assert works(store)
     assert await reading == DATA[0]
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from waits import LIMIT_SECONDS
+from waits import LIMIT_SECONDS, until, watching
 
 from ralnode.api import FileSlice, Held, StorageError, StorageFullError
 from ralnode.testing._cpu_time import measure_slowness
@@ -22,6 +22,12 @@ from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.store import SqliteStorage
 
 Open = Callable[..., Awaitable[Any]]
+
+
+async def signal_from(task: asyncio.Task[Any], event: asyncio.Event | threading.Event) -> None:
+    """Wait until the task has set the event, or raise the task's error."""
+    with watching(task):
+        await until(event.is_set, pause_seconds=0.001)
 
 
 class PausedDisk(Disk):
@@ -36,9 +42,6 @@ class PausedDisk(Disk):
         self.holds = call
         self.reached.clear()
         self.go_on.clear()
-
-    async def is_reached(self) -> None:
-        assert await asyncio.to_thread(self.reached.wait, 10)
 
     def _pause(self, call: str) -> None:
         if self.holds == call:
@@ -63,7 +66,7 @@ async def test_a_block_that_moves_while_it_is_read_is_still_read(open_store: Ope
     kept = blocks[0]
     disk.hold("open")
     reading = asyncio.create_task(store.get(kept.key))
-    await disk.is_reached()
+    await signal_from(reading, disk.reached)
     before = (await store._opened.parts.index.places([kept.key]))[kept.key]
     await store.delete(keys_of(blocks[1:]))
     for _ in range(1000):
@@ -83,7 +86,7 @@ async def test_a_block_deleted_while_it_is_read_is_gone_and_not_bad(open_store: 
     await store.put(blocks)
     disk.hold("open")
     reading = asyncio.create_task(store.get_many(keys_of(blocks)))
-    await disk.is_reached()
+    await signal_from(reading, disk.reached)
     await store.delete([blocks[1].key])
     disk.go_on.set()
     assert await reading == [blocks[0].data, None, blocks[2].data]
@@ -97,7 +100,7 @@ async def test_reads_do_not_wait_for_writes(open_store: Open) -> None:
     await store.put(blocks[:2])
     disk.hold("sync")
     writing = asyncio.create_task(store.put(blocks[2:]))
-    await disk.is_reached()
+    await signal_from(writing, disk.reached)
     assert await store.get_many(keys_of(blocks)) == [blocks[0].data, blocks[1].data, None, None]
     assert await store.held(keys_of(blocks)) == [Held.COPY] * 2 + [Held.NO] * 2
     assert await store.load_state(b"") == {}
@@ -115,11 +118,11 @@ async def test_the_next_put_is_written_while_one_is_synced_and_acknowledged_afte
     written = asyncio.Event()
     disk.hold("sync")
     puts = [asyncio.create_task(store.put([first]))]
-    await disk.is_reached()
+    await signal_from(puts[0], disk.reached)
     puts.append(asyncio.create_task(store.put([second], None, written.set)))
     puts.append(asyncio.create_task(store.put([first], None, repeated.set)))
-    await written.wait()
-    await repeated.wait()
+    await signal_from(puts[1], written)
+    await signal_from(puts[2], repeated)
     deleting = asyncio.create_task(store.delete([second.key]))
     assert await store.held([first.key, second.key]) == [Held.NO] * 2, "nothing is held before it is durable"
     assert not any(task.done() for task in (*puts, deleting)), "nor acknowledged, not even what was written already"
@@ -144,9 +147,9 @@ async def test_what_was_written_while_a_sync_failed_is_not_acknowledged(open_sto
     written = asyncio.Event()
     disk.hold("sync")
     puts = [asyncio.create_task(store.put([first]))]
-    await disk.is_reached()
+    await signal_from(puts[0], disk.reached)
     puts.append(asyncio.create_task(store.put([second], None, written.set)))
-    await written.wait()
+    await signal_from(puts[1], written)
     disk.go_on.set()
     outcomes = await asyncio.gather(*puts, return_exceptions=True)
     assert [isinstance(outcome, StorageError) for outcome in outcomes] == [True] * 2
@@ -166,7 +169,7 @@ async def test_a_full_disk_refuses_the_next_put_and_spares_the_one_that_is_synce
     first, *more = make_blocks(4, 60_000)
     written = asyncio.Event()
     putting = asyncio.create_task(store.put([first], None, written.set))
-    await written.wait()
+    await signal_from(putting, written)
     faulty_disk.fail("write", errno.ENOSPC, after=1)
     with pytest.raises(StorageFullError):
         await store.put(more[:2])

@@ -25,7 +25,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import pytest
-from waits import LIMIT_SECONDS, until
+from waits import LIMIT_SECONDS, until, watching
 
 from ralnode.api import Block, Context, Held, RalnodeError, Settings, StorageError, StorageFullError
 from ralnode.dag import cid
@@ -327,9 +327,11 @@ async def test_a_crash_while_an_empty_segment_goes_costs_no_reading_of_all_block
     store = await open_store(disk=disk, segment_bytes=50_000)
     await store.put(blocks)
     deletes = [asyncio.create_task(store.delete(keys_of(blocks[:2])))]
-    await asyncio.to_thread(disk.has_removed.wait, 30)
+    with watching(deletes[0]):
+        await until(disk.has_removed.is_set, pause_seconds=0.001)
     deletes.append(asyncio.create_task(store.delete(keys_of(blocks[2:3]))))
-    await until(lambda: store.held(keys_of(blocks[2:3])), equals=[Held.NO], pause_seconds=0.001)
+    with watching(deletes[1]):
+        await until(lambda: store.held(keys_of(blocks[2:3])), equals=[Held.NO], pause_seconds=0.001)
     shutil.copytree(tmp_path / "store", tmp_path / "crashed")
     disk.may_go_on.set()
     await asyncio.gather(*deletes)

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from waits import LIMIT_SECONDS, until
+from waits import LIMIT_SECONDS, until, watching
 
 from ralnode.api import Block, FileSlice, Held, StorageError
 from ralnode.dag import cid
@@ -143,7 +143,8 @@ async def test_a_scrub_at_a_limited_pace_lets_others_read_first(open_store: Open
     blocks = make_blocks(2, 100_000)
     await store.put(blocks)
     reading = asyncio.create_task(store.get(blocks[0].key))
-    await until(lambda: disk.order, pause_seconds=0.001)
+    with watching(reading):
+        await until(lambda: disk.order, pause_seconds=0.001)
     checking = asyncio.create_task(anext(aiter(store.verify(bytes_per_second=1 << 30))))
     asyncio.get_running_loop().call_later(0.2, disk.go_on.set)
     await asyncio.gather(reading, checking)

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from waits import LIMIT_SECONDS
+from waits import LIMIT_SECONDS, until, watching
 
 from ralnode.api import Block
 from ralnode.testing.store_under_test import keys_of, make_block, make_blocks, write_file
@@ -97,7 +97,8 @@ async def test_a_block_deleted_between_its_look_up_and_its_reading_is_never_read
     for block in blocks[:3]:
         disk.hold()
         reading = asyncio.create_task(store.get(block.key))
-        await asyncio.to_thread(disk.reached.wait)
+        with watching(reading):
+            await until(disk.reached.is_set, pause_seconds=0.001)
         await store.delete([block.key])
         disk.let_go()
         assert await reading is None

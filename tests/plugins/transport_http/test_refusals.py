@@ -12,7 +12,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
-from waits import LIMIT_SECONDS
+from waits import LIMIT_SECONDS, until, watching
 
 from ralnode.api import Context, Identity, Transport, UnavailableError, limits
 from ralnode.api.buckets import Buckets
@@ -21,7 +21,7 @@ from ralnode.identity import certificate
 from ralnode.identity.identity import open_identity
 from ralnode.testing.content import content
 from ralnode.testing.store_under_test import make_block
-from ralnode.testing.transport_under_test import MakeNode, Node, TransportUnderTest, until
+from ralnode.testing.transport_under_test import MakeNode, Node, TransportUnderTest
 from ralnode_transport_http import HttpOptions, HttpTransport, bounds, wire
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -325,7 +325,8 @@ class TestCrowds(HttpNodes):
         held = asyncio.Event()
         hold(them, held)
         running = [asyncio.create_task(us.transport.sync(them.peer, b"x")) for _ in range(2)]
-        await until(lambda: len(them.service.asked.syncs) == 2)
+        with watching(running[0]), watching(running[1]):
+            await until(lambda: len(them.service.asked.syncs) == 2)
         answer = await talk(them, member_tls(us), SYNC)
         assert status_of(answer) == 429
         assert b"retry-after: 1" in answer
@@ -342,7 +343,8 @@ class TestCrowds(HttpNodes):
         hold(them, held)
         fourth = await make_node("fourth")
         running = [asyncio.create_task(node.transport.sync(them.peer, b"x")) for node in (us, us, third)]
-        await until(lambda: len(them.service.asked.syncs) == 3)
+        with watching(running[0]), watching(running[1]), watching(running[2]):
+            await until(lambda: len(them.service.asked.syncs) == 3)
         assert status_of(await talk(them, member_tls(fourth), SYNC)) == 503
         held.set()
         await asyncio.gather(*running)

@@ -20,7 +20,7 @@ import pytest
 from page_client import FakeFile, Web
 from photos import HEIC, PICTURES, QUARTERS, colours, encoded, needs_libheif, opened, quarters
 from PIL import ExifTags, Image, ImageCms, PngImagePlugin
-from waits import until
+from waits import until, watching
 
 from ralnode.api.checks import Level
 from ralnode_ui_web import bounds, decoders, libheif, provide_checks, thumbnails
@@ -225,7 +225,8 @@ async def test_a_decoder_that_fails_costs_one_picture(
     with monkeypatch.context() as patch:
         patch.setattr(bounds, "DECODE_SECONDS_MAX", 1)
         asking = asyncio.create_task(small(web, file))
-        await file.is_read.wait()
+        with watching(asking):
+            await until(file.is_read.is_set, pause_seconds=0.001)
         os.kill(started[0].pid, how)
         file.go_on.set()
         assert await asking == ICON

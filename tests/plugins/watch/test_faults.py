@@ -7,7 +7,7 @@ import threading
 
 import pytest
 from home_nodes import states, whole
-from waits import until
+from waits import until, watching
 from watch_lab import watch_lab
 
 from ralnode.engine.blockmap.block_rows import LINKED
@@ -87,7 +87,8 @@ async def test_a_disk_that_hangs_inside_the_folder_is_reported(lab, monkeypatch)
 
     monkeypatch.setattr(os, "listdir", hang)
     rescan = asyncio.create_task(lab.wait(400))
-    await asyncio.to_thread(asked.wait, 20)
+    with watching(rescan):
+        await until(asked.is_set, pause_seconds=0.001)
     lab.seconds += 100
     problem = lab.watcher.state().problem
     answered.set()

@@ -1,13 +1,12 @@
 """What a watched folder cannot store is listed, and keeps nothing else out."""
 
-import asyncio
 import errno
 import os
 import random
 import shutil
 
 import pytest
-from waits import until
+from waits import in_background, until
 from watch_lab import watch_lab
 
 from ralnode_watch.folder import FolderWatcher
@@ -176,10 +175,8 @@ async def test_without_inotify_it_scans_and_says_so_once(lab, monkeypatch):
 
 async def test_it_runs_by_itself(lab):
     watcher = FolderWatcher(lab.folder, lab.node)
-    task = asyncio.create_task(watcher.run())
-    await until(lambda: not watcher.state().is_scanning)
-    lab.write("new/photo", b"p")
-    await until(lambda: "new" in lab.node.engine.content_set.entries)
-    task.cancel()
-    await asyncio.wait([task])
+    async with in_background(watcher.run()):
+        await until(lambda: not watcher.state().is_scanning)
+        lab.write("new/photo", b"p")
+        await until(lambda: "new" in lab.node.engine.content_set.entries)
     assert await lab.pool() == {"new/photo": b"p"}
