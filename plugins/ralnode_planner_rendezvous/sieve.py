@@ -27,7 +27,9 @@ _ZONE_BITS: Final = 16
 block has more replicas than this.
 """
 
-_BIT_COUNTS: Final = np.array([value.bit_count() for value in range(1 << _ZONE_BITS)], dtype=np.uint8)
+_BYTE_BIT_COUNTS: Final = np.array([value.bit_count() for value in range(256)], dtype=np.uint8)
+_BIT_COUNTS: Final = np.add.outer(_BYTE_BIT_COUNTS, _BYTE_BIT_COUNTS).ravel()
+"""The number of set bits in each value of `_ZONE_BITS` bits, as the sum for its two bytes."""
 _BIT_COUNTS.flags.writeable = False
 
 

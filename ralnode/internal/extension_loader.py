@@ -59,9 +59,9 @@ _POLL_SECONDS: Final = 3.0
 def entry_points() -> list[importlib.metadata.EntryPoint]:
     """Return the extensions of ralnode's own distribution, sorted by name. Other distributions cannot add any."""
     points = importlib.metadata.entry_points(group="ralnode.extensions")
-    return sorted(
-        (each for each in points if each.dist and each.dist.name == OWN_DISTRIBUTION), key=lambda each: each.name
-    )
+    distributions = {each.dist for each in points if each.dist}
+    own = {each for each in distributions if each.name == OWN_DISTRIBUTION}  # reading a name parses a file
+    return sorted((each for each in points if each.dist in own), key=lambda each: each.name)
 
 
 @cache

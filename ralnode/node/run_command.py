@@ -113,13 +113,18 @@ def _absolute(path: Path | None) -> str | None:
 def _run(
     ctx: typer.Context, config: Config, plugins_dirs: tuple[Path, ...], sources: list[Path], *, no_sources: bool
 ) -> int:
-    from ralnode.identity.identity import SECRET_FILE
-    from ralnode.identity.join_source import find_join_code
-    from ralnode.node.main import NodeProcess
+    from ralnode.core.process.memory import paused_gc
 
     assert config.node.data_dir is not None, "config.load fills it in"
     socket_path = node_socket(global_options(ctx).socket, os.environ, config.node.data_dir)
-    plugins = load_plugins(plugins_dirs)
+    with paused_gc():
+        from ralnode.identity.identity import SECRET_FILE
+        from ralnode.identity.join_source import find_join_code
+        from ralnode.internal.extension_loader import extension_commands
+        from ralnode.node.main import NodeProcess
+
+        plugins = load_plugins(plugins_dirs)
+        extension_commands()  # this imports the extensions
     has_join_code = find_join_code(config.node, os.environ) is not None
     is_first = not (config.node.data_dir / SECRET_FILE).exists()
 

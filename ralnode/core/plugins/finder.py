@@ -16,7 +16,7 @@ import importlib.util
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -128,18 +128,22 @@ def find(where: Where) -> tuple[list[Candidate], list[Refused]]:
 
 def _from_entry_points(safe: Sequence[Path]) -> list[Candidate]:
     points = importlib.metadata.entry_points()
+    identify = cache(_name_and_version)  # each reading parses the distribution's whole description
     found = [
-        _of_entry_point(point, safe)
+        _of_entry_point(point, *identify(point.dist), safe)
         for group in (ENTRY_POINT_GROUP, COMMAND_GROUP)
         for point in points.select(group=group)
     ]
     return sorted(found, key=lambda each: (not each.is_builtin, each.name, each.origin))
 
 
-def _of_entry_point(point: importlib.metadata.EntryPoint, safe: Sequence[Path]) -> Candidate:
+def _name_and_version(distribution: importlib.metadata.Distribution | None) -> tuple[str, str]:
+    return (distribution.name, distribution.version) if distribution else ("?", "")
+
+
+def _of_entry_point(point: importlib.metadata.EntryPoint, name: str, version: str, safe: Sequence[Path]) -> Candidate:
+    """Describe an entry point of the distribution with this name and version."""
     distribution = point.dist
-    name = distribution.name if distribution else "?"
-    version = distribution.version if distribution else ""
     folder = Path(str(distribution.locate_file(""))) if distribution else None
     is_builtin = name == OWN_DISTRIBUTION and folder not in safe
     origin = BUILT_IN if is_builtin else f"{name} in {folder}"

@@ -12,6 +12,8 @@ import ctypes
 import gc
 import os
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
 
@@ -44,6 +46,20 @@ def keep_buffers() -> None:
     _call("mallopt", _MMAP_THRESHOLD, _MAPPED_BYTES_MIN)
     _call("mallopt", _TRIM_THRESHOLD, _FREE_BYTES_MAX)
     _call("mallopt", _ARENA_MAX, _ARENAS)
+
+
+@contextmanager
+def paused_gc() -> Iterator[None]:
+    """Collect no garbage inside the block, and never examine the objects that exist at its end.
+
+    This suits the imports at the start. They leave hardly any garbage, and looking for it took a tenth of their time.
+    """
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.freeze()  # otherwise the next allocation would start a collection of everything that the block has made
+        gc.enable()
 
 
 def freeze_gc() -> None:
