@@ -21,6 +21,8 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
+import numpy.ma  # noqa: F401 - `np.unique` would import it during the first write, which could fail
+
 from ralnode.api import LocalError, RalnodeError
 from ralnode.api.disk_errors import describe, is_damage
 from ralnode.api.limits import STOP_SECONDS
