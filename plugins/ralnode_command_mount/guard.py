@@ -22,8 +22,8 @@ import typer
 
 from ralnode.api import LocalError, RefusedError
 from ralnode.api.filesystem import mounts
+from ralnode.cli.text import clean  # cliapi.terminal would bring rich into every node
 from ralnode.cliapi import process
-from ralnode.cliapi.terminal import clean
 from ralnode.internal.mount_units import enabled_mounts
 from ralnode_command_mount.fuse import device
 

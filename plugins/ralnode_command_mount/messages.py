@@ -16,6 +16,9 @@ from typing import Any, Final, NamedTuple
 
 from ralnode.internal.posix_attributes import XATTR_BYTES_MAX as XATTR_BYTES_MAX
 from ralnode.internal.posix_attributes import Attributes as Attributes
+from ralnode_command_mount.control_messages import SOCKET_ROUTE as SOCKET_ROUTE
+from ralnode_command_mount.control_messages import UNSTORED_MAX as UNSTORED_MAX
+from ralnode_command_mount.control_messages import UnstoredFile as UnstoredFile
 
 VERSION: Final = 1
 """The version of this protocol. It never changes, because a mount of 0.3.0 refuses a node that names another one."""
@@ -51,8 +54,6 @@ FEATURES: Final[tuple[str, ...]] = (
     ATTACHED_LEAVES,
 )
 """The names of the additions to version 1 that this release understands."""
-SOCKET_ROUTE: Final = "/v1/mount"
-"""The route of the control socket that makes the node listen for mounts. It answers with `VERSION`."""
 SOCKET_SUFFIX: Final = ".fs"
 """The ending that turns the path of the control socket into the path of the socket for mounts."""
 CHANGING: Final = "changing"
@@ -65,8 +66,6 @@ BORROWED_LEAVES_MAX: Final = 1024
 """The most leaves in one `Borrow` request. The kernel takes the size of a copy as a number of 32 bits."""
 FILE_BYTES_MAX: Final = 2 << 40
 """The largest file that a mount writes. Every commit lists all leaves of its file, holes included."""
-UNSTORED_MAX: Final = 200
-"""The most unstored files that a node lists. Their document must fit into a full store."""
 REASON_CHARS_MAX: Final = 500
 
 
@@ -216,16 +215,6 @@ class Pin:
 
 
 @dataclass(frozen=True, slots=True)
-class UnstoredFile:
-    """A file with changes that a mount has accepted and that the pool lacks."""
-
-    path: str
-    reason: str
-    is_lost: bool = False
-    """Whether the changes are gone. Otherwise the mount keeps them and tries again."""
-
-
-@dataclass(frozen=True, slots=True)
 class Report:
     """Names all files of a mount that wait, and those that were lost since its last report. `mount` is a random number
     by which the node recognises the mount on a later connection.
@@ -233,15 +222,6 @@ class Report:
 
     mount: int
     files: tuple[UnstoredFile, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class UnstoredAnswer:
-    """The answer of the control command `unstored`. Its paths are those of the pool."""
-
-    node: str
-    files: tuple[UnstoredFile, ...]
-    is_dismissed: bool
 
 
 # --- changes ----------------------------------------------------------------------------------------------------------

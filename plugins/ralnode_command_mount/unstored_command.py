@@ -8,7 +8,7 @@ import typer
 
 from ralnode.cliapi.node import node_client
 from ralnode.cliapi.terminal import clean, count, show
-from ralnode_command_mount.messages import UnstoredAnswer
+from ralnode_command_mount.control_messages import UnstoredAnswer
 
 
 def command(

@@ -1,17 +1,20 @@
 """The lifecycle of the IPFS gateway: `IpfsGateway` is the object that the node starts and stops.
 
 It serves the application from `app.py`. The gateway has no authentication, so it listens only on loopback unless the
-pool lets the whole LAN read.
+pool lets the whole LAN read. The application is imported for the first request, since most nodes never get one.
 """
 
 from __future__ import annotations
 
+import logging
+from collections.abc import Callable
 from typing import Final
+
+from starlette.types import ASGIApp, Receive, Scope, Send
 
 from ralnode.api import ConfigError, Context, GatewayStatus
 from ralnode.api.lanserver import LanServer
 from ralnode.api.serve import AsgiServer, BoundedBodyProtocol, BoundedProtocol, Limits
-from ralnode_gateway_ipfs.app import App
 from ralnode_gateway_ipfs.options import IpfsOptions
 
 _LOOPBACK: Final = "127.0.0.1"
@@ -26,14 +29,33 @@ class GatewayProtocol(BoundedBodyProtocol):
     taking_seconds = BoundedProtocol.taking_seconds
 
 
+class _LateApp:
+    """An application that is built for its first request. If that fails, the next request tries again."""
+
+    def __init__(self, build: Callable[[], ASGIApp], log: logging.Logger) -> None:
+        self._build = build
+        self._log = log
+        self._app: ASGIApp | None = None
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if self._app is None:
+            try:
+                self._app = self._build()
+            except Exception as error:  # the server answers 500, but logs nothing
+                self._log.error("cannot load the gateway's code: %s. After an upgrade, restart the node", error)
+                raise
+        await self._app(scope, receive, send)
+
+
 class IpfsGateway:
     """The IPFS gateway as a plugin. It implements `Gateway` and `Listening` of `ralnode.api`."""
 
     def __init__(self, context: Context, options: IpfsOptions) -> None:
         check_options(options)
         self._context = context
+        self._options = options
         limits = Limits(options.connections_max, CLOSE_SECONDS)
-        server = AsgiServer(App(context, options, self.listening), limits, GatewayProtocol)
+        server = AsgiServer(_LateApp(self._build_app, context.log), limits, GatewayProtocol)
         self._server = LanServer("ipfs", options, server, self._host, context.log)
         self.start, self.wait, self.stop = self._server.start, self._server.wait, self._server.stop
 
@@ -43,6 +65,11 @@ class IpfsGateway:
 
     def listening(self) -> GatewayStatus:
         return self._server.listening()
+
+    def _build_app(self) -> ASGIApp:
+        from ralnode_gateway_ipfs.app import App
+
+        return App(self._context, self._options, self.listening)
 
     def _host(self) -> str:
         return self._context.settings.dual_stack_host if self._context.node.readers() == "lan" else _LOOPBACK

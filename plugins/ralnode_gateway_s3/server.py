@@ -1,6 +1,7 @@
 """The lifecycle of the S3 gateway: `S3Gateway` is the object that the node starts and stops.
 
-It serves the application from `app.py`, and listens only while at least one access key exists.
+It serves the application from `app.py`, and listens only while at least one access key exists. The application
+is imported when the port first opens.
 """
 
 from __future__ import annotations
@@ -8,11 +9,12 @@ from __future__ import annotations
 from typing import Final
 
 from ralnode.api import Context, GatewayStatus, ProgramKey, SignIn
+from ralnode.api._late_imports import check_installed
 from ralnode.api.lanserver import LanServer
 from ralnode.api.serve import AsgiServer, Limits
-from ralnode_gateway_s3.app import App
 from ralnode_gateway_s3.options import S3Options
-from ralnode_gateway_s3.short_path import ShortPathProtocol
+
+check_installed("anycrc")
 
 _CLOSE_SECONDS: Final = 1.0
 """The time for which running responses may continue when the node stops."""
@@ -28,10 +30,7 @@ class S3Gateway:
     def __init__(self, context: Context, options: S3Options) -> None:
         self._context = context
         self._options = options
-        limits = Limits(options.connections_max, _CLOSE_SECONDS, _IDLE_SECONDS)
-        self.app = App(context.node, context.log)
-        server = AsgiServer(self.app, limits, ShortPathProtocol)
-        self._server = LanServer("s3", options, server, self._host, context.log)
+        self._server = LanServer("s3", options, self._build_server, self._host, context.log)
         self.start, self.wait, self.stop = self._server.start, self._server.wait, self._server.stop
 
     @property
@@ -56,6 +55,14 @@ class S3Gateway:
             fields["Bucket"], _, prefix = key.folder.partition("/")
             fields |= {"Prefix": f"{prefix}/"} if prefix else {}
         return SignIn("S3, for restic, rclone, JuiceFS and others", fields)
+
+    def _build_server(self) -> AsgiServer:
+        from ralnode_gateway_s3.app import App
+        from ralnode_gateway_s3.short_path import ShortPathProtocol
+
+        self.app = App(self._context.node, self._context.log)
+        limits = Limits(self._options.connections_max, _CLOSE_SECONDS, _IDLE_SECONDS)
+        return AsgiServer(self.app, limits, ShortPathProtocol)
 
     def _host(self) -> str:
         """Return the address to listen at, or "" while the pool has no access key."""

@@ -1,6 +1,7 @@
 """The lifecycle of the WebDAV gateway: `WebdavGateway` is the object that the node starts and stops.
 
-It serves the application from `app.py`, and listens only while at least one access key or user exists.
+It serves the application from `app.py`, and listens only while at least one access key or user exists. The
+application is imported when the port first opens.
 """
 
 from __future__ import annotations
@@ -13,8 +14,6 @@ from ralnode.api.lanserver import LanServer
 from ralnode.api.serve import AsgiServer, BoundedBodyProtocol, Limits
 from ralnode.internal.pool_address import PoolAddress
 from ralnode.internal.reverse_proxy import ProxyHeaders
-from ralnode_gateway_webdav.app import WebdavApp
-from ralnode_gateway_webdav.call import href_of
 from ralnode_gateway_webdav.options import WebdavOptions
 
 CLOSE_SECONDS: Final = 1.0
@@ -33,11 +32,8 @@ class WebdavGateway:
         self._context = context
         self._options = options
         self._pool = PoolAddress()
-        app = WebdavApp(context.node, context.log, time.monotonic)
-        proxied = ProxyHeaders(app, options.trusted_proxies, "gateway.webdav", context.log)
-        server = AsgiServer(proxied, Limits(options.connections_max, CLOSE_SECONDS, IDLE_SECONDS), BoundedBodyProtocol)
         self._server = LanServer(
-            "webdav", options, server, self._host, context.log, fallback_tls=lambda: self._pool.tls
+            "webdav", options, self._build_server, self._host, context.log, fallback_tls=lambda: self._pool.tls
         )
         self.start, self.wait, self.stop = self._server.start, self._server.wait, self._server.stop
 
@@ -50,6 +46,8 @@ class WebdavGateway:
 
     def sign_in(self, host: str, key: ProgramKey) -> SignIn:
         """Return the settings that a user enters into a WebDAV client to use this access key."""
+        from ralnode_gateway_webdav.call import href_of
+
         options, open_at = self._options, self._server.listening()
         host, path = f"[{host}]" if ":" in host else host, href_of(key.folder, is_folder=True)
         port, tls_port = open_at.port or options.port, open_at.tls_port or options.tls_port
@@ -62,6 +60,14 @@ class WebdavGateway:
             fields["This machine"] = f"http://{host}:{port}{path}"
         fields |= {"User name": key.name, "Password": key.secret}
         return SignIn("WebDAV, for Finder, GNOME, KDE, Windows, phones, Kodi and rclone", fields)
+
+    def _build_server(self) -> AsgiServer:
+        from ralnode_gateway_webdav.app import WebdavApp
+
+        app = WebdavApp(self._context.node, self._context.log, time.monotonic)
+        proxied = ProxyHeaders(app, self._options.trusted_proxies, "gateway.webdav", self._context.log)
+        limits = Limits(self._options.connections_max, CLOSE_SECONDS, IDLE_SECONDS)
+        return AsgiServer(proxied, limits, BoundedBodyProtocol)
 
     def _host(self) -> str:
         node = self._context.node

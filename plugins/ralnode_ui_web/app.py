@@ -59,8 +59,7 @@ class Site:
         password_changed: Callable[[], None],
     ) -> None:
         self._node = node
-        templates = make_templates()
-        templates.globals["pool_address"] = lambda: hosts.pool
+        templates = make_templates(pool_address=lambda: hosts.pool)
         self._replies = Replies(templates)
         self._status_views = StatusViews(node, options, templates, self._replies)
         self._contents = Contents(node)

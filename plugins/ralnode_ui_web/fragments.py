@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple, TypeAlias
 
-from jinja2 import Environment
 from markupsafe import Markup, escape
 
 from ralnode.api import Health
 from ralnode_ui_web.pages import Page
+from ralnode_ui_web.templating import Templates
 from ralnode_ui_web.text_format import short_hash
 
 Fragments: TypeAlias = Mapping[str, Markup]
@@ -49,7 +49,7 @@ class SentFragments:
                 yield name, html
 
 
-def fragments_of(templates: Environment, page: Page, view: View) -> Fragments:
+def fragments_of(templates: Templates, page: Page, view: View) -> Fragments:
     """Render the fragments of a view. For a folder, only a hash named `mark` is included; the browser fetches the
     listing again when that hash changes.
     """

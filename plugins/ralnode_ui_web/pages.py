@@ -1,14 +1,12 @@
-"""The view model that the templates render for a `ClusterStatus`, and the Jinja environment that loads the templates.
+"""The view model that the templates render for a `ClusterStatus`, and the filters that they use.
 
 `Page` combines the panels from `nodecards.py`, `copies.py`, `room.py` and `repairs.py` with the headline.
 """
 
 from __future__ import annotations
 
-from pathlib import Path
+from collections.abc import Callable
 from typing import Final
-
-from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
 from ralnode.api import READERS_SENTENCES, Activity, ClusterStatus, Health, PlanChange
 from ralnode.api.policy_text import format_change, format_keep, format_quota_use
@@ -20,6 +18,7 @@ from ralnode_ui_web.history import History
 from ralnode_ui_web.nodecards import cards, online_summary
 from ralnode_ui_web.repairs import repairs
 from ralnode_ui_web.room import room
+from ralnode_ui_web.templating import Templates
 from ralnode_ui_web.text_format import address, clock, counted, day, iso, marked, quoted, version
 
 _ICONS: Final = {
@@ -66,18 +65,13 @@ class Page:
         """A sentence that says who may read files without a password."""
 
 
-def make_templates() -> Environment:
-    """Return the Jinja environment, with autoescaping and the filters for numbers, times and URLs."""
-    environment = Environment(
-        loader=FileSystemLoader(Path(__file__).parent / "templates"), autoescape=True, undefined=StrictUndefined,
-        trim_blocks=True,
-    )  # fmt: skip
-    environment.filters.update(
-        size=format_size, counted=counted, clock=clock, day=day, iso=iso, moved=moved, marked=marked, quoted=quoted
-    )
-    environment.filters.update(keep=format_keep, quota_use=format_quota_use, change=format_change)
-    environment.globals.update(address=address, version=version, help_link=help_link)
-    return environment
+def make_templates(**functions: Callable[..., object]) -> Templates:
+    """Return the templates, with the filters for numbers, times and URLs. They can also call `functions`."""
+    filters: dict[str, Callable[..., object]] = {
+        "size": format_size, "counted": counted, "clock": clock, "day": day, "iso": iso, "moved": moved, "marked": marked,
+        "quoted": quoted, "keep": format_keep, "quota_use": format_quota_use, "change": format_change,
+    }  # fmt: skip
+    return Templates(filters, {"address": address, "version": version, "help_link": help_link, **functions})
 
 
 def moved(change: PlanChange) -> str:

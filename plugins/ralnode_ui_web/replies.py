@@ -12,7 +12,6 @@ from dataclasses import dataclass
 from typing import Any, Final
 from urllib.parse import quote
 
-from jinja2 import Environment
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 
@@ -27,6 +26,7 @@ from ralnode.api import (
 )
 from ralnode.api.access import Grant
 from ralnode.internal.reverse_proxy import prefix_of
+from ralnode_ui_web.templating import Templates
 from ralnode_ui_web.text_format import sentence
 
 NO_STORE: Final = {"Cache-Control": "no-store"}
@@ -147,7 +147,7 @@ class Replies:
     `shown_ms`.
     """
 
-    def __init__(self, templates: Environment) -> None:
+    def __init__(self, templates: Templates) -> None:
         self._templates = templates
 
     def page(self, request: Request, template: str, http_status: int = 200, /, **values: Any) -> Response:

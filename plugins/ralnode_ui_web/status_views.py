@@ -15,7 +15,6 @@ from collections.abc import AsyncIterator
 from typing import Any, Final
 from urllib.parse import urlencode
 
-from jinja2 import Environment
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response, StreamingResponse
 from starlette.routing import Route
@@ -30,6 +29,7 @@ from ralnode_ui_web.nodecards import cards
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.pages import Page
 from ralnode_ui_web.replies import NO_STORE, Replies, Views, prefix_urls
+from ralnode_ui_web.templating import Templates
 from ralnode_ui_web.usage import usage_panel
 
 _LOG: Final = logging.getLogger("ralnode.ui web")
@@ -43,7 +43,7 @@ class StatusViews(Views):
     `stop`.
     """
 
-    def __init__(self, node: NodeApi, options: WebOptions, templates: Environment, replies: Replies) -> None:
+    def __init__(self, node: NodeApi, options: WebOptions, templates: Templates, replies: Replies) -> None:
         self.live = Live(node, _LOG)
         super().__init__(node, replies)
         self._options = options

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from pathlib import Path
+from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
 
 from starlette.routing import Route
@@ -13,13 +14,15 @@ from starlette.routing import Route
 from ralnode.api import NodeCommand
 from ralnode.api.problems import Problem
 from ralnode.internal.extension import NodeAccess, NodeExtension
-from ralnode_watch.folder import FolderWatcher
 from ralnode_watch.left_out_handler import LeftOutParams, left_out
 from ralnode_watch.model import FolderState
 from ralnode_watch.originals import OriginalsParams, watched_originals
 from ralnode_watch.problems import problems_of
 from ralnode_watch.registry import FolderRegistry
 from ralnode_watch.routes import folder_routes
+
+if TYPE_CHECKING:
+    from ralnode_watch.folder import FolderWatcher
 
 
 class WatchExtension(NodeExtension):
@@ -33,7 +36,7 @@ class WatchExtension(NodeExtension):
     def __init__(self, node: NodeAccess) -> None:
         super().__init__(node)
         self._registry = FolderRegistry(node)
-        self._problems = WeakKeyDictionary[FolderWatcher, tuple[FolderState, list[Problem]]]()
+        self._problems: WeakKeyDictionary[FolderWatcher, tuple[FolderState, list[Problem]]] = WeakKeyDictionary()
         """Each watcher's problems, cached until its state changes, since finding an example file is costly."""
 
     async def start(self, sources: Sequence[Path], *, no_sources: bool) -> None:

@@ -8,15 +8,17 @@ import heapq
 import re
 from dataclasses import dataclass
 from operator import itemgetter
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from ralnode.api.filenames import escape_path
 from ralnode.api.left_out import FolderSummary, LeftOutFile, LeftOutPage
 from ralnode.api.problems import WATCH_FAILED, WATCH_MISSING
 from ralnode.internal.extension import NodeAccess
-from ralnode_watch.folder import FolderWatcher
 from ralnode_watch.model import Reason
 from ralnode_watch.problems import problems_of
+
+if TYPE_CHECKING:
+    from ralnode_watch.folder import FolderWatcher
 
 _PAGE_FILES_MAX: Final = 1000
 _PAGE_CHARACTERS_MAX: Final = 100_000

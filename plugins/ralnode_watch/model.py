@@ -111,3 +111,8 @@ class FolderState:
     """Whether the problem is that the folder, or its disk, is not there."""
     polling_reason: str = ""
     """The reason why inotify fails, so that changes are found only by scanning."""
+
+
+def accepted_key(folder: WatchedFolder) -> str:
+    """Return the key under which the file index keeps a copy of each entry whose removal was accepted."""
+    return f"accepted removals {folder.id}"

@@ -5,12 +5,14 @@ status.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from ralnode.api.filenames import escape_path
 from ralnode.api.problems import LEFT_OUT, NEVER_COPIED, SCANNING, WAITING, WATCH_FAILED, WATCH_MISSING, Problem
-from ralnode_watch.folder import FolderWatcher
 from ralnode_watch.model import LeftOut, Reason
+
+if TYPE_CHECKING:
+    from ralnode_watch.folder import FolderWatcher
 
 _KINDS: Final = {
     reason: NEVER_COPIED if reason is Reason.NEVER_COPIED else LEFT_OUT for reason in Reason if reason.is_problem

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from ralnode.api import LocalError, NotFoundError, RefusedError, UsageError
 from ralnode.files.tree.access import check_not_hidden
@@ -22,11 +22,13 @@ from ralnode.internal.format1_seeds import load_seeds
 from ralnode.localfs.excludes import check_syntax
 from ralnode.namespace.model.rows import Kind, folders_above
 from ralnode_watch.files import DirectFiles
-from ralnode_watch.folder import FolderWatcher
 from ralnode_watch.folder_checks import check_apart, parse_target, real_path
 from ralnode_watch.messages import UnwatchParams, WatchParams
+from ralnode_watch.model import accepted_key
 from ralnode_watch.reader.client import ReaderAddress
-from ralnode_watch.removals import accepted_key
+
+if TYPE_CHECKING:
+    from ralnode_watch.folder import FolderWatcher
 
 _FLAG_PREFIX: Final = "sources-"
 """The prefix of the ID of a folder that came from a repeated `--sources`. `--no-sources` forgets such folders."""
@@ -121,6 +123,8 @@ class FolderRegistry:
             return watcher
 
     def _watcher_for(self, folder: WatchedFolder, *, is_new: bool = False, restores: bool = False) -> FolderWatcher:
+        from ralnode_watch.folder import FolderWatcher  # a node without folders never needs the watcher's code
+
         return FolderWatcher(folder, self._node, is_new=is_new, restores=restores, reader=self.reader)
 
     async def _add_sources(self, path: Path, *, is_inherited: bool) -> None:

@@ -21,7 +21,7 @@ from ralnode.localfs.model import DIRECTORY, SYMLINK
 from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, Writer, decode_facts, folders_above, is_within
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import ReadTransaction
-from ralnode_watch.model import SavedState
+from ralnode_watch.model import SavedState, accepted_key
 from ralnode_watch.publisher import Publisher
 from ralnode_watch.scanner import is_within_any
 
@@ -29,11 +29,6 @@ _PAGE_ENTRIES: Final = 2048
 _WITH_ROOT: Final = "r.root = :root AND r.root != x''"
 _ACCEPTANCE_SECONDS: Final = 600.0
 """The time for which an acceptance waits for its deletion, which may be one of a thousand on another machine."""
-
-
-def accepted_key(folder: WatchedFolder) -> str:
-    """Return the key under which the file index keeps a copy of each entry whose removal was accepted."""
-    return f"accepted removals {folder.id}"
 
 
 class RemovalDetector:

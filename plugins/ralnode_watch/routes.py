@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 import os
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from starlette.requests import Request
 from starlette.responses import Response
@@ -21,10 +22,12 @@ from ralnode.control.peer_user import is_owner
 from ralnode.control.protocol.jsonable import to_jsonable
 from ralnode.core.config.parsing import parse_request
 from ralnode.internal.extension import NodeAccess
-from ralnode_watch.folder import FolderWatcher
 from ralnode_watch.messages import FolderLine, FoldersAnswer, LinkedAnswer, UnlinkParams, UnwatchParams, WatchParams
 from ralnode_watch.registry import FolderRegistry
 from ralnode_watch.replication import unlink_if_copied
+
+if TYPE_CHECKING:
+    from ralnode_watch.folder import FolderWatcher
 
 
 def folder_routes(node: NodeAccess, registry: FolderRegistry) -> list[Route]:

@@ -63,7 +63,7 @@ class LanServer:
         self,
         name: str,
         options: LanOptions,
-        server: AsgiServer,
+        server: AsgiServer | Callable[[], AsgiServer],
         host: Callable[[], str],
         log: logging.Logger,
         *,
@@ -71,6 +71,7 @@ class LanServer:
     ) -> None:
         """Check the options of `[gateway.NAME]`, where `name` is NAME. Raises ConfigError.
 
+        If `server` is a function, it is called once, before the port first opens.
         `host` is called twice a second, and returns the address to listen at, or an empty string for none.
         If the owner has configured no certificate, the TLS port is open while `fallback_tls` returns a context.
         """
@@ -106,13 +107,14 @@ class LanServer:
         self._host, self._bind_error = self._wanted_host(), None
         if not self._host:
             return
+        server = self._built_server()
         remedy = f"Stop the program that uses that port, set [gateway.{self._name}] port, or leave {self._name!r} out of [use] gateway."
         try:
             listener = bind_port(self._host, self._port, f"the {self._name} gateway", remedy)
         except LocalError as error:
             self._bind_error = error
             return
-        self._plain = Acceptor(listener, self._server, self._log)
+        self._plain = Acceptor(listener, server, self._log)
         self._port = self._plain.port
         await self._maintain_tls()
 
@@ -135,7 +137,13 @@ class LanServer:
         self._plain = self._tls = None
         for each in listeners:
             await each.close()
-        await self._server.close()
+        if not callable(self._server):
+            await self._server.close()
+
+    def _built_server(self) -> AsgiServer:
+        if callable(self._server):
+            self._server = self._server()
+        return self._server
 
     async def _maintain_tls(self) -> None:
         """Open or close the TLS port, or refresh its certificate if it is open. Each error is logged once."""
@@ -153,7 +161,7 @@ class LanServer:
             own = await self._certificate.open() if self._certificate else None
             listener = bind_port(self._host, self._options.tls_port, f"the {self._name} gateway's port for TLS", remedy)
             self._tls = Acceptor(
-                listener, self._server, self._log, lambda: own or self._fallback_tls(), allows_plain=False
+                listener, self._built_server(), self._log, lambda: own or self._fallback_tls(), allows_plain=False
             )
             self._last_tls_error = ""
         except (LocalError, OSError) as error:

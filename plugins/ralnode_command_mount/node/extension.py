@@ -19,7 +19,7 @@ from ralnode.api import NodeCommand
 from ralnode.api.problems import Problem
 from ralnode.engine.cluster.features import LARGE_FACTS
 from ralnode.internal.extension import NodeAccess, NodeExtension
-from ralnode_command_mount.messages import SOCKET_ROUTE, SOCKET_SUFFIX, VERSION, UnstoredAnswer
+from ralnode_command_mount.control_messages import SOCKET_ROUTE, UnstoredAnswer
 from ralnode_command_mount.node.smb_shares import SMB_SHARES
 from ralnode_command_mount.node.unit_monitor import UnitMonitor
 from ralnode_command_mount.node.unstored import UnstoredFiles
@@ -82,7 +82,8 @@ class MountExtension(NodeExtension):
         return [Route(SOCKET_ROUTE, self._listen, methods=["POST"])]
 
     async def _listen(self, request: Request) -> JSONResponse:
-        from ralnode_command_mount.node.server import MountServer  # most nodes never need it
+        from ralnode_command_mount.messages import SOCKET_SUFFIX, VERSION
+        from ralnode_command_mount.node.server import MountServer
 
         async with self._lock:
             if self._server is None:

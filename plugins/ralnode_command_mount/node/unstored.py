@@ -12,13 +12,16 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from ralnode.api import PeerError
 from ralnode.api.problems import MOUNT_LOST, MOUNT_WAITING, Problem
 from ralnode.control.protocol.jsonable import from_jsonable, to_jsonable
 from ralnode.internal.extension import NodeAccess
-from ralnode_command_mount.messages import UNSTORED_MAX, Report, UnstoredFile
+from ralnode_command_mount.control_messages import UNSTORED_MAX, UnstoredFile
+
+if TYPE_CHECKING:
+    from ralnode_command_mount.messages import Report
 
 _STATE_KEY: Final = b"unstored files of mounts"
 _RETURN_SECONDS: Final = 15.0
