@@ -7,7 +7,6 @@ intermediate's key signs its own leaf.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from datetime import datetime, timedelta
 from ipaddress import ip_network
 from typing import Final
@@ -18,6 +17,8 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+
+from ralnode._value_class import value_class
 
 _AUTHORITY_LIFETIME: Final = timedelta(days=3652)
 _LEAF_LIFETIME: Final = timedelta(days=397)
@@ -37,7 +38,7 @@ _UNUSABLE: Final = (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class CertifiedKey:
     """A private key with its certificate."""
 

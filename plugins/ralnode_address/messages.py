@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
+
+from ralnode._value_class import value_class
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ChangeParams:
     """A change that the owner of this machine asks for."""
 
@@ -18,14 +20,14 @@ class ChangeParams:
     """The confirmed machines that get the authority's key, for `enable_https`."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class KeyParams:
     """The authority's key on its way to another machine."""
 
     pem: str = field(repr=False)
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Candidacy:
     """A node's own account of its part in serving the name."""
 
@@ -37,7 +39,7 @@ class Candidacy:
     """The changes that the node has, by their writer in hexadecimal."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class MachineLine:
     """A storing node in the answer of `ralnode address`."""
 
@@ -51,7 +53,7 @@ class MachineLine:
     """The reason why it cannot hold the name; empty if it can."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class AddressAnswer:
     """The pool's address and the machines that serve it. All fields are empty while the pool has no name."""
 

@@ -17,9 +17,10 @@ import json
 import re
 import tarfile
 from collections.abc import Iterator, Mapping
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, fields
 from typing import Any, Final
 
+from ralnode._value_class import value_class
 from ralnode.api import UsageError
 from ralnode.api.limits import GIB, MIB
 from ralnode.engine.encoding import dagcbor
@@ -44,7 +45,7 @@ _NAMES: Final = "names"
 _DATA: Final = "data/"
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Manifest:
     """The description of a backup and its node. It contains no secret, so it may be shown to users."""
 
@@ -60,7 +61,7 @@ class Manifest:
     config_path: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Contents:
     """The members of a backup, unpacked."""
 

@@ -6,12 +6,13 @@ rpc.py lists the items, and the ralnode node pulls each of them from Kubo. The r
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Annotated, Any, Final
 
 import typer
 from rich.text import Text
 
+from ralnode._value_class import value_class
 from ralnode.api import NotFoundError, RalnodeError, RefusedError, UnavailableError, UsageError
 from ralnode.cli import secret_arguments
 from ralnode.cliapi.content import AddedAnswer, Imported, Job, Pulls
@@ -25,7 +26,7 @@ _TEXT_MAX: Final = 400
 """The longest name or reason in the report. Names in Kubo may have any length."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class KuboReport:
     folder: str
     items: tuple[Imported, ...]

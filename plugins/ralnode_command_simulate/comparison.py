@@ -7,16 +7,17 @@ from __future__ import annotations
 
 import statistics
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 import numpy as np
 
+from ralnode._value_class import value_class
 from ralnode.api import Planner, PluginError
 from ralnode.api.measures import Movement, Shares, copies_of, kept_bytes, planned
 from ralnode_command_simulate.scene import Machine, Scene
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Situation:
     """A scene without its blocks, for the report."""
 
@@ -24,7 +25,7 @@ class Situation:
     machines: tuple[Machine, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Figures:
     """The measurements of one planner in one situation."""
 
@@ -51,7 +52,7 @@ class Figures:
     """The number of files of which every block had a replica on a machine that is left."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Comparison:
     """All results. `figures` is ordered by planner and then by situation; a failed planner is in `failures` instead."""
 

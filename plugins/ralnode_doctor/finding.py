@@ -4,8 +4,7 @@ command.py collects the findings.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from ralnode._value_class import value_class
 from ralnode.api import ClusterStatus
 from ralnode.api.checks import Finding, Level
 from ralnode.cli.client import NodeClient
@@ -13,7 +12,7 @@ from ralnode.control.protocol.answers import ConfigRow
 from ralnode.core.config.effective import Config
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Diagnosis:
     """The complete report of `ralnode doctor`."""
 
@@ -27,7 +26,7 @@ class Diagnosis:
         return max((each.level for each in self.findings), key=list(Level).index, default=Level.OK)
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Target:
     """The node that is checked. `status` is None if the node is not running."""
 

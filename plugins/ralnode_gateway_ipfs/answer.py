@@ -10,11 +10,13 @@ import asyncio
 import base64
 import hashlib
 from collections.abc import AsyncGenerator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 from urllib.parse import quote
 
 from starlette.types import Receive, Send
+
+from ralnode._value_class import value_class
 
 SEND_SECONDS_MAX: Final = 60.0
 """A client that reads nothing for this long is disconnected."""
@@ -34,7 +36,7 @@ _COMMON_HEADERS: Final[Mapping[str, str]] = {
 Body = AsyncGenerator[bytes, None]
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Answer:
     """An HTTP response whose body is either complete or generated piece by piece."""
 

@@ -9,10 +9,11 @@ from the main node's socket into the data folder, and nowhere else.
 from __future__ import annotations
 
 import shlex
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from ralnode._value_class import value_class
 from ralnode.api import Address, LocalError, NodeStatus, RefusedError, UnavailableError, UsageError
 from ralnode.api.filesystem import file_system_type
 from ralnode.api.quantities import format_size
@@ -36,7 +37,7 @@ from ralnode_install.plan import Plan
 from ralnode_install.relocation import check_move, check_stopped, make_data_folder, move_node
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Request:
     """The arguments of `ralnode disk add`."""
 
@@ -48,7 +49,7 @@ class Request:
     dry_run: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class _Pool:
     """The pool as the main node knows it."""
 

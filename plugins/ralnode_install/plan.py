@@ -10,6 +10,7 @@ from typing import Final
 
 import typer
 
+from ralnode._value_class import value_class
 from ralnode.api import RalnodeError
 from ralnode.cli.text import clean
 from ralnode.internal.step import Step
@@ -30,7 +31,7 @@ class Plan:
     """Remarks that are shown to the user after the steps."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class StepReport:
     """The outcome of one step."""
 

@@ -10,10 +10,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import PurePosixPath
 from typing import Final
 
+from ralnode._value_class import value_class
 from ralnode.api import LocalError, PeerError
 from ralnode.api.limits import RESERVED_PREFIX
 from ralnode.control.protocol.jsonable import from_jsonable, to_jsonable
@@ -26,7 +27,7 @@ _FORMAT: Final = 1
 """Readers ignore unknown fields. Raise this number with a field that restricts access, so that they refuse instead."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class SavedUser:
     """A user with their rights. The folder "" is the whole pool."""
 
@@ -38,7 +39,7 @@ class SavedUser:
     write: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class SavedKey:
     """A key for programs, without its secret and its salt."""
 
@@ -49,7 +50,7 @@ class SavedKey:
     """The name of the key's owner, or "" if it has none."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class SavedTarget:
     """A target of notifications. Its URL may contain a password."""
 
@@ -57,7 +58,7 @@ class SavedTarget:
     is_heartbeat: bool
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class SavedLink:
     """A shared link, without anything that opens it."""
 
@@ -67,7 +68,7 @@ class SavedLink:
     has_password: bool
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class SavedWatch:
     """A watched folder of one machine."""
 
@@ -79,7 +80,7 @@ class SavedWatch:
     includes_other_users: bool
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class LocalSetup:
     """The part of a machine's setup that only its own node knows."""
 
@@ -92,7 +93,7 @@ class LocalSetup:
     """The folder of each followed list, by the list's path or URL."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class SavedMachine:
     """One node of the pool."""
 
@@ -107,7 +108,7 @@ class SavedMachine:
     """None if the node did not report its setup, because it was offline or too old."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Household:
     """The pool's configuration at the start of an off-site run, apart from the settings of paths."""
 
@@ -125,7 +126,7 @@ class Household:
     planner: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Configuration:
     """The record of one snapshot. A part is None if the snapshot lacks it."""
 

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
+
+from ralnode._value_class import value_class
 
 SERVICE: Final = "lists"
 
@@ -11,7 +12,7 @@ RETRY_SECONDS: Final = 60.0
 """The pause before files that could not be fetched are tried again."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Followed:
     """A list to follow, with the user's options. With `mirror`, files that leave the list go to the trash."""
 
@@ -24,7 +25,7 @@ class Followed:
     mirror: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Missing:
     """A file that could not be fetched, or with an empty name a line that could not be parsed."""
 
@@ -32,7 +33,7 @@ class Missing:
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ListStatus:
     """The progress of one followed list."""
 
@@ -55,7 +56,7 @@ class ListStatus:
     """The reason why the last read of the list failed, or empty."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ListsAnswer:
     """The lists of files that a node follows."""
 
@@ -63,7 +64,7 @@ class ListsAnswer:
     lists: tuple[ListStatus, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class UnfollowParams:
     where: str
     """The list's path or URL, exactly as it was followed."""

@@ -5,9 +5,10 @@ No result holds a target's whole URL, because that is a secret.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
+from ralnode._value_class import value_class
 from ralnode.api import UnavailableError
 
 SERVICE: Final = "notify"
@@ -23,7 +24,7 @@ relay.
 """
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class NotifyOptions:
     """`[service.notify]` in the configuration."""
 
@@ -49,7 +50,7 @@ class NotifyOptions:
         return min(60.0, self.delay_seconds / 2)
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Message:
     """One notification, independent of how it is delivered."""
 
@@ -66,20 +67,20 @@ class Message:
     """An id that stays the same when one machine retries, so that a mail program can detect a duplicate."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class AddParams:
     url: str = field(repr=False)
     heartbeat: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class TargetParams:
     """The parameters of the commands that remove or test one target."""
 
     id: str
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class TargetStatus:
     id: str
     kind: str
@@ -90,7 +91,7 @@ class TargetStatus:
     """The reason why the last delivery failed, or empty."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Overview:
     targets: tuple[TargetStatus, ...]
     delay_seconds: float
@@ -99,7 +100,7 @@ class Overview:
     """Whether this node can write to the pool what it has sent."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Trial:
     """One test of one target from one machine."""
 

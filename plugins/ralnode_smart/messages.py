@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
+
+from ralnode._value_class import value_class
 
 COMMAND: Final = "smart.disks"
 """A third party's command cannot contain a dot, so this name takes none away."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class SmartParams:
     """The parameters of the control command."""
 
@@ -17,7 +18,7 @@ class SmartParams:
     """Whether to take the present warnings out of the status, until a disk gets worse."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class DiskHealth:
     """The health of one physical disk."""
 
@@ -36,7 +37,7 @@ class DiskHealth:
     """The reason why the latest attempt gave no reading."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class SmartAnswer:
     """The health of the disks beneath one node's data folder."""
 

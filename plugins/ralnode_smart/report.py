@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import asdict, field, replace
 from pathlib import Path
 
+from ralnode._value_class import value_class
 from ralnode.api import LocalError, RalnodeError
 from ralnode.api.files import atomic_write
 from ralnode.control.protocol.jsonable import from_jsonable
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Reading:
     """One answer of a disk."""
 
@@ -23,7 +24,7 @@ class Reading:
     """The counts of bad sectors and the like, by the words that name them."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class DiskHistory:
     """Everything that is known about one physical disk."""
 
@@ -66,7 +67,7 @@ class DiskHistory:
         )
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class NodeReport:
     """The disks beneath one data folder."""
 

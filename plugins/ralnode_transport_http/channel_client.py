@@ -12,6 +12,7 @@ import ssl
 from dataclasses import dataclass
 from typing import cast
 
+from ralnode._value_class import value_class
 from ralnode.api import Address, Identity, NodeId, Peer, PeerError, RalnodeError, UnavailableError
 from ralnode_transport_http import bounds, wire
 from ralnode_transport_http.admission import Traffic
@@ -21,7 +22,7 @@ from ralnode_transport_http.exchange import printable
 from ralnode_transport_http.frames import FAILURE, NUMBERS, RESULT, Frame, FrameParser, FrameWriter
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ClientState:
     """The state that all of a node's channels share."""
 

@@ -14,10 +14,11 @@ import json
 import secrets
 import time
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any, Final
 
+from ralnode._value_class import value_class
 from ralnode.access.passwords import (
     DUMMY_RECORD,
     PASSWORD_BYTES_MAX,
@@ -46,7 +47,7 @@ def wall_ms() -> int:
     return time.time_ns() // 1_000_000
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Token:
     """An API token, which users call a key. `digest` is the hash of the secret; the secret itself is not stored."""
 
@@ -64,7 +65,7 @@ class Token:
     """The id of the user who made the token, if any. The token ends when that user is no longer an admin."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Link:
     """An unused one-time sign-in link. `digest` is the hash of its code."""
 

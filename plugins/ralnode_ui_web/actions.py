@@ -10,13 +10,14 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any, Final
 
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
+from ralnode._value_class import value_class
 from ralnode.api import (
     READERS_SENTENCES,
     READERS_SHORT,
@@ -59,7 +60,7 @@ _SCRUB: Final = {
 """The label of each scrub action's button, and the explanation on the confirmation page."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Change:
     """A parsed action that is ready to be previewed or performed. `fields` repeat the request in the confirmation form.
     `preview` holds the parameters of the node's `preview` command, or is None if that command is not needed.
@@ -85,7 +86,7 @@ class Change:
     preview_command: str = "preview"
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Preview:
     """The expected effect of a change, mostly as the node's `preview` command reports it."""
 

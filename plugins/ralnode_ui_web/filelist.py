@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any, ClassVar, Final
 from urllib.parse import urlencode
 
+from ralnode._value_class import value_class
 from ralnode.api import ClusterStatus, EntryStatus, Health
 from ralnode.api.damaged import format_unreadable
 from ralnode.api.ordering import STEP_ENTRIES, SortedListing, natural_sort_key
@@ -38,7 +39,7 @@ _HEALTH_LABELS: Final[Mapping[Health, str]] = {
 """The label for each health. `{}` stands for the number of copies, such as "2 copies"."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class State:
     """The health label of a file or folder, with the CSS class that colours it."""
 
@@ -47,7 +48,7 @@ class State:
     css: str
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Row:
     """One file or folder in a listing."""
 
@@ -80,7 +81,7 @@ class Row:
         return name_hash(self.name)
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Query:
     """The parameters in a folder's URL, and the URLs that lead on from it. The parameters are untrusted input, which
     `of` limits or replaces with defaults.
@@ -155,7 +156,7 @@ class Query:
         )
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Page:
     """One page of a sorted listing."""
 
@@ -177,7 +178,7 @@ class Page:
         return "image" in icons and icons.count("image") + icons.count("video") > len(icons) // 2
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Neighbours:
     """A file's own row in a listing, and the URLs of the files before and after it. Each may be missing."""
 

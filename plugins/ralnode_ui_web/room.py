@@ -6,8 +6,7 @@ amount.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from ralnode._value_class import value_class
 from ralnode.api import ClusterStatus
 from ralnode.api.machines import Machine, by_host, unit_of_copies
 from ralnode.api.quantities import format_size
@@ -15,7 +14,7 @@ from ralnode_ui_web.nodecards import UP
 from ralnode_ui_web.text_format import counted
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Share:
     """One machine's segment of the bar of free space. `shade` selects one of four colours."""
 
@@ -27,7 +26,7 @@ class Share:
     shade: int
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Room:
     """The content of the panel. `reasons` are sentences that explain how the free space leads to `storable`."""
 

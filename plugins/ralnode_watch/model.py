@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
 
+from ralnode._value_class import value_class
 from ralnode.api.filenames import escape_path, unescape_path
 from ralnode.internal.folder_list import WatchedFolder
 from ralnode.localfs.model import Item
@@ -47,7 +48,7 @@ class SavedState:
         return unescape_path(top + slash + rest)
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Candidate:
     """An entry on disk that differs from the index, and so has to be read."""
 
@@ -85,7 +86,7 @@ class Reason(StrEnum):
         return self in (Reason.PRIVATE_KEY, Reason.OTHER_USER)
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class LeftOut:
     """A file that is not in the pool, or a directory with all that is in it, and the reason. `path` is relative to the
     watched folder.
@@ -96,7 +97,7 @@ class LeftOut:
     detail: str
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class FolderState:
     """A summary of how far the pool is behind a watched folder."""
 

@@ -7,9 +7,10 @@ its last use is therefore a second row, which admits nobody by itself. Every row
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, fields
 from typing import Final
 
+from ralnode._value_class import value_class
 from ralnode.namespace.model.pool_settings import read_settings, write_settings
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
@@ -20,7 +21,7 @@ USED_SUFFIX: Final = ".used"
 """The end of the name of the row that holds a sign-in's last use, in Unix milliseconds."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class SignInRecord:
     """The value of a sign-in's row."""
 

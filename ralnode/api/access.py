@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 from typing import TYPE_CHECKING, Final, Protocol
 
+from ralnode._value_class import value_class
 from ralnode.api.errors import (
     LocalError,
     NotFoundError,
@@ -58,7 +59,7 @@ _COMMAND_ADVICE: Final = re.compile(r"\. (?=[A-Z][^.]*(?:: |[(`])ralnode [a-z])"
 """The start of a sentence that recommends a command. Such sentences stand at the end of a message."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Grant:
     """The folders and rights of one credential. The default allows nothing.
 
@@ -158,7 +159,7 @@ def _is_in_any(path: str, folders: tuple[str, ...]) -> bool:
     return any(not folder or path == folder or path.startswith(folder + "/") for folder in folders)
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class User:
     """A person who signs in with a name and a password, on any machine of the pool."""
 

@@ -5,13 +5,14 @@ The command line and the page share the two functions that describe such files t
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
+
+from ralnode._value_class import value_class
 
 PAGE_FILES_MAX: Final = 1000
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class DamagedFile:
     """A file with blocks that no online machine has."""
 
@@ -35,7 +36,7 @@ class DamagedFile:
     """The time when the version in `last_whole` was written; 0 if there is none."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class DamagedPage:
     """One page of the damaged files at or below a path."""
 

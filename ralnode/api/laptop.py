@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from ralnode._value_class import value_class
 from ralnode.api.quantities import format_duration
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class LaptopReport:
     """The progress of a laptop in handing its files to the storing machines. A time is 0 if the event never happened."""
 

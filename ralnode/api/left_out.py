@@ -5,12 +5,11 @@ It lists one machine's watched folders, and a page of the files in them that are
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from ralnode._value_class import value_class
 from ralnode.api.errors import NotFoundError, RalnodeError
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class FolderSummary:
     """One watched folder and its state."""
 
@@ -24,7 +23,7 @@ class FolderSummary:
     """The number of excluded and hidden entries. A directory counts once."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class LeftOutFile:
     """A file, or a whole directory, that is not stored, with the reason."""
 
@@ -35,7 +34,7 @@ class LeftOutFile:
     is_problem: bool
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class LeftOutPage:
     folders: tuple[FolderSummary, ...]
     files: tuple[LeftOutFile, ...]

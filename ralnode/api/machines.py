@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 
+from ralnode._value_class import value_class
 from ralnode.api.model import Liveness
 from ralnode.api.status import NodeStatus
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Machine:
     """The nodes that run on one host."""
 

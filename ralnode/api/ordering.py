@@ -11,11 +11,12 @@ import heapq
 import re
 import struct
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import islice
 from typing import Final, TypeAlias
 from unicodedata import normalize
 
+from ralnode._value_class import value_class
 from ralnode.api.errors import UsageError
 from ralnode.api.finding import FolderSize
 from ralnode.api.tree_answers import ListingLine
@@ -37,7 +38,7 @@ _NUMBER: Final = re.compile(r"0*([0-9]{1,100})")
 _ACCENTS: Final = re.compile("[\u0300-\u036f]")
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class SortedListing:
     """An immutable list of entries in one order. It keeps neither the CIDs of files nor the totals of folders."""
 

@@ -6,9 +6,10 @@ Each setting is inherited from the nearest folder that sets it. This module also
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final, TypeAlias
 
+from ralnode._value_class import value_class
 from ralnode.api.errors import StorageFullError, UsageError
 from ralnode.api.limits import COPIES_MAX, PRIORITY_MAX
 
@@ -26,7 +27,7 @@ PolicyChange: TypeAlias = Mapping[str, int | None]
 """New values by setting. None removes a setting, so that the path inherits it again."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Policy:
     """The settings in force at one path."""
 

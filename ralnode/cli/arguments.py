@@ -8,15 +8,16 @@ to the front before typer sees the line.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
+
+from ralnode._value_class import value_class
 
 FLAGS: Final = frozenset({"--json", "--debug"})
 OPTIONS_WITH_VALUE: Final = frozenset({"--node", "--socket", "--config"})
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class GlobalOptions:
     """The options that every command accepts. They are kept in typer's `ctx.obj`."""
 
@@ -27,7 +28,7 @@ class GlobalOptions:
     config: Path | None = None
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class CommandLine:
     """A command line in two parts: the global `options`, and the `rest`, which is the command's name and arguments."""
 

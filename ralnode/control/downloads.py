@@ -5,9 +5,10 @@ tree_frames.py), `/v1/list` lists a folder, and `/v1/watch` follows the status. 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 
+from ralnode._value_class import value_class
 from ralnode.api import Listed, Reading, UnavailableError, UsageError
 from ralnode.api.finding import FolderSize
 from ralnode.api.tree_answers import ListingLine
@@ -30,7 +31,7 @@ _SIZED_AT_ONCE = 500
 """The number of a folder's entries whose sizes are looked up in one query."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ReadQuery:
     """The query parameters of `/v1/read`."""
 
@@ -46,14 +47,14 @@ class ReadQuery:
             raise ValueError("offset and length must not be negative")
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ListQuery:
     """The query parameters of `/v1/list`. `ref` is written as in `ReadQuery`."""
 
     ref: str
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class WatchQuery:
     """The query parameters of `/v1/watch`. With `old_keys`, the status also has the keys of release 5bd0c8b."""
 

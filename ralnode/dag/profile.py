@@ -7,10 +7,11 @@ the CIDs of ralnode's proof of concept.
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import StrEnum
 from typing import Final
 
+from ralnode._value_class import value_class
 from ralnode.api.limits import BLOCK_BYTES_MAX, KIB, MIB
 from ralnode.dag.errors import DagError
 
@@ -30,7 +31,7 @@ class HamtRule(StrEnum):
     """The sum of the lengths of its names and CIDs."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Profile:
     """The parameters of a balanced sha2-256 DAG with fixed-size chunks. Invalid values raise DagError, a ValueError."""
 

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from array import array
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import IntEnum
 from typing import Final
 
 import numpy as np
 
+from ralnode._value_class import value_class
 from ralnode.api.limits import LINKS_PER_NODE_MAX
 from ralnode.dag import varint
 from ralnode.dag.errors import DagError
@@ -38,7 +39,7 @@ class Kind(IntEnum):
     SHARD = 5
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Data:
     """A decoded UnixFS message."""
 

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
 
+from ralnode._value_class import value_class
 from ralnode.api.access import User
 from ralnode.api.model import Address, Entry, Keys, NodeId, Peer, Root, Source, Usage, View
 from ralnode.api.problems import Problem
@@ -23,18 +24,18 @@ from ralnode.engine.placement.plan_computation import Outcome, Task
 # --- events ---------------------------------------------------------------------------------------------------------
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Ticked:
     """The time `Engine.wake_at` has come."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class DatagramReceived:
     data: bytes
     sender: Address
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class PeerHinted:
     """Discovery or the user names an address where somebody may listen."""
 
@@ -42,7 +43,7 @@ class PeerHinted:
     origin: str
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class SyncRequested:
     """A peer POSTed a sync body; answer with `ReplySync(request, …)`."""
 
@@ -52,7 +53,7 @@ class SyncRequested:
     body: bytes
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class SyncAnswered:
     """A peer has answered a `SyncWith`."""
 
@@ -63,7 +64,7 @@ class SyncAnswered:
     have_request: int = 0
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class SyncFailed:
     """A `SyncWith` got no valid answer."""
 
@@ -176,12 +177,12 @@ class HeldListed:
     held: States
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Loaded:
     """An engine that was started with `is_loading` has received all contents."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class NamesPulled:
     """A `PullNames` has ended. Any `NamesChanged` that it caused came before this event."""
 
@@ -197,7 +198,7 @@ class CopiesListed:
     keys: Keys
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class InteriorStored:
     """All interior nodes of these contents are durable here, after a `FetchInterior`. The engine then lists their
     blocks.
@@ -206,7 +207,7 @@ class InteriorStored:
     roots: tuple[Root, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class InteriorFailed:
     """A `FetchInterior` has failed for these contents."""
 
@@ -287,7 +288,7 @@ class BlocksReleased:
     keys: Keys
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class FetchEnded:
     """A `FetchBlocks` or `CopyLinked` is over; `reason` is empty when all that the peer had has come."""
 
@@ -297,7 +298,7 @@ class FetchEnded:
     full: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class PlanComputed:
     """A `ComputePlan` has ended. If the planner failed, `outcome` is None and `reason` says why."""
 
@@ -307,12 +308,12 @@ class PlanComputed:
     reason: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class UsageMeasured:
     usage: Usage
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class NodeChanged:
     """The owner changed something about this node; None leaves a field as it is."""
 
@@ -333,49 +334,49 @@ class NodeChanged:
     """Whether this node keeps no copies for the pool. A change ends any draining."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class LanChanged:
     """This machine's LAN interfaces are now in these subnets, such as 192.168.1.0/24. They are not published."""
 
     networks: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ProblemsChanged:
     """This node's record should list these problems from now on."""
 
     problems: tuple[Problem, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class NodeForgotten:
     """A user says that this dead node does not come back."""
 
     node: NodeId
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class FeatureActivated:
     """A user needs a feature that every member supports."""
 
     feature: str
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ReadersChosen:
     """A user says who may read the files, on every machine."""
 
     readers: Readers
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class PlannerChosen:
     """A user names the planner of the whole pool."""
 
     name: str
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class PlannerLoaded:
     """The latest `LoadPlanner` has ended, and this planner computes all further plans."""
 
@@ -387,12 +388,12 @@ class PlannerLoaded:
     """The reason why this is not the planner that was asked for; see cluster/planner_records.py."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class TimeConfirmed:
     """The owner says that this machine's clock is right."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Stopping:
     """The node is shutting down. With `for_good` it also leaves the cluster."""
 
@@ -442,7 +443,7 @@ Event: TypeAlias = (
 # --- effects --------------------------------------------------------------------------------------------------------
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class SyncWith:
     """POST this body to the peer; `SyncAnswered` or `SyncFailed` follows, with the same `have_request`."""
 
@@ -452,7 +453,7 @@ class SyncWith:
     """The number of the have request (replication/have.py) in the body, or 0 for anti-entropy."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ReplySync:
     """Answer a `SyncRequested`. If `refusal` is set, the request was malformed: close it, and count it against the
     peer.
@@ -463,21 +464,21 @@ class ReplySync:
     refusal: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class SaveState:
     """Make these documents durable; None deletes."""
 
     items: Mapping[bytes, bytes | None]
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class PullNames:
     """Ask this peer for the names that it knows and this node does not; `NamesChanged` and `NamesPulled` follow."""
 
     peer: Peer
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ComputePlan:
     """Call `plan_computation.place` in a thread; `PlanComputed` follows."""
 
@@ -486,14 +487,14 @@ class ComputePlan:
     task: Task
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class LoadPlanner:
     """Build the planner that the pool has chosen. `PlannerLoaded` follows, unless another `LoadPlanner` comes first."""
 
     name: str
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class FetchInterior:
     """Fetch the interior nodes of one content, or of several whose only interior node is the root. Report each content
     in an `InteriorStored` or an `InteriorFailed`.
@@ -503,7 +504,7 @@ class FetchInterior:
     peer: Peer
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ListBlocks:
     """Walk the interior nodes in the store, and ask it which of the blocks it has; `BlocksListed` follows."""
 
@@ -557,12 +558,12 @@ class ReleaseBlocks:
     keys: Keys
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class CancelFetch:
     task: int
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class CancelInterior:
     """Cancel every `FetchInterior` from this peer. `InteriorFailed` follows for each that had not just ended."""
 
@@ -579,21 +580,21 @@ class DeleteBlocks:
     keys: Keys
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ListCopies:
     """List all replicas in the store, so that the engine finds those which interrupted work left unused. `CopiesListed`
     follows.
     """
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class GiveUp:
     """Stop the node, and do not restart it until its owner has acted."""
 
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Report:
     """A line for the event log; `level` is info, warning or error."""
 

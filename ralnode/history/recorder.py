@@ -9,10 +9,11 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import UTC, date, datetime, timedelta
 from typing import Final, TypeVar
 
+from ralnode._value_class import value_class
 from ralnode.api import EventLine, Health, Instant, RalnodeError, Storage
 from ralnode.engine.placement.space_offer import has_failed
 from ralnode.engine.pool_view import PoolView
@@ -27,7 +28,7 @@ _AWAKE_TICKS: Final = 2
 _IDLE_SAMPLE_SECONDS: Final = 300.0
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class UsageAnswer:
     """The pool's daily usage, as this machine has recorded it."""
 

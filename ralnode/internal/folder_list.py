@@ -7,10 +7,11 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Iterable
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any, Final
 
+from ralnode._value_class import value_class
 from ralnode.api import ConfigError, LocalError
 from ralnode.api.files import atomic_write
 
@@ -21,7 +22,7 @@ know.
 """
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class WatchedFolder:
     """The settings of one watched folder, as they are saved in `watched.json`."""
 

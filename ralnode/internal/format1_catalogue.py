@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from hashlib import blake2b
 from typing import Any, Final
 
+from ralnode._value_class import value_class
 from ralnode.api import Address, Identity, NodeId, NodeInfo, Root
 from ralnode.engine.cluster.signed_records import NODE_ID_BYTES, SIGNED_PREFIX
 from ralnode.engine.encoding import dagcbor
@@ -28,7 +29,7 @@ PREFIXES: Final = (_RECORD, _AUTHOR, b"catalogue/reserved")
 _TYPE_NODE: Final = 1
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class SourceRecord:
     """An author's record of a file or folder, or of its removal."""
 

@@ -8,14 +8,15 @@ import json
 import os
 import stat
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from pathlib import Path
 
+from ralnode._value_class import value_class
 from ralnode.api import ConfigError
 from ralnode.api.files import atomic_write
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ReaderGrant:
     """Root's permission to read one folder: as which user, and which of its entries."""
 

@@ -9,17 +9,18 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from ralnode._value_class import value_class
 from ralnode.api import UsageError
 from ralnode.localfs.gitignore import Pattern, PatternError, split_lines
 
 IGNORE_FILE: Final = b".ralignore"
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Excludes:
     """The patterns in force in one folder. As in git, the command's come first, then the nearest `.ralignore`."""
 

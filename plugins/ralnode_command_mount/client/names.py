@@ -8,8 +8,9 @@ import errno
 import stat
 import time
 from contextlib import AsyncExitStack
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from ralnode._value_class import value_class
 from ralnode.api.filenames import escape_name, escape_target, unescape_name
 from ralnode.api.limits import RESERVED_PREFIX
 from ralnode.api.paths import check_path
@@ -26,7 +27,7 @@ from ralnode_command_mount.fuse.abi import Request
 from ralnode_command_mount.messages import Attributes, Entry, Written
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class NameHandlers:
     """The handlers for names. The kernel has checked permissions, and locks the folders that a change concerns."""
 

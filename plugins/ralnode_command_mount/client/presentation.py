@@ -5,9 +5,10 @@ from __future__ import annotations
 import re
 import stat
 import time
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Final
 
+from ralnode._value_class import value_class
 from ralnode.api.filenames import unescape_name
 from ralnode_command_mount.client.inodes import CACHE_SECONDS, Inode
 from ralnode_command_mount.fuse import abi
@@ -20,7 +21,7 @@ _PRIVATE_USE: Final = re.compile("[\uf001-\uf027]")
 _SECOND_NS: Final = 1_000_000_000
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Presentation:
     """The options of a mount that concern owners and permissions."""
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+
+from ralnode._value_class import value_class
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ReportedShare:
     name: str
     first_folder: str
@@ -14,12 +15,12 @@ class ReportedShare:
     folder: str
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class SharesParams:
     shares: tuple[ReportedShare, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class SharedFolders:
     folders: Mapping[str, str]
     other_machines: Mapping[str, tuple[str, ...]]

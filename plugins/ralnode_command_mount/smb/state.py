@@ -5,10 +5,11 @@ from __future__ import annotations
 import json
 import os
 from contextlib import suppress
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, field
 from pathlib import Path
 from typing import TypeVar
 
+from ralnode._value_class import value_class
 from ralnode.api import LocalError, RalnodeError
 from ralnode.api.files import atomic_write
 from ralnode.control.protocol.jsonable import from_jsonable
@@ -17,7 +18,7 @@ from ralnode_command_mount.smb.places import Places
 T = TypeVar("T")
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Setup:
     """The state that lasts from `ralnode smb enable` to `disable`. Only root can read it."""
 
@@ -31,7 +32,7 @@ class Setup:
     """The `holders` of the latest plan."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class UserShare:
     """A share of the pool's users. `read` names those who may only read."""
 
@@ -41,7 +42,7 @@ class UserShare:
     write: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Report:
     """The helper's report, for `ralnode smb list` and the node's status."""
 

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
+
+from ralnode._value_class import value_class
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class RegisterParams:
     public_key: str
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class SmbAccount:
     """One user. Any member of the pool can write these values, so root must check them. "" is the whole pool."""
 
@@ -25,7 +27,7 @@ class SmbAccount:
     """The input of `nt_hashes.unseal`. It is empty until the user signs in or gets a new password."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class SmbAccounts:
     public_key: str
     """This machine's registered key, or "" if it has none."""

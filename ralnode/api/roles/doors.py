@@ -6,15 +6,16 @@ A gateway that accepts these keys implements `Door`.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Literal, NamedTuple, Protocol, TypeAlias, runtime_checkable
 
+from ralnode._value_class import value_class
 from ralnode.api.access import Grant, Right
 
 KeyScope: TypeAlias = Literal["read", "write"]
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ProgramKey:
     """An access key for a program. It is valid on every machine until a user removes it."""
 

@@ -5,9 +5,10 @@ them. `restore` in this package loads them on first use. The node applies none o
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final, Protocol, runtime_checkable
 
+from ralnode._value_class import value_class
 from ralnode.api.model import BlockKey
 from ralnode.api.status import EntryStatus, Health
 from ralnode.compat.api import removed
@@ -18,7 +19,7 @@ SYNC_RECORDS_BYTES: Final = 64 * 1024
 TOMBSTONE_DAYS: Final = 30
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Holding:
     """The leaves of one source that a node has, as replicas (`owned`) and as linked blocks."""
 
@@ -40,7 +41,7 @@ class ListingStorage(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class SourceStatus:
     """The status of a top-level file or folder in release 5bd0c8b, which `EntryStatus` has replaced."""
 

@@ -6,9 +6,10 @@ belong to no file. adapter.py imports this module, which declares them.
 from __future__ import annotations
 
 import inspect
-from dataclasses import dataclass, fields
+from dataclasses import fields
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
+from ralnode._value_class import value_class
 from ralnode.api import RefusedError, UnavailableError
 from ralnode.api.limits import EVENT_LOG_MAX
 from ralnode.compat.node.roots import resolve_source
@@ -99,7 +100,7 @@ _READ_BLOCKS_MAX: Final = 16
 """The most blocks that are in memory at once while leftovers are measured."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class EventsParams:
     limit: int = EVENT_LOG_MAX
 
@@ -108,7 +109,7 @@ class EventsParams:
             raise ValueError(f"limit = {self.limit}: must be at least 1")
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ForeseeParams:
     action: Literal["remove", "capacity", "drain", "undrain", "stop"]
     source: str = ""
@@ -116,7 +117,7 @@ class ForeseeParams:
     away_minutes: float | None = None
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class LeftoversParams:
     action: Literal["count", "delete", "look"] = "look"
     before_unix_ms: int = 0

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from ralnode._value_class import value_class
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ClockParams:
     confirm: bool = False
     unix_ms: int = 0
     """The time that the owner has seen. The confirmation is refused if the clock has been set since."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ClockAnswer:
     node: str
     unix_ms: int

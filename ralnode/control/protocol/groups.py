@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from ralnode._value_class import value_class
 from ralnode.control.protocol.answers import ChangePreview
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class GroupsAnswer:
     """Whether the pool keeps each file's blocks on the same machines."""
 
@@ -16,7 +15,7 @@ class GroupsAnswer:
     """The names of the nodes whose release cannot do that."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class RegroupAnswer:
     """What regrouping moves, or would move."""
 

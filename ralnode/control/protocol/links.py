@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
+
+from ralnode._value_class import value_class
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class AddLinkParams:
     path: str
     expires_seconds: float = 7 * 86_400
@@ -14,13 +16,13 @@ class AddLinkParams:
     """The user who makes the link, if any. The link ends when this user loses the right to read its path."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ListLinksParams:
     user: str = ""
     """The user who asks, if any. Only an admin sees the links of others."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class RemoveLinkParams:
     link: str
     """The link's id or URL."""
@@ -28,7 +30,7 @@ class RemoveLinkParams:
     """The user who asks, if any. Only an admin may revoke the links of others."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class LinkLine:
     id: str
     path: str
@@ -43,7 +45,7 @@ class LinkLine:
     has_password: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class NewLinkAnswer:
     id: str
     path: str
@@ -55,12 +57,12 @@ class NewLinkAnswer:
     """Further sentences for the link's maker, such as that its password will travel unencrypted."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class LinksAnswer:
     links: tuple[LinkLine, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class RemovedLinkAnswer:
     id: str
     path: str

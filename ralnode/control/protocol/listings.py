@@ -2,24 +2,23 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from ralnode._value_class import value_class
 from ralnode.api import EntryStatus
 from ralnode.api.tree_answers import ListingLine
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class EntriesAnswer:
     entries: tuple[EntryStatus, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ListingAnswer:
     top: ListingLine
     entries: tuple[ListingLine, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class CidAnswer:
     path: str
     cid: str

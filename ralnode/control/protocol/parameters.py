@@ -4,9 +4,10 @@ and control/commands/registry.py fills it strictly from the request.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
+from ralnode._value_class import value_class
 from ralnode.api import Address, Readers
 from ralnode.api.damaged import PAGE_FILES_MAX
 from ralnode.api.finding import Search
@@ -15,18 +16,18 @@ from ralnode.api.limits import ABSENCE_DAYS_MAX
 AWAY_MINUTES_MAX = ABSENCE_DAYS_MAX * 24 * 60
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Nothing:
     """The parameters of a command that takes none."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class PathParams:
     path: str = ""
     """A path in the pool, as users write it."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ListParams:
     path: str = ""
     start: str = ""
@@ -38,7 +39,7 @@ class ListParams:
             raise ValueError(f"limit = {self.limit}: must be from 1 to 10,000")
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class DamagedParams:
     path: str = ""
     start: str = ""
@@ -46,7 +47,7 @@ class DamagedParams:
     limit: int = PAGE_FILES_MAX
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class FindParams:
     path: str
     words: str
@@ -55,14 +56,14 @@ class FindParams:
     """The value of `next` in the previous page."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class WalkParams(Search):
     path: str = ""
     """PATH or PATH@TIME."""
     start: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class UsageParams:
     path: str = ""
     """PATH or PATH@TIME."""
@@ -74,21 +75,21 @@ class UsageParams:
             raise ValueError(f"depth = {self.depth}: must not be negative")
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class RemoveParams:
     path: str
     now: bool = False
     """Whether to delete all versions for good, bypassing the trash."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class UndeleteParams:
     path: str = ""
     trash_later: bool = False
     """Whether a restore to PATH@TIME also moves the files that came later to the trash."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class EmptyTrashParams:
     path: str | None = None
     """The path whose trash is emptied; None means all. Earlier releases refuse this key, so they never empty more than
@@ -100,7 +101,7 @@ class EmptyTrashParams:
             raise ValueError("the path is empty; leave it out to empty the whole trash. Nothing was changed")
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class SetParams:
     path: str
     settings: Any = field(default_factory=dict)
@@ -112,7 +113,7 @@ class SetParams:
             raise TypeError("settings must be an object")
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class MoveParams:
     old: str
     new: str
@@ -125,13 +126,13 @@ class MoveParams:
     """Whether to erase the versions and the trash that would stay at the old path."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class NodeParams:
     node: str
     """Name or peer id."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ReplaceParams:
     node: str
     """Name or peer id of the old machine."""
@@ -139,25 +140,25 @@ class ReplaceParams:
     """Accept that some files are on one machine only afterwards."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ShareParams:
     readers: Readers | None = None
     """The new setting, or None to only show the present one."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class RotateParams:
     nodes: tuple[str, ...] = ()
     """The names or peer ids of the other nodes that get the new secret."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class SecretParams:
     secret: str = field(repr=False)
     """The new cluster secret in hexadecimal."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class CapacityParams:
     capacity_bytes: int | None = None
     """The new capacity, or None to only show the present one."""
@@ -165,7 +166,7 @@ class CapacityParams:
     """Accept that some files are on one machine only afterwards."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class StopParams:
     away_minutes: float | None = None
     restart: bool = False
@@ -176,13 +177,13 @@ class StopParams:
             raise ValueError(f"away_minutes = {self.away_minutes}: must be more than 0 and at most {AWAY_MINUTES_MAX}")
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class WhyParams:
     path: str
     index: int
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class VerifyParams:
     action: str = "start"
     """start, progress, pause, resume, stop or accept-loss."""
@@ -198,7 +199,7 @@ class VerifyParams:
             raise ValueError(f"bytes_per_second = {self.bytes_per_second}: must be at least 1")
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class HintParams:
     addresses: tuple[Address, ...]
     """`host:port` of the transport of a peer."""
@@ -208,7 +209,7 @@ class HintParams:
             raise ValueError(f"{len(self.addresses)} addresses: name 1 to 64")
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class DrainParams:
     draining: bool | None = None
     """The new state: True starts draining, False cancels it, and None only shows the progress."""
@@ -216,7 +217,7 @@ class DrainParams:
     """Accept that some files are on one machine only afterwards."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class StorageParams:
     is_storing: bool | None = None
     """The new role: True keeps copies for the pool, False makes a laptop, and None only shows the role."""
@@ -224,7 +225,7 @@ class StorageParams:
     """Accept that some files are on one machine only afterwards."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class PreviewParams:
     """The change to preview, with the parameters that it would have."""
 
@@ -243,7 +244,7 @@ class PreviewParams:
             raise ValueError(f"action = {self.action!r}: must be remove, capacity, drain, restart, stop or forget")
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class PageParams:
     """A request about sign-in for the status page, which decides which fields each action uses."""
 
@@ -253,7 +254,7 @@ class PageParams:
     password: str = field(default="", repr=False)
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class TokenParams:
     """A request about the keys with which programs sign in to the status page or to gateways such as S3."""
 

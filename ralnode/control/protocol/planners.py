@@ -2,24 +2,23 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from ralnode._value_class import value_class
 from ralnode.control.protocol.answers import ChangePreview
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class PlannerParams:
     name: str
     """The planner's name, as `ralnode plugins` lists it."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class UseParams(PlannerParams):
     force: bool = False
     """Whether to accept a planner that places fewer copies than the default."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class PlannersAnswer:
     """The planners from which the owner can choose."""
 
@@ -32,7 +31,7 @@ class PlannersAnswer:
     """The pool's choice, or empty if nobody has made one."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class PlannerCheck:
     """One node's answer to the question whether it could run a planner."""
 
@@ -48,7 +47,7 @@ class PlannerCheck:
     """A clause that tells the owner how to remove the pin."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class UsePreview(ChangePreview):
     """The effects of choosing a planner. The refusal has one line for each reason."""
 
@@ -60,7 +59,7 @@ class UsePreview(ChangePreview):
     """The names of the nodes whose settings pin another planner."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class UseAnswer:
     planner: str
     is_changed: bool

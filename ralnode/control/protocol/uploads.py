@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from ralnode._value_class import value_class
 from ralnode.api.finding import UnfinishedUpload
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class UploadsParams:
     """Asks for the unfinished uploads at or below a path; an empty path means all."""
 
@@ -18,7 +17,7 @@ class UploadsParams:
     """Do not pass the command on to the other machines."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class UploadsAnswer:
     uploads: tuple[UnfinishedUpload, ...] = ()
     unanswered: tuple[str, ...] = ()

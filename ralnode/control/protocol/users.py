@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
+
+from ralnode._value_class import value_class
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class AddUserParams:
     name: str
     password: str = field(repr=False)
@@ -14,7 +16,7 @@ class AddUserParams:
     admin: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class SetUserParams:
     """A change to a user. Whatever it does not mention stays as it is."""
 
@@ -26,12 +28,12 @@ class SetUserParams:
     admin: bool | None = None
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class RemoveUserParams:
     name: str
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class UserLine:
     name: str
     is_admin: bool
@@ -41,12 +43,12 @@ class UserLine:
     """The user's folders that do not exist, because they were moved or deleted."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class UsersAnswer:
     users: tuple[UserLine, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class UserAnswer:
     """The user who was added, changed or removed."""
 
@@ -57,12 +59,12 @@ class UserAnswer:
     """Sentences on the consequences of the change."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ResetLinkParams:
     name: str
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ResetLinkAnswer:
     """A link with which a user chooses a new password. It is shown only this once."""
 
@@ -72,7 +74,7 @@ class ResetLinkAnswer:
     notes: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ResetParams:
     """The use of a reset link. Without a password, the link is only checked."""
 
@@ -80,6 +82,6 @@ class ResetParams:
     password: str | None = field(default=None, repr=False)
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class ResetAnswer:
     name: str

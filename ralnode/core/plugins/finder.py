@@ -15,11 +15,12 @@ import importlib.metadata
 import importlib.util
 import sys
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import cache, partial
 from pathlib import Path
 from typing import Any, Final
 
+from ralnode._value_class import value_class
 from ralnode.api import ENTRY_POINT_GROUP, PluginError
 from ralnode.cliapi import COMMAND_GROUP
 from ralnode.core.plugins.directories import SINGLE_FILES, directories, refusal, unsafe
@@ -36,7 +37,7 @@ NEWER_COMMANDS: Final = frozenset(
 """The commands that came after release 0.2.0. A third party could declare such a word there, and so keeps it."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Refused:
     """A plugin, or a directory of them, that was not loaded. `ralnode plugins` shows every one."""
 
@@ -45,7 +46,7 @@ class Refused:
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Candidate:
     """A plugin that was found. `load` imports it and may raise anything at all."""
 
@@ -89,7 +90,7 @@ class Candidate:
         return word in (self.name, self.module, self.module.removeprefix("ralnode_"))
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Where:
     """The inputs of the search for plugins: the environment and the command line's extra directories."""
 

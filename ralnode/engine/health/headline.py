@@ -5,9 +5,10 @@ what is known and what the pool is waiting for. `HealthAssessor` (pool_status.py
 from __future__ import annotations
 
 from collections.abc import Sequence, Set
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
+from ralnode._value_class import value_class
 from ralnode.api import Activity, EntryStatus, Health
 from ralnode.api.quantities import format_duration, format_size
 from ralnode.engine.health.unreadable_contents import Damage
@@ -15,7 +16,7 @@ from ralnode.engine.health.unreadable_contents import Damage
 CHANGING_OVER: Final = "The machines are working out a new plan. All files keep their copies meanwhile."
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class HeadlineInputs:
     """The facts from which the headline is made. Machines are given by name."""
 

@@ -9,9 +9,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence, Set
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Final
 
+from ralnode._value_class import value_class
 from ralnode.api import (
     Activity,
     ClusterStatus,
@@ -51,7 +52,7 @@ CHECKING_FILES: Final = "checking files"
 DRAINED: Final = "drained"
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class NodeInputs:
     """One node's record, with this node's observations of it."""
 
@@ -63,7 +64,7 @@ class NodeInputs:
     is_cut_off: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class HealthInputs:
     """Everything from which a status is made, taken at one instant."""
 
@@ -106,7 +107,7 @@ class HealthInputs:
     """The live nodes that have yet to plan in the way that the owner has just chosen."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class _OfflineImpact:
     """The offline nodes of the plan, and the files that they affect."""
 
@@ -115,7 +116,7 @@ class _OfflineImpact:
     """The top-level files and folders that have fewer replicas while those nodes are offline."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class _Unreadable:
     """The top-level entries that contain unreadable files, and the number of such files."""
 
@@ -123,7 +124,7 @@ class _Unreadable:
     file_count: int
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class _Shortfall:
     """The top-level entries that lack replicas, and the evidence about the cause."""
 

@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
+from ralnode._value_class import value_class
 from ralnode.api import LocalError
 from ralnode.api.policy import PolicyChange
 from ralnode.dag.profile import V1_2025, Profile
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
     from ralnode.files.write.transaction import WriteTransaction
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class AddOptions:
     """The options of one add."""
 
@@ -129,7 +130,7 @@ class WithdrawnError(LocalError):
     """The client could not read a file to its end, and continues with the next file."""
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Progress:
     """The progress of a running add."""
 
@@ -161,7 +162,7 @@ class EntryTotals(NamedTuple):
         )
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class Added:
     """The result of an add that is stored but not published. Its blocks are staged, or linked to the user's files;
     publishing turns the staged blocks into replicas.

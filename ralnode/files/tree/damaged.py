@@ -11,13 +11,14 @@ import asyncio
 import heapq
 from bisect import bisect_left
 from collections.abc import Callable, Container, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from operator import itemgetter
 from typing import Final, NamedTuple
 
 import numpy as np
 
+from ralnode._value_class import value_class
 from ralnode.api import Instant, Keys, Root, UnavailableError, UsageError
 from ralnode.api.damaged import PAGE_FILES_MAX, DamagedFile, DamagedPage
 from ralnode.api.limits import KEYS_MAX
@@ -55,7 +56,7 @@ class _File(NamedTuple):
     is_folder: bool
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class DamagedPaths:
     """All damaged files at one moment."""
 

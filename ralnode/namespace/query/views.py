@@ -6,17 +6,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import groupby
 from typing import Any, ClassVar
 
+from ralnode._value_class import value_class
 from ralnode.namespace.model.encodings import HIDDEN, HIDDEN_NAME
 from ralnode.namespace.model.rows import Kind, decode_mtime, joined, split
 from ralnode.namespace.query.patterns import Pattern
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class NameRange:
     """A run of consecutive names in one folder."""
 

@@ -10,8 +10,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from ralnode._value_class import value_class
 from ralnode.api import NO_FACTS, BadNameError, Facts, NotFoundError, OccupiedError, RefusedError, Root, UsageError
 from ralnode.api.filenames import is_equivalent
 from ralnode.api.policy import PolicyChange, check_policy_change
@@ -59,7 +60,7 @@ from ralnode.namespace.write.lineage import CHOSEN, twins_of
 from ralnode.namespace.write.row_writer import RowWriter
 
 
-@dataclass(frozen=True, slots=True)
+@value_class
 class WriteRules:
     """The node's default copy count, and a test of whether all releases in the pool support settings on any path."""
 
