@@ -9,14 +9,18 @@ from __future__ import annotations
 import random
 import shutil
 import signal
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
+import cli_fork
 import pytest
 from waits import wait_for, watch_process
 
 from ralnode.api import RalnodeError
+from ralnode_command_demo import processes
 from ralnode_command_demo.processes import DemoCluster, DemoNode
 
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")
@@ -100,6 +104,18 @@ class Cluster:
         return alive == len(CAPACITIES) and len(status["entries"]) == len(FILES) and status["health"] == "healthy"
 
 
+@pytest.fixture(scope="module", autouse=True)
+def demo_nodes_are_forks() -> Iterator[None]:
+    """Let the demo start its nodes as all other tests do. Its `preexec_fn` only ties a node's life to the demo's."""
+
+    def popen(arguments: list[str], *, preexec_fn: Any, **options: Any) -> Any:
+        return cli_fork.popen(arguments, **options)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(processes, "subprocess", SimpleNamespace(**vars(subprocess) | {"Popen": popen}))
+        yield
+
+
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     handlers = {each: signal.getsignal(each) for each in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)}
@@ -137,7 +153,9 @@ def signed_in(chromium: Any, cluster: Cluster, tmp_path_factory: pytest.TempPath
 @pytest.fixture
 def page(chromium: Any, cluster: Cluster, signed_in: Path, watch: Watch) -> Iterator[Any]:
     """The files as the admin sees them on a desk."""
-    context = watch.follow(chromium.new_context(storage_state=signed_in, viewport={"width": 1200, "height": 900}))
+    desk = {"width": 1200, "height": 900}
+    # Without a graphics card, the seal that turns while copies are made keeps a core busy.
+    context = watch.follow(chromium.new_context(storage_state=signed_in, viewport=desk, reduced_motion="reduce"))
     page = context.new_page()
     page.goto(f"{cluster.address}/files")
     yield page
