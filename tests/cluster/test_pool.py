@@ -9,7 +9,6 @@ from __future__ import annotations
 import hashlib
 import os
 import signal
-import subprocess
 import sys
 import tempfile
 import time
@@ -19,8 +18,9 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
+import cli_fork
 import pytest
-from spawned_node import SpawnedNode
+from spawned_node import SOURCE, SpawnedNode
 from waits import LIMIT_SECONDS, free_port, wait_for, wait_until_settled
 
 from ralnode.api import RalnodeError
@@ -79,8 +79,8 @@ class Machine(SpawnedNode):
     def add(self, name: str, data: bytes, *options: str) -> None:
         """By `ralnode add`; the file itself goes afterwards."""
         (self.folder / name).write_bytes(data)
-        add = self.invocation("add", self.folder / name, *options)
-        done = subprocess.run(**add, capture_output=True, text=True, timeout=LIMIT_SECONDS, check=False)
+        add = self.invocation() | {"args": [*SOURCE, "add", self.folder / name, *options]}
+        done = cli_fork.run(**add, capture_output=True, text=True, timeout=LIMIT_SECONDS, check=False)
         assert done.returncode == 0, f"{done.stderr}\n{self.describe()}"
         (self.folder / name).unlink()
 

@@ -127,7 +127,8 @@ class Pool:
         return len(entries) == count and all(entry["health"] in ("healthy", "full") for entry in entries)
 
     def _wait(self, condition: Any, seconds: float, what: str) -> None:
-        wait_for(condition, seconds, what, explain=self._log_tails, tolerated=(OSError, RalnodeError))
+        """The waits are long, and a status of thousands of files is costly, so the pauses are long too."""
+        wait_for(condition, seconds, what, explain=self._log_tails, tolerated=(OSError, RalnodeError), pause_seconds=1)
 
     def _log_tails(self) -> str:
         everybody = [self._donor, *self.nodes] if self._donor else self.nodes

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+import cli_fork
 import pytest
 from waits import LIMIT_SECONDS
 
@@ -30,8 +31,6 @@ def run(
     arguments: Sequence[str | Path], *, seconds: float = LIMIT_SECONDS, code: int = 0, **options: Any
 ) -> subprocess.CompletedProcess[Any]:
     """A program that must end with this code."""
-    done = subprocess.run(
-        [str(part) for part in arguments], capture_output=True, timeout=seconds, check=False, **options
-    )
+    done = cli_fork.run([str(part) for part in arguments], capture_output=True, timeout=seconds, check=False, **options)
     assert done.returncode == code, f"{arguments}: {done.returncode}\n{done.stdout[-2000:]!r}\n{done.stderr[-4000:]!r}"
     return done

@@ -8,8 +8,9 @@ import subprocess
 from contextlib import contextmanager
 from pathlib import Path
 
+import cli_fork
 import pytest
-from waits import LIMIT_SECONDS, wait_for
+from waits import LIMIT_SECONDS, unwatch_process, wait_for, watch_process
 
 needs_fuse = pytest.mark.skipif(
     not (shutil.which("fusermount3") and os.access("/dev/fuse", os.W_OK)),
@@ -41,22 +42,25 @@ class Mount:
         invocation, count = self.node.invocation("mount", self.path, *self.flags), self.read_log().count("Press Ctrl-C")
         invocation["env"] |= self.env
         with self.log.open("ab") as log:
-            self.process = subprocess.Popen(**invocation, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.process = cli_fork.popen(**invocation, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
         def is_ready():
             assert self.process.poll() is None, self.read_log()
             return self.read_log().count("Press Ctrl-C") > count
 
         wait_for(is_ready, what="the mount", explain=self.read_log, tolerated=())
+        watch_process(self.process, self.read_log)
         return self
 
     def stop(self):
         """Unmount as Ctrl-C does, and return the exit code."""
+        unwatch_process(self.process)
         self.process.terminate()
         return self.process.wait(LIMIT_SECONDS)
 
     def kill(self):
         if self.process is not None:
+            unwatch_process(self.process)
             self.process.kill()
             self.process.wait()
 

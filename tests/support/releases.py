@@ -9,6 +9,7 @@ import tempfile
 import urllib.request
 from pathlib import Path
 
+import cli_fork
 import pytest
 from private_network import machine_network
 from removed_plugins import ABSENT
@@ -57,6 +58,10 @@ def http(url, token="", method="GET", body=None):
     request = urllib.request.Request(url, body and json.dumps(body).encode(), headers, method=method)
     with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=60) as answer:
         return json.loads(answer.read() or b"null")
+
+
+def _entries_of(status):
+    return status["entries"] if "entries" in status else status["sources"]
 
 
 class Machine(SpawnedNode):
@@ -108,7 +113,7 @@ class Machine(SpawnedNode):
         assert self.end() == 0, self.read_log()
 
     def attempt(self, *arguments, stdin=b""):
-        return subprocess.run(**self.invocation(*arguments), input=stdin, capture_output=True, timeout=150)
+        return cli_fork.run(**self.invocation(*arguments), input=stdin, capture_output=True, timeout=150)
 
     def run(self, *arguments, stdin=b""):
         done = self.attempt(*arguments, stdin=stdin)
@@ -122,8 +127,7 @@ class Machine(SpawnedNode):
         return self.client.command("status")
 
     def entries(self):
-        status = self.status()
-        return status["entries"] if "entries" in status else status["sources"]
+        return _entries_of(self.status())
 
     def names(self):
         return sorted(entry["name"] for entry in self.entries())
@@ -175,7 +179,8 @@ class Pool:
         def is_settled(machine):
             status = machine.status()
             online = sum(node["liveness"] == "alive" for node in status["nodes"])
-            found = status["health"], status["plan_agreement"], status["deficit_bytes"], online, len(machine.names())
+            name_count = len(_entries_of(status))
+            found = status["health"], status["plan_agreement"], status["deficit_bytes"], online, name_count
             return found == ("healthy", True, 0, len(running), count)
 
         wait_for(

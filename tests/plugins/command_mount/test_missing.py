@@ -2,8 +2,8 @@
 
 import errno
 import os
-import subprocess
 
+import cli_fork
 import pytest
 from home_nodes import Home
 from mount_clients import RawMount, fails_with
@@ -25,7 +25,7 @@ def machine():
 
 def test_add_leaves_a_mount_of_the_pool_out_and_says_so(machine):
     def add(*arguments):
-        return subprocess.run(**machine.invocation("add", *arguments), capture_output=True, text=True)
+        return cli_fork.run(**machine.invocation("add", *arguments), capture_output=True, text=True)
 
     (desk := machine.folder / "desk").mkdir()
     with Mount(machine, name="desk/the pool") as mount:

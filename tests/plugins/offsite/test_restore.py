@@ -8,6 +8,7 @@ import stat
 import subprocess
 from pathlib import Path
 
+import cli_fork
 import pytest
 from helper_processes import wait_while_running
 from mounts import Mount, describe_tree, differences
@@ -58,7 +59,7 @@ class Repository:
     def copy(self, machine):
         invocation = machine.invocation("--json", "offsite", "run")
         invocation["env"] |= self.variables
-        return json.loads(subprocess.run(**invocation, check=True, stdout=subprocess.PIPE).stdout)["id"]
+        return json.loads(cli_fork.run(**invocation, check=True, stdout=subprocess.PIPE).stdout)["id"]
 
     def save(self, files, tag="complete", records=None):
         """Add files to a local folder, and make a snapshot of it without a pool."""
