@@ -7,6 +7,7 @@ intermediate's key signs its own leaf.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from ipaddress import ip_network
 from typing import Final
@@ -17,8 +18,6 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
-
-from ralnode._value_class import value_class
 
 _AUTHORITY_LIFETIME: Final = timedelta(days=3652)
 _LEAF_LIFETIME: Final = timedelta(days=397)
@@ -38,7 +37,7 @@ _UNUSABLE: Final = (
 )
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class CertifiedKey:
     """A private key with its certificate."""
 

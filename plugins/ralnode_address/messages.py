@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field
-
-from ralnode._value_class import value_class
+from dataclasses import dataclass, field
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ChangeParams:
     """A change that the owner of this machine asks for."""
 
@@ -20,14 +18,14 @@ class ChangeParams:
     """The confirmed machines that get the authority's key, for `enable_https`."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class KeyParams:
     """The authority's key on its way to another machine."""
 
     pem: str = field(repr=False)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Candidacy:
     """A node's own account of its part in serving the name."""
 
@@ -39,7 +37,7 @@ class Candidacy:
     """The changes that the node has, by their writer in hexadecimal."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class MachineLine:
     """A storing node in the answer of `ralnode address`."""
 
@@ -53,7 +51,7 @@ class MachineLine:
     """The reason why it cannot hold the name; empty if it can."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class AddressAnswer:
     """The pool's address and the machines that serve it. All fields are empty while the pool has no name."""
 

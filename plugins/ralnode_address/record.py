@@ -9,12 +9,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final
 
 from cryptography import x509
 
-from ralnode._value_class import value_class
 from ralnode.api import UsageError
 from ralnode_address.authority import parse_root
 
@@ -25,7 +24,7 @@ _NAME: Final = r"[a-z](?:[a-z0-9-]{0,38}[a-z0-9])?\.local"
 """The label is limited to 40 characters, so that the titles of the certificates stay within their 64."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class AddressRecord:
     """The checked settings."""
 

@@ -17,10 +17,9 @@ import json
 import re
 import tarfile
 from collections.abc import Iterator, Mapping
-from dataclasses import asdict, fields
+from dataclasses import asdict, dataclass, fields
 from typing import Any, Final
 
-from ralnode._value_class import value_class
 from ralnode.api import UsageError
 from ralnode.api.limits import GIB, MIB
 from ralnode.engine.encoding import dagcbor
@@ -45,7 +44,7 @@ _NAMES: Final = "names"
 _DATA: Final = "data/"
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Manifest:
     """The description of a backup and its node. It contains no secret, so it may be shown to users."""
 
@@ -61,7 +60,7 @@ class Manifest:
     config_path: str = ""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Contents:
     """The members of a backup, unpacked."""
 

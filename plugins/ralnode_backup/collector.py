@@ -8,10 +8,10 @@ import stat
 import time
 from collections.abc import Mapping
 from contextlib import closing
+from dataclasses import dataclass
 from pathlib import Path
 
 from ralnode import __version__
-from ralnode._value_class import value_class
 from ralnode.api import LocalError, NotFoundError, RefusedError
 from ralnode.core.config.effective import Config
 from ralnode.core.plugins.host import PluginSet
@@ -28,7 +28,7 @@ from ralnode.namespace.sync.merge import read_delta
 from ralnode_backup.archive import FILE_BYTES_MAX, FILES_MAX, NAME, Contents, Manifest
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Origin:
     """The node that is backed up."""
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
-from dataclasses import asdict
+from dataclasses import asdict, dataclass
 from datetime import datetime
 from pathlib import Path
 from typing import Annotated
@@ -15,7 +15,6 @@ from typing import Annotated
 import typer
 from rich.text import Text
 
-from ralnode._value_class import value_class
 from ralnode.api import LocalError, UnavailableError, UsageError
 from ralnode.api.files import atomic_write
 from ralnode.api.paths import path_argument
@@ -32,7 +31,7 @@ from ralnode_backup.legacy_json import backup_keys
 from ralnode_backup.passphrase import read_passphrase
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class BackedUp:
     """The output of `backup --json`."""
 

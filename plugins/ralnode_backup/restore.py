@@ -11,12 +11,12 @@ import secrets
 import time
 from collections.abc import Mapping
 from contextlib import closing, suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from ralnode._value_class import value_class
 from ralnode.access.sign_ins import end_reset_links, end_sign_ins
 from ralnode.api import ConfigError, LocalError, NodeId, RefusedError, UsageError
 from ralnode.api.ballast import BALLAST_FILES
@@ -38,7 +38,7 @@ configuration.
 """
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Restored:
     """The outcome of a restore. `moved_to` is the folder with the data folder's earlier contents, or empty if there
     were none.

@@ -17,10 +17,10 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import LocalError
 from ralnode.cliapi.node import NodeClient
 from ralnode.cliapi.process import new_join_code, program
@@ -59,7 +59,7 @@ gateway = []                       # they would all want port 8080
 """
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Ports:
     transport: int
     gossip: int

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from typing import Final
 
 from rich.console import Group
 from rich.live import Live
 from rich.text import Text
 
-from ralnode._value_class import value_class
 from ralnode.api import ClusterStatus, Health, Liveness, RalnodeError, UnavailableError
 from ralnode.api.quantities import format_size
 from ralnode.cliapi.content import verify_copy
@@ -35,7 +35,7 @@ SPREAD_BYTES_PER_SECOND_MIN: Final = 2_000_000
 """The copying rate that extends SPREAD_SECONDS_MAX: that of a Raspberry Pi that works for six nodes at once."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Outcome:
     """The results of a demo in which every step succeeded."""
 

@@ -6,13 +6,12 @@ rpc.py lists the items, and the ralnode node pulls each of them from Kubo. The r
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Annotated, Any, Final
 
 import typer
 from rich.text import Text
 
-from ralnode._value_class import value_class
 from ralnode.api import NotFoundError, RalnodeError, RefusedError, UnavailableError, UsageError
 from ralnode.cli import secret_arguments
 from ralnode.cliapi.content import AddedAnswer, Imported, Job, Pulls
@@ -26,7 +25,7 @@ _TEXT_MAX: Final = 400
 """The longest name or reason in the report. Names in Kubo may have any length."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class KuboReport:
     folder: str
     items: tuple[Imported, ...]

@@ -12,13 +12,12 @@ import ssl
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlencode, urlsplit
 
-from ralnode._value_class import value_class
 from ralnode.api import RefusedError, UnavailableError, UsageError
 from ralnode.api.credentials import DENIED, access_denied, authorization_headers, redacted, without_credentials
 from ralnode.api.httpaddress import GatewayAddress
@@ -38,7 +37,7 @@ FOLDERS_MAX: Final = 20_000
 """The most MFS folders to search for content that is also pinned. That takes about ten seconds."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Item:
     """A file or folder in Kubo that may be imported."""
 

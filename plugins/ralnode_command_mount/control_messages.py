@@ -5,9 +5,8 @@ They stand apart from messages.py, because every node needs them and only a node
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Final
-
-from ralnode._value_class import value_class
 
 SOCKET_ROUTE: Final = "/v1/mount"
 """The route of the control socket that makes the node listen for mounts. It answers with `messages.VERSION`."""
@@ -15,7 +14,7 @@ UNSTORED_MAX: Final = 200
 """The most unstored files that a node lists. Their document must fit into a full store."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class UnstoredFile:
     """A file with changes that a mount has accepted and that the pool lacks."""
 
@@ -25,7 +24,7 @@ class UnstoredFile:
     """Whether the changes are gone. Otherwise the mount keeps them and tries again."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class UnstoredAnswer:
     """The answer of the control command `unstored`. Its paths are those of the pool."""
 

@@ -11,9 +11,9 @@ a request, a field or another form of answer, gets a name in `FEATURES`. Each si
 from __future__ import annotations
 
 from collections.abc import Collection
+from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
-from ralnode._value_class import value_class
 from ralnode.internal.posix_attributes import XATTR_BYTES_MAX as XATTR_BYTES_MAX
 from ralnode.internal.posix_attributes import Attributes as Attributes
 from ralnode_command_mount.control_messages import SOCKET_ROUTE as SOCKET_ROUTE
@@ -98,7 +98,7 @@ class Entry(NamedTuple):
 # --- requests that change nothing -------------------------------------------------------------------------------------
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Hello:
     """The first request of a connection. The node confines the paths of all later ones to `folder`.
 
@@ -131,7 +131,7 @@ class Welcome(NamedTuple):
         return cls(value) if isinstance(value, str) else cls(value[0], tuple(value[1]))
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Watch:
     """Takes the place of `Hello`, and turns its connection into a stream of notices. `folder` comes from a `Welcome`.
 
@@ -143,7 +143,7 @@ class Watch:
     folder: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Stat:
     """Asks for the entry at a path, or null. A `time_ms` other than 0 selects the state at that time."""
 
@@ -151,7 +151,7 @@ class Stat:
     time_ms: int = 0
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class FindSpellings:
     """Asks for the entries that match a path's last component, ignoring case and Unicode normalisation."""
 
@@ -159,7 +159,7 @@ class FindSpellings:
     time_ms: int = 0
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class List:
     """Asks for a page of a folder. The answer is the entries and the `start` of the next page, which is null at the end."""
 
@@ -168,7 +168,7 @@ class List:
     time_ms: int = 0
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Read:
     """Asks for up to `LEAF_BYTES` of a content. With a `draft`, the root is that of a leaf which is staged there."""
 
@@ -178,43 +178,43 @@ class Read:
     draft: int = 0
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class FindHoles:
     """Asks which leaves of a content have only zeros. The answer lists the start and the end of each run of indexes."""
 
     root: bytes
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Space:
     """Asks for the used and the free bytes at a path, within its quotas."""
 
     path: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class XattrRoom:
     """Asks for the most `xattr_bytes` that a file of this pool may have. The answer is at least `XATTR_BYTES_MAX`."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SnapshotTimes:
     """Asks for the times, in milliseconds, of the earlier states that are worth listing."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Flush:
     """Waits until every answered change is on the node's disk."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Pin:
     """Names the contents of all open files, so that their blocks stay. It replaces the last such request."""
 
     roots: tuple[bytes, ...]
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Report:
     """Names all files of a mount that wait, and those that were lost since its last report. `mount` is a random number
     by which the node recognises the mount on a later connection.
@@ -229,7 +229,7 @@ class Report:
 # `transient` lists versions that this mount has just written and that need not stay in the history; see node/transient_versions.py.
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Make:
     """Creates a folder, a symbolic link or a special file. The answer is a `Written`."""
 
@@ -238,7 +238,7 @@ class Make:
     is_repeated: bool = False
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SetAttributes:
     """Replaces the attributes of the version that has this root. The answer is a `Written`."""
 
@@ -250,7 +250,7 @@ class SetAttributes:
     """The attributes that the mount has changed. Only the differences from them are applied."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class TouchFolder:
     """Records when the list of a folder's entries last changed."""
 
@@ -258,7 +258,7 @@ class TouchFolder:
     mtime_ns: int
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Remove:
     """Deletes a file or an empty folder. `is_fresh` says that this mount has created the file within the last minute."""
 
@@ -273,7 +273,7 @@ class Remove:
     """The draft of a new file whose commit has failed. The file is deleted only if that commit has stored it after all."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Rename:
     """Renames as rename(2) does. The answer is a `Written`."""
 
@@ -286,7 +286,7 @@ class Rename:
     is_repeated: bool = False
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Reserve:
     """Reserves quota and room for a draft, in place of its earlier reservation. The answer says by how many bytes, up to
     `ahead_bytes`, each of the three sizes may grow without another request.
@@ -312,7 +312,7 @@ class Reserve:
     may_wait: bool = True
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class OpenDraft:
     """A draft that began on an earlier connection."""
 
@@ -323,14 +323,14 @@ class OpenDraft:
     unstaged_bytes: int
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Reclaim:
     """Follows `Hello` at once, and takes back the staged leaves and the room that drafts had on an earlier connection."""
 
     drafts: tuple[OpenDraft, ...]
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Stage:
     """Stores the leaves in the frame's data for a later `Commit`. The answer lists their CIDs once they are durable.
 
@@ -344,7 +344,7 @@ class Stage:
     """The CIDs of staged leaves that the file no longer has, once for each place that had one."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Borrow:
     """Adds consecutive leaves of the stored content `root` to a draft, as if they had been staged.
 
@@ -358,7 +358,7 @@ class Borrow:
     leaf_count: int
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class StagedLeaf:
     """A staged leaf and its position in its file. If it is shorter than that position needs, zeros follow."""
 
@@ -367,7 +367,7 @@ class StagedLeaf:
     size_bytes: int
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Commit:
     """Writes a new version of a file, and ends its draft. The answer is a `Written`.
 
@@ -393,7 +393,7 @@ class Commit:
     """The indexes of further leaves, which are in the frame's data in their full length. They save a `Stage` and its fsyncs."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Abort:
     """Discards a draft."""
 

@@ -7,17 +7,16 @@ from __future__ import annotations
 
 import statistics
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 import numpy as np
 
-from ralnode._value_class import value_class
 from ralnode.api import Planner, PluginError
 from ralnode.api.measures import Movement, Shares, copies_of, kept_bytes, planned
 from ralnode_command_simulate.scene import Machine, Scene
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Situation:
     """A scene without its blocks, for the report."""
 
@@ -25,7 +24,7 @@ class Situation:
     machines: tuple[Machine, ...]
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Figures:
     """The measurements of one planner in one situation."""
 
@@ -52,7 +51,7 @@ class Figures:
     """The number of files of which every block had a replica on a machine that is left."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Comparison:
     """All results. `figures` is ordered by planner and then by situation; a failed planner is in `failures` instead."""
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 import tomllib
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, TypeVar
 
-from ralnode._value_class import value_class
 from ralnode.api import UsageError
 from ralnode.api.limits import COPIES_MAX, MIB
 from ralnode.cliapi.planners import parse_request
@@ -21,7 +21,7 @@ _SOURCES_MAX: Final = 100_000
 _SIZE_BYTES_MAX: Final = 1 << 60
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class _Nodes:
     capacity_bytes: int
     name: str = ""
@@ -35,7 +35,7 @@ class _Nodes:
             raise ValueError("names and zones must be printable")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class _Sources:
     size_bytes: int
     name: str = ""
@@ -52,7 +52,7 @@ class _Sources:
         _check("count", self.count, _SOURCES_MAX)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class _Pool:
     nodes: tuple[_Nodes, ...] = ()
     sources: tuple[_Sources, ...] = ()

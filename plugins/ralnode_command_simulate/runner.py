@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 import typer
 
-from ralnode._value_class import value_class
 from ralnode.api import PluginError, UnavailableError, UsageError
 from ralnode.cliapi.node import node_client
 from ralnode.cliapi.planners import ViewAnswer, load_planners
@@ -28,7 +28,7 @@ USUAL_FILLING: Final = 0.6
 """The fraction of all space that is filled, with two copies of everything, if there are no files to simulate."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Arguments:
     """The options as typed."""
 

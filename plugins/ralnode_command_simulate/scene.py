@@ -14,14 +14,13 @@ from random import Random
 import numpy as np
 import numpy.typing as npt
 
-from ralnode._value_class import value_class
 from ralnode.api import Blocks, NodeId, PlanNode, View
 from ralnode.api.limits import MIB
 from ralnode.api.mixing import hash64, mixed
 from ralnode.cliapi.planners import file_groups
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Machine:
     """A node with the name that people know it by."""
 
@@ -32,7 +31,7 @@ class Machine:
     host: str = ""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class File:
     """A file to place, with its number of replicas."""
 

@@ -8,12 +8,12 @@ revealed.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Final
 
 from zeroconf import ServiceInfo
 from zeroconf.asyncio import AsyncServiceInfo
 
-from ralnode._value_class import value_class
 from ralnode.api import Address, ConfigError, Hint, Identity
 
 SERVICES_MAX: Final = 1000
@@ -26,7 +26,7 @@ ADDRESSES_MAX: Final = 8
 """The most addresses taken from one announcement."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class MdnsOptions:
     announce_seconds: float = 10.0
     """The node repeats its announcement at this interval. Nodes search only in their first 14 seconds, so a node whose

@@ -4,7 +4,8 @@ command.py collects the findings.
 
 from __future__ import annotations
 
-from ralnode._value_class import value_class
+from dataclasses import dataclass
+
 from ralnode.api import ClusterStatus
 from ralnode.api.checks import Finding, Level
 from ralnode.cli.client import NodeClient
@@ -12,7 +13,7 @@ from ralnode.control.protocol.answers import ConfigRow
 from ralnode.core.config.effective import Config
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Diagnosis:
     """The complete report of `ralnode doctor`."""
 
@@ -26,7 +27,7 @@ class Diagnosis:
         return max((each.level for each in self.findings), key=list(Level).index, default=Level.OK)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Target:
     """The node that is checked. `status` is None if the node is not running."""
 

@@ -10,13 +10,11 @@ import asyncio
 import base64
 import hashlib
 from collections.abc import AsyncGenerator, Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final
 from urllib.parse import quote
 
 from starlette.types import Receive, Send
-
-from ralnode._value_class import value_class
 
 SEND_SECONDS_MAX: Final = 60.0
 """A client that reads nothing for this long is disconnected."""
@@ -36,7 +34,7 @@ _COMMON_HEADERS: Final[Mapping[str, str]] = {
 Body = AsyncGenerator[bytes, None]
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Answer:
     """An HTTP response whose body is either complete or generated piece by piece."""
 

@@ -10,10 +10,10 @@ import hashlib
 import json
 import re
 from collections.abc import Sequence
+from dataclasses import dataclass
 from html import escape
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.dag import cid as cids
 from ralnode.dag import dagjson, document
 from ralnode.dag.errors import DagError
@@ -37,7 +37,7 @@ _BIDI: Final = frozenset("\u061c\u200e\u200f\u202a\u202b\u202c\u202d\u202e\u2066
 """The bidirectional control characters, which could make one text look like another."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Download:
     """A download link: its label, and the query string that selects the format."""
 

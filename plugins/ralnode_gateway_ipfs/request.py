@@ -7,6 +7,7 @@ the helpers for headers and queries.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 from enum import StrEnum
 from types import MappingProxyType
 from typing import Final
@@ -14,7 +15,6 @@ from urllib.parse import parse_qsl, quote, unquote, urlencode
 
 from starlette.types import Scope
 
-from ralnode._value_class import value_class
 from ralnode.api.limits import DAG_DEPTH_MAX
 from ralnode.dag import cid as cids
 from ralnode.dag.errors import PathError
@@ -51,7 +51,7 @@ TYPES: Final[Mapping[str, ResponseFormat]] = {
 }
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ContentRequest:
     """A parsed request for content. `root` is the CID, and `names` are the path's segments below it. `by_accept` tells
     whether the Accept header chose `format`.

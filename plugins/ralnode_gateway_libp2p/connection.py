@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
 from functools import partial
 from typing import Final, TypeAlias
 
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
-from ralnode._value_class import value_class
 from ralnode.api import Identity, RalnodeError, UnavailableError
 from ralnode_gateway_libp2p import limits, multistream, noise, peerid, yamux
 from ralnode_gateway_libp2p.fields import Buffer, WireError
@@ -41,7 +41,7 @@ class LocalPeer:
         self.payload = noise.make_payload(self.key, identity.sign, self.static, yamux.PROTOCOL)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ConnectionContext:
     """The state and callbacks that all connections of a host share. `is_peer_allowed` tells whether an authenticated peer is
     allowed.

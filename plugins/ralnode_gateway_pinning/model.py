@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from typing import Any, Final
 
-from ralnode._value_class import value_class
 from ralnode.dag import cid as cids
 
 NAME_CHARS_MAX: Final = 255
@@ -40,7 +40,7 @@ class State(StrEnum):
     FAILED = "failed"
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class PinRequest:
     """A client's request to pin content. `root` is the parsed CID, and `origins` are multiaddrs that may have the
     content.
@@ -59,7 +59,7 @@ class PinRequest:
         return f"pins/{cids.to_text(cids.to_key(self.root))}"
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Pin:
     """A stored pin. `details` explains its state to the user."""
 

@@ -8,11 +8,11 @@ import asyncio
 import secrets
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import aclosing
+from dataclasses import dataclass
 
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
-from ralnode._value_class import value_class
 from ralnode.api import ProgramKey
 from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.body import SignedBody
@@ -20,7 +20,7 @@ from ralnode_gateway_s3.errors import S3Error
 from ralnode_gateway_s3.request import S3Request
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Call:
     """One authenticated request: its parsed form (`request`), the access key that signed it (`program`), and its body."""
 

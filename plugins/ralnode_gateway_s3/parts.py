@@ -10,9 +10,9 @@ from __future__ import annotations
 import base64
 import itertools
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import Item, Staged
 from ralnode.api.httprange import Span
 from ralnode_gateway_s3.checksums import ALGORITHMS, CRCS, PREFIX, algorithm_of, encoded
@@ -27,7 +27,7 @@ is recorded.
 """
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Part:
     """One received part of a multipart upload."""
 
@@ -36,7 +36,7 @@ class Part:
     """The part's checksums, as headers."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ChecksumScheme:
     """The algorithm and type of checksum that the client chose for an upload. A field is empty if the client did not
     choose.

@@ -7,10 +7,10 @@ parameters each operation on an object takes.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import Any, Final
 from urllib.parse import unquote_to_bytes
 
-from ralnode._value_class import value_class
 from ralnode_gateway_s3.errors import S3Error
 from ralnode_gateway_s3.signature import Signed
 
@@ -45,7 +45,7 @@ _OF_LIST: Final = frozenset({"metadata"})
 """A listing parameter with which MinIO's clients ask for extra fields. They expect other servers to ignore it."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class S3Request:
     """A parsed S3 request. Header names are in lower case."""
 

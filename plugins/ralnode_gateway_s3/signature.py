@@ -9,12 +9,12 @@ from __future__ import annotations
 import hashlib
 import hmac
 from collections.abc import Mapping
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Final
 from urllib.parse import quote, unquote_to_bytes
 
-from ralnode._value_class import value_class
 from ralnode_gateway_s3.errors import S3Error
 
 UNSIGNED: Final = "UNSIGNED-PAYLOAD"
@@ -25,7 +25,7 @@ PRESIGNED_SECONDS_MAX: Final = 7 * 86_400
 _IN_QUERY: Final = "X-Amz-Signature"
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Signed:
     """The parts of a request that a signature covers: the path with its escapes, the decoded query, and the headers
     with names in lower case.
@@ -37,7 +37,7 @@ class Signed:
     headers: Mapping[str, str]
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Claim:
     """The access key and signature that a request presents, not yet verified."""
 

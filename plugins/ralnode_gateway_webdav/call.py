@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from dataclasses import dataclass
 from typing import Final
 from urllib.parse import quote, unquote_to_bytes
 
 from starlette.datastructures import Headers
 
-from ralnode._value_class import value_class
 from ralnode.api import ProgramKey
 from ralnode.api.access import Grant, User
 from ralnode.api.filenames import escape_path, unescape_path
@@ -26,7 +26,7 @@ from ralnode_gateway_webdav.locks import SECONDS_MAX
 _PARTS: Final = re.compile(r'\s*(?:(\()|(\))|(Not)\b|<([^<>]*)>|\[(?:W/)?"([^"\]]*)"\])\s*', re.IGNORECASE)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class State:
     """One condition: a lock token or an ETag. The resource must have it if `is_wanted`, and must lack it otherwise."""
 
@@ -35,7 +35,7 @@ class State:
     is_wanted: bool
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class StateList:
     """A list of conditions that must all hold for one resource."""
 
@@ -84,7 +84,7 @@ def _bad(header: str) -> DavError:
     return DavError(400, f"the If header cannot be read: {header[:200]}")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Call:
     """One request. `path` is its target in the pool, and `client` is the key or user that sent it."""
 

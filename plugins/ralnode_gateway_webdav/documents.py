@@ -8,14 +8,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
 from functools import cache
 from http import HTTPStatus
 from typing import Final
 from xml.etree import ElementTree
 from xml.etree.ElementTree import Element
 from xml.sax.saxutils import escape, quoteattr
-
-from ralnode._value_class import value_class
 
 DAV: Final = "{DAV:}"
 OWNCLOUD: Final = "{http://owncloud.org/ns}"
@@ -42,7 +41,7 @@ class DavError(Exception):
         self.condition = condition
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class PropfindRequest:
     """The properties that a PROPFIND asks for. With `names_only`, it wants the names without values."""
 
@@ -52,7 +51,7 @@ class PropfindRequest:
     names_only: bool = False
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Update:
     """One step of a PROPPATCH: set a property to this element, or remove the property."""
 
@@ -60,7 +59,7 @@ class Update:
     is_set: bool
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class LockRequest:
     """The lock that a LOCK request asks for."""
 

@@ -8,12 +8,11 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Collection, Iterator
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final
 from uuid import uuid4
 from xml.sax.saxutils import escape
 
-from ralnode._value_class import value_class
 from ralnode_gateway_webdav.documents import DavError, element
 
 LOCKS_MAX: Final = 10_000
@@ -21,7 +20,7 @@ SECONDS_MAX: Final = 3600
 """The longest duration of a lock. Clients refresh the locks that they still need."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Lock:
     """One lock. `user` names the access key that holds it, and `ends` is its expiry on the table's clock."""
 

@@ -5,13 +5,13 @@ a file or to standard output.
 from __future__ import annotations
 
 import sys
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Any, Final
 
 import typer
 from rich.text import Text
 
-from ralnode._value_class import value_class
 from ralnode.api import RalnodeError, UsageError
 from ralnode.api.quantities import format_size
 from ralnode.api.tree_answers import ListingLine
@@ -32,7 +32,7 @@ stops between two sections would be valid.
 """
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Exported:
     """The result of an export to a file, as `--json` prints it."""
 

@@ -9,10 +9,10 @@ routes of the control socket that the plugin's commands call:
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Iterable, Mapping
+from dataclasses import dataclass
 
 from starlette.routing import Route as StarletteRoute
 
-from ralnode._value_class import value_class
 from ralnode.api import UsageError
 from ralnode.control.protocol.frames import MEDIA_TYPE, Entry, Frame, Tag
 from ralnode.control.streams import Answer, Route
@@ -27,7 +27,7 @@ from ralnode_import.car_import import CarImport
 from ralnode_import.pull import Puller
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ExportQuery:
     """The query parameters of `/v1/export`."""
 

@@ -5,12 +5,12 @@ install_steps.py, and prints the outcome of each.
 from __future__ import annotations
 
 import os
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Final
 
 import typer
 
-from ralnode._value_class import value_class
 from ralnode.api import LocalError, RefusedError, UsageError
 from ralnode.cli.context import global_options
 from ralnode.cli.option_checks import refuse_given
@@ -35,7 +35,7 @@ The service has started. To set up a pool:
 To see whether your files are safe: sudo ralnode status"""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Installed:
     """The output of `install --json`."""
 

@@ -9,11 +9,10 @@ from the main node's socket into the data folder, and nowhere else.
 from __future__ import annotations
 
 import shlex
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from ralnode._value_class import value_class
 from ralnode.api import Address, LocalError, NodeStatus, RefusedError, UnavailableError, UsageError
 from ralnode.api.filesystem import file_system_type
 from ralnode.api.quantities import format_size
@@ -37,7 +36,7 @@ from ralnode_install.plan import Plan
 from ralnode_install.relocation import check_move, check_stopped, make_data_folder, move_node
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Request:
     """The arguments of `ralnode disk add`."""
 
@@ -49,7 +48,7 @@ class Request:
     dry_run: bool = False
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class _Pool:
     """The pool as the main node knows it."""
 

@@ -9,13 +9,13 @@ import os
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated
 
 import typer
 from rich.console import Group, RenderableType
 
-from ralnode._value_class import value_class
 from ralnode.api import LocalError, RefusedError, UsageError
 from ralnode.api.limits import CAPACITY_BYTES_MIN
 from ralnode.api.quantities import format_size
@@ -39,14 +39,14 @@ app = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)
 DryRun = Annotated[bool, typer.Option("--dry-run", help="Only show what would be done.")]
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Disks:
     """The output of `disk list --json`."""
 
     disks: list[DiskLine]
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Changed:
     """The output of `disk add --json` and `disk remove --json`."""
 

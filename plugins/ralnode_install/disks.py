@@ -9,10 +9,10 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import Liveness, NodeStatus, NotFoundError, RefusedError, UnavailableError
 from ralnode.cli.client import NodeClient
 from ralnode.control.protocol.answers import NodesAnswer
@@ -29,7 +29,7 @@ _WAIT_SECONDS_MAX: Final = 90.0
 """The longest wait for the main node to notice that another node has joined or left. An idle machine needs seconds."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Disk:
     """One node of the service, as its configuration file describes it."""
 
@@ -76,7 +76,7 @@ class Disk:
         return any(node.id == node_id and node.liveness in UP for node in self.nodes())
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class DiskLine:
     """A row of `ralnode disk list`."""
 

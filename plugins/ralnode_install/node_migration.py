@@ -9,11 +9,10 @@ import re
 import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import asdict
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import ConfigError, LocalError, RefusedError
 from ralnode.core.config.effective import load as load_config
 from ralnode.identity.data_dir_record import FOLDER, DataDirRecord, write_record
@@ -45,7 +44,7 @@ trusted to name them.
 """
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Choice:
     """The user's choice of the node that becomes the service, if the service has no node yet."""
 

@@ -10,7 +10,6 @@ from typing import Final
 
 import typer
 
-from ralnode._value_class import value_class
 from ralnode.api import RalnodeError
 from ralnode.cli.text import clean
 from ralnode.internal.step import Step
@@ -31,7 +30,7 @@ class Plan:
     """Remarks that are shown to the user after the steps."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class StepReport:
     """The outcome of one step."""
 

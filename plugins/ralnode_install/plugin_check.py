@@ -11,11 +11,10 @@ import os
 import re
 import shutil
 from collections.abc import Iterator
-from dataclasses import field
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import LocalError, RefusedError
 from ralnode.internal.layout import Layout
 from ralnode_install.program import Program, build_of
@@ -27,7 +26,7 @@ _ANSWER_START: Final = re.compile(r'\{\s*"plugins":')
 _COMPLAINT_LENGTH_MAX: Final = 300
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class _Trial:
     """What one executable made of the drop-in plugins of one node."""
 

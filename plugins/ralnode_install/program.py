@@ -7,16 +7,16 @@ from __future__ import annotations
 import os
 import shutil
 import sys
+from dataclasses import dataclass
 from pathlib import Path
 
-from ralnode._value_class import value_class
 from ralnode.api import RefusedError
 from ralnode_install.archive import without_files
 
 CONTENTS = "_internal"
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Program:
     """A PyInstaller build of ralnode, in one-file or one-folder form."""
 

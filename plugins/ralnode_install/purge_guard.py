@@ -9,15 +9,15 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Mapping
+from dataclasses import dataclass
 
-from ralnode._value_class import value_class
 from ralnode.api import RalnodeError, RefusedError
 from ralnode.cli.client import NodeClient
 from ralnode.control.protocol.answers import DrainAnswer, NodesAnswer
 from ralnode.internal.layout import Layout
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class LocalNode:
     """The node of one of this machine's units."""
 

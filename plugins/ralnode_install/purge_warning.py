@@ -6,9 +6,9 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import NotFoundError, RalnodeError
 from ralnode.control.protocol.last_copies import LastCopiesAnswer
 from ralnode.identity.move_marker import is_occupied
@@ -22,7 +22,7 @@ class _CannotTellError(Exception):
     """The files cannot be counted. The message says why."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Loss:
     """The warning about this machine's files."""
 

@@ -7,10 +7,9 @@ from __future__ import annotations
 import os
 import shlex
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
-from ralnode._value_class import value_class
 from ralnode.api import NotFoundError, RalnodeError, RefusedError
 from ralnode.identity.last_start import DEFAULT_SLOT, LastStart, all_starts, find_node, read_start, record_path
 from ralnode.identity.move_marker import locate
@@ -19,7 +18,7 @@ from ralnode.internal.config_file import read_settings
 from ralnode.internal.layout import USER, Layout
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class UserNode:
     """A node that a user has started by hand, with the settings of its last start."""
 

@@ -10,11 +10,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from pathlib import PurePosixPath
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import LocalError, PeerError
 from ralnode.api.limits import RESERVED_PREFIX
 from ralnode.control.protocol.jsonable import from_jsonable, to_jsonable
@@ -27,7 +26,7 @@ _FORMAT: Final = 1
 """Readers ignore unknown fields. Raise this number with a field that restricts access, so that they refuse instead."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SavedUser:
     """A user with their rights. The folder "" is the whole pool."""
 
@@ -39,7 +38,7 @@ class SavedUser:
     write: tuple[str, ...]
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SavedKey:
     """A key for programs, without its secret and its salt."""
 
@@ -50,7 +49,7 @@ class SavedKey:
     """The name of the key's owner, or "" if it has none."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SavedTarget:
     """A target of notifications. Its URL may contain a password."""
 
@@ -58,7 +57,7 @@ class SavedTarget:
     is_heartbeat: bool
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SavedLink:
     """A shared link, without anything that opens it."""
 
@@ -68,7 +67,7 @@ class SavedLink:
     has_password: bool
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SavedWatch:
     """A watched folder of one machine."""
 
@@ -80,7 +79,7 @@ class SavedWatch:
     includes_other_users: bool
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class LocalSetup:
     """The part of a machine's setup that only its own node knows."""
 
@@ -93,7 +92,7 @@ class LocalSetup:
     """The folder of each followed list, by the list's path or URL."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SavedMachine:
     """One node of the pool."""
 
@@ -108,7 +107,7 @@ class SavedMachine:
     """None if the node did not report its setup, because it was offline or too old."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Household:
     """The pool's configuration at the start of an off-site run, apart from the settings of paths."""
 
@@ -126,7 +125,7 @@ class Household:
     planner: str = ""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Configuration:
     """The record of one snapshot. A part is None if the snapshot lacks it."""
 

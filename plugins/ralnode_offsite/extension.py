@@ -7,12 +7,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
 from starlette.routing import Route as StarletteRoute
 
-from ralnode._value_class import value_class
 from ralnode.api import ClusterStatus, NodeCommand, RalnodeError, UsageError
 from ralnode.api.offsite import OffsiteStatus
 from ralnode.control.streams import Route
@@ -31,7 +31,7 @@ _WITHIN_SECONDS_MAX: Final = 10 * 365 * 86400
 _FAILURE_CHARS_MAX: Final = 400
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class OffsiteParams:
     """The parameters of the control command `offsite`."""
 

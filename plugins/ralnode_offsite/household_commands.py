@@ -9,9 +9,9 @@ from __future__ import annotations
 import asyncio
 import os
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Final, cast
 
-from ralnode._value_class import value_class
 from ralnode.access.keys import SCOPES
 from ralnode.access.shares import shares_in
 from ralnode.access.smb_passwords import KEYS_OWNER
@@ -53,12 +53,12 @@ _ANSWER_SECONDS: Final = 20.0
 """The longest wait for a machine's setup. A machine that hangs must not keep the files from being copied."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class RestoreUserParams(SavedUser):
     overwrite: bool = False
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class RestoreKeyParams(SavedKey):
     overwrite: bool = False
     may_add: bool = True

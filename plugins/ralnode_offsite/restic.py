@@ -15,13 +15,13 @@ import sys
 import threading
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 from pathlib import Path
 from time import monotonic, sleep
 from typing import Any, Final
 
 import typer
 
-from ralnode._value_class import value_class
 from ralnode.api import ConfigError, LocalError, UnavailableError
 from ralnode.api.files import atomic_write
 from ralnode.cli import system
@@ -56,7 +56,7 @@ ever.
 """
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Snapshot:
     """The id and statistics of a restic snapshot."""
 

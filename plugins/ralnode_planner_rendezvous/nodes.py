@@ -6,12 +6,12 @@ Element n of every array belongs to node n of the view. Nodes without room are i
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Final
 
 import numpy as np
 import numpy.typing as npt
 
-from ralnode._value_class import value_class
 from ralnode.api import Keys, View
 from ralnode.api.measures import host_numbers
 from ralnode.api.mixing import Distances, distances, node_salt, scales
@@ -20,7 +20,7 @@ _ROOM_MAX: Final = 1 << 60
 """The most room that is counted for a node, so that sums fit 64 bits."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Nodes:
     """The nodes as arrays. A node's weight is its room, so a small change of room moves few blocks."""
 

@@ -10,12 +10,12 @@ blocks that remain.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 import numpy as np
 import numpy.typing as npt
 
-from ralnode._value_class import value_class
 from ralnode.api import Keys
 from ralnode.api.mixing import Distances
 from ralnode_planner_rendezvous.node_choice import PAIRS_AT_ONCE, Step, Terms
@@ -41,7 +41,7 @@ class Hurdle(NamedTuple):
     copy: int
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Sieve:
     nodes: Nodes
     me: int

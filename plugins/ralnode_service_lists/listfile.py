@@ -9,10 +9,9 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Any, Final
 
-from ralnode._value_class import value_class
 from ralnode.api import UsageError
 from ralnode.api.paths import check_path
 from ralnode.api.typed_text import decode_text
@@ -25,7 +24,7 @@ LIST_BYTES_MAX: Final = 32 << 20
 _GAP: Final = re.compile(r"[\s,\ufeff]*")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Listed:
     """One entry of a list. `name` is a plain file name."""
 
@@ -34,7 +33,7 @@ class Listed:
     size_bytes: int
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class FileList:
     """A parsed list."""
 

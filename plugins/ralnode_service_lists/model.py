@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Final
-
-from ralnode._value_class import value_class
 
 SERVICE: Final = "lists"
 
@@ -12,7 +11,7 @@ RETRY_SECONDS: Final = 60.0
 """The pause before files that could not be fetched are tried again."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Followed:
     """A list to follow, with the user's options. With `mirror`, files that leave the list go to the trash."""
 
@@ -25,7 +24,7 @@ class Followed:
     mirror: bool = False
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Missing:
     """A file that could not be fetched, or with an empty name a line that could not be parsed."""
 
@@ -33,7 +32,7 @@ class Missing:
     reason: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ListStatus:
     """The progress of one followed list."""
 
@@ -56,7 +55,7 @@ class ListStatus:
     """The reason why the last read of the list failed, or empty."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ListsAnswer:
     """The lists of files that a node follows."""
 
@@ -64,7 +63,7 @@ class ListsAnswer:
     lists: tuple[ListStatus, ...]
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class UnfollowParams:
     where: str
     """The list's path or URL, exactly as it was followed."""

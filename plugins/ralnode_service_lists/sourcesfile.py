@@ -5,13 +5,13 @@ They read the list strictly, find the chunking profile that gives a file its lis
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from rich.console import RenderableType
 from rich.text import Text
 
-from ralnode._value_class import value_class
 from ralnode.api import LocalError, NotFoundError, RefusedError, UsageError
 from ralnode.cliapi.content import Imported, hash_path
 from ralnode.cliapi.terminal import Meter, clean, grid
@@ -40,7 +40,7 @@ def read(path: Path) -> tuple[Listed, ...]:
     return found.files
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ImportReport:
     file: str
     sources: tuple[Imported, ...]

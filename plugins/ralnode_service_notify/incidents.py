@@ -8,10 +8,10 @@ are passed in as `reported`, since the pool remembers them (ledger.py).
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
-from ralnode._value_class import value_class
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
 from ralnode.api.problems import (
     DISK_KINDS,
@@ -57,7 +57,7 @@ class Cause(NamedTuple):
     """Words that follow the text in the body of the first message, and are too long for its title."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Due:
     """The message that a target is owed, if any, and the changes to its known causes once that has arrived."""
 

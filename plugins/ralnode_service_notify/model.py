@@ -5,10 +5,9 @@ No result holds a target's whole URL, because that is a secret.
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import UnavailableError
 
 SERVICE: Final = "notify"
@@ -24,7 +23,7 @@ relay.
 """
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class NotifyOptions:
     """`[service.notify]` in the configuration."""
 
@@ -50,7 +49,7 @@ class NotifyOptions:
         return min(60.0, self.delay_seconds / 2)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Message:
     """One notification, independent of how it is delivered."""
 
@@ -67,20 +66,20 @@ class Message:
     """An id that stays the same when one machine retries, so that a mail program can detect a duplicate."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class AddParams:
     url: str = field(repr=False)
     heartbeat: bool = False
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class TargetParams:
     """The parameters of the commands that remove or test one target."""
 
     id: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class TargetStatus:
     id: str
     kind: str
@@ -91,7 +90,7 @@ class TargetStatus:
     """The reason why the last delivery failed, or empty."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Overview:
     targets: tuple[TargetStatus, ...]
     delay_seconds: float
@@ -100,7 +99,7 @@ class Overview:
     """Whether this node can write to the pool what it has sent."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Trial:
     """One test of one target from one machine."""
 

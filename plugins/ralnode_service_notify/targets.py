@@ -7,11 +7,10 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final
 from urllib.parse import SplitResult, parse_qsl, unquote, urlsplit
 
-from ralnode._value_class import value_class
 from ralnode.api import UsageError
 
 URL_CHARS_MAX: Final = 1500
@@ -30,7 +29,7 @@ _NTFY_PATH: Final = re.compile(r"(/[\w.-]+)*/[\w-]{1,64}")
 _MAILBOX: Final = re.compile(r"[\w.+=-]+@[A-Za-z0-9.-]+", re.ASCII)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Target:
     """A parsed target. Its `repr` leaves out the secret parts."""
 

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Final
-
-from ralnode._value_class import value_class
 
 COMMAND: Final = "smart.disks"
 """A third party's command cannot contain a dot, so this name takes none away."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SmartParams:
     """The parameters of the control command."""
 
@@ -18,7 +17,7 @@ class SmartParams:
     """Whether to take the present warnings out of the status, until a disk gets worse."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class DiskHealth:
     """The health of one physical disk."""
 
@@ -37,7 +36,7 @@ class DiskHealth:
     """The reason why the latest attempt gave no reading."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SmartAnswer:
     """The health of the disks beneath one node's data folder."""
 

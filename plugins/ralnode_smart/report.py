@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, field, replace
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
-from ralnode._value_class import value_class
 from ralnode.api import LocalError, RalnodeError
 from ralnode.api.files import atomic_write
 from ralnode.control.protocol.jsonable import from_jsonable
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Reading:
     """One answer of a disk."""
 
@@ -24,7 +23,7 @@ class Reading:
     """The counts of bad sectors and the like, by the words that name them."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class DiskHistory:
     """Everything that is known about one physical disk."""
 
@@ -67,7 +66,7 @@ class DiskHistory:
         )
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class NodeReport:
     """The disks beneath one data folder."""
 

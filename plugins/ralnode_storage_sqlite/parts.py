@@ -4,10 +4,9 @@
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from logging import Logger
 
-from ralnode._value_class import value_class
 from ralnode_storage_sqlite.arrivals import Arrivals
 from ralnode_storage_sqlite.clean_shutdown import Audit
 from ralnode_storage_sqlite.disk import Disk
@@ -22,7 +21,7 @@ from ralnode_storage_sqlite.threads import Threads
 from ralnode_storage_sqlite.verified import VerifiedPlaces
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Parts:
     store_dir: StoreDir
     disk: Disk

@@ -15,7 +15,6 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
-from ralnode._value_class import value_class
 from ralnode.api import BlockKey
 from ralnode.api.disk_errors import describe, is_damage
 from ralnode.api.limits import KIB, MIB
@@ -50,7 +49,7 @@ class ReadFailure(NamedTuple):
     """Whether only these blocks fail: the rest of their file can be read, or that file alone is missing."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ReadJob:
     """Blocks of one file to read, by ascending offset. `linked` is the file's row if it is a linked file."""
 

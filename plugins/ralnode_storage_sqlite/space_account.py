@@ -13,7 +13,6 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import StorageFullError, Usage
 from ralnode.api.limits import GIB, KIB, MIB, PUT_BATCH_BLOCKS, PUT_BATCH_BYTES
 from ralnode.api.quantities import format_size
@@ -57,7 +56,7 @@ class SpaceShortageError(StorageFullError):
         self.shortfall_bytes = shortfall_bytes
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Cost:
     """The most record bytes and index rows that a change may add."""
 

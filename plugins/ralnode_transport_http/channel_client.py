@@ -12,7 +12,6 @@ import ssl
 from dataclasses import dataclass
 from typing import cast
 
-from ralnode._value_class import value_class
 from ralnode.api import Address, Identity, NodeId, Peer, PeerError, RalnodeError, UnavailableError
 from ralnode_transport_http import bounds, wire
 from ralnode_transport_http.admission import Traffic
@@ -22,7 +21,7 @@ from ralnode_transport_http.exchange import printable
 from ralnode_transport_http.frames import FAILURE, NUMBERS, RESULT, Frame, FrameParser, FrameWriter
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ClientState:
     """The state that all of a node's channels share."""
 

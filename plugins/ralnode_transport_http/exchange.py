@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from http import HTTPStatus
 from http.client import HTTPException, HTTPResponse
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import Peer, PeerError, RalnodeError, UnavailableError
 from ralnode.dag import cid as cids
 from ralnode_transport_http import bounds
@@ -28,7 +28,7 @@ class NotHeldError(UnavailableError):
     """The peer does not have what it was asked for (status 404)."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class OutgoingRequest:
     """An HTTP request to send."""
 

@@ -5,11 +5,10 @@ with helpers that build refusals and encode response heads.
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import Final, TypeAlias
 
-from ralnode._value_class import value_class
 from ralnode.api import Address, NodeId
 
 Headers: TypeAlias = Mapping[str, str]
@@ -19,7 +18,7 @@ Pieces: TypeAlias = Sequence[bytes]
 _TEXT: Final = "text/plain; charset=utf-8"
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Request:
     """A complete request from an authenticated peer, whose connection comes from `address`."""
 
@@ -33,7 +32,7 @@ class Request:
     body: bytes = b""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Response:
     """A response whose whole body is known, and is sent with a content length."""
 
@@ -42,7 +41,7 @@ class Response:
     body: bytes = b""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Stream:
     """A response that is sent in chunks. If `pieces` raises, the last chunk is omitted, so that the reader notices."""
 

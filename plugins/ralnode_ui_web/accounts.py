@@ -14,11 +14,10 @@ import json
 import secrets
 import time
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import asdict
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from ralnode._value_class import value_class
 from ralnode.access.passwords import (
     DUMMY_RECORD,
     PASSWORD_BYTES_MAX,
@@ -47,7 +46,7 @@ def wall_ms() -> int:
     return time.time_ns() // 1_000_000
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Token:
     """An API token, which users call a key. `digest` is the hash of the secret; the secret itself is not stored."""
 
@@ -65,7 +64,7 @@ class Token:
     """The id of the user who made the token, if any. The token ends when that user is no longer an admin."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Link:
     """An unused one-time sign-in link. `digest` is the hash of its code."""
 

@@ -10,14 +10,13 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from ralnode._value_class import value_class
 from ralnode.api import (
     READERS_SENTENCES,
     READERS_SHORT,
@@ -60,7 +59,7 @@ _SCRUB: Final = {
 """The label of each scrub action's button, and the explanation on the confirmation page."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Change:
     """A parsed action that is ready to be previewed or performed. `fields` repeat the request in the confirmation form.
     `preview` holds the parameters of the node's `preview` command, or is None if that command is not needed.
@@ -86,7 +85,7 @@ class Change:
     preview_command: str = "preview"
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Preview:
     """The expected effect of a change, mostly as the node's `preview` command reports it."""
 

@@ -8,9 +8,9 @@ has.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import dataclass
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api.tree_answers import HolderLine
 from ralnode_ui_web.text_format import percent
 
@@ -18,7 +18,7 @@ _FULL: Final = 9
 """The digit of a complete part, which is also the height of a row in SVG units."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class MapRow:
     """One machine's row of the map. `cells` is the number of parts, and `text` describes the row in words."""
 

@@ -8,10 +8,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from unicodedata import normalize
 
-from ralnode._value_class import value_class
 from ralnode.api import Condition, NodeApi, PoolTree, RalnodeError, RefusedError, numbered_paths
 from ralnode.api.policy_text import undo_sentence
 from ralnode_ui_web.filelist import joined
@@ -19,7 +18,7 @@ from ralnode_ui_web.side_effects import SideEffects, move_params, preview_moves
 from ralnode_ui_web.text_format import listed, sentence
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Outcome:
     """A report for the user and the event log, and the error that ended the work halfway, if any."""
 
@@ -47,7 +46,7 @@ async def delete_all(tree: PoolTree, folder: str, names: Sequence[str]) -> Outco
     return (await _apply(names, delete, "deleted")).with_remark(undo_sentence(keep_seconds))
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Transfer:
     """A move or copy of entries from one folder to another. It never replaces anything."""
 

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 from itertools import groupby
 from typing import NamedTuple, TypeAlias
 
-from ralnode._value_class import value_class
 from ralnode.api.quantities import format_size
 
 Point: TypeAlias = tuple[float, float]
@@ -22,7 +22,7 @@ class Tick(NamedTuple):
     text: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Chart:
     """A chart that is ready to be drawn. `label` describes it in words, and `paths` maps CSS classes to SVG paths."""
 

@@ -6,7 +6,8 @@ will take.
 
 from __future__ import annotations
 
-from ralnode._value_class import value_class
+from dataclasses import dataclass
+
 from ralnode.api import ClusterStatus, Health
 from ralnode.api.quantities import format_duration, format_size
 from ralnode_ui_web.history import History
@@ -14,7 +15,7 @@ from ralnode_ui_web.nodecards import FULL, UP, WELL, missing
 from ralnode_ui_web.text_format import listed, percent
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Queue:
     """One machine's backlog. `left` is the missing amount as text."""
 

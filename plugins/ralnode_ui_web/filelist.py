@@ -8,11 +8,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any, ClassVar, Final
 from urllib.parse import urlencode
 
-from ralnode._value_class import value_class
 from ralnode.api import ClusterStatus, EntryStatus, Health
 from ralnode.api.damaged import format_unreadable
 from ralnode.api.ordering import STEP_ENTRIES, SortedListing, natural_sort_key
@@ -39,7 +38,7 @@ _HEALTH_LABELS: Final[Mapping[Health, str]] = {
 """The label for each health. `{}` stands for the number of copies, such as "2 copies"."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class State:
     """The health label of a file or folder, with the CSS class that colours it."""
 
@@ -48,7 +47,7 @@ class State:
     css: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Row:
     """One file or folder in a listing."""
 
@@ -81,7 +80,7 @@ class Row:
         return name_hash(self.name)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Query:
     """The parameters in a folder's URL, and the URLs that lead on from it. The parameters are untrusted input, which
     `of` limits or replaces with defaults.
@@ -156,7 +155,7 @@ class Query:
         )
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Page:
     """One page of a sorted listing."""
 
@@ -178,7 +177,7 @@ class Page:
         return "image" in icons and icons.count("image") + icons.count("video") > len(icons) // 2
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Neighbours:
     """A file's own row in a listing, and the URLs of the files before and after it. Each may be missing."""
 

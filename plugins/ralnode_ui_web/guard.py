@@ -11,7 +11,7 @@ import asyncio
 import json
 import logging
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Any, Final
 from urllib.parse import parse_qsl
 
@@ -22,7 +22,6 @@ from starlette.responses import Response
 from starlette.routing import Mount, Route
 from starlette.types import Message, Receive, Scope, Send
 
-from ralnode._value_class import value_class
 from ralnode.api import NodeApi, RalnodeError, RefusedError, UsageError
 from ralnode.api.access import Right
 from ralnode_ui_web.bounds import BODY_BYTES_MAX, BODY_SECONDS_MAX, FIELDS_MAX, SEND_SECONDS_MAX
@@ -65,7 +64,7 @@ class BodyError(Exception):
         self.status = status
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Form:
     """The fields of a form or JSON body. A name may have several values: `text` returns the first, and `texts` all."""
 

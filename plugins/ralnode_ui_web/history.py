@@ -7,9 +7,9 @@ only.
 from __future__ import annotations
 
 from collections import deque
+from dataclasses import dataclass
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import ClusterStatus
 from ralnode.api.quantities import format_duration, format_size
 from ralnode_ui_web.charts import Axes, Chart
@@ -24,7 +24,7 @@ _AXIS_MINUTES: Final = (2, 10, 30, 60)
 """The lengths that the time axis takes as the samples accumulate."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Sample:
     unix_ms: int
     deficit_bytes: int
@@ -32,7 +32,7 @@ class Sample:
     """The bytes per second that this node receives and sends, added together."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Spark:
     """A small chart, with its peak as text in `highest`."""
 

@@ -6,9 +6,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import Any, Final
 
-from ralnode._value_class import value_class
 from ralnode.api import NodeApi, RalnodeError
 from ralnode_ui_web.text_format import counted, percent
 
@@ -27,7 +27,7 @@ _NO_HEALTH: Final = "The disks' health is unknown: the machine did not answer, o
 _NO_ANSWER: Final = ("The machine did not say whether a check is running. Reload this page to ask again.", ())
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Controls:
     """The actions that apply to a machine now. Each of `check_buttons` is a scrub action and its label."""
 

@@ -6,13 +6,13 @@ Every link is root-relative, so that `replies.py` can put a reverse proxy's pref
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from functools import cache
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
 from markupsafe import Markup
 
-from ralnode._value_class import value_class
 from ralnode.manual.pages import Section, parse, parser, plain_text, read_page, sections_of
 from ralnode.manual.topics import is_external, resolve_link
 
@@ -24,7 +24,7 @@ _TITLE_TOKENS: Final = 3
 """A page begins with the opening tag, the text and the closing tag of its title."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class RenderedPage:
     """A page's title, its main sections, and the HTML that follows the title."""
 

@@ -5,11 +5,11 @@ files of any size. It does no IO of its own.
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from dataclasses import dataclass
 from email import message_from_string
 from email.message import Message
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import UsageError
 
 _HEAD_BYTES_MAX: Final = 8 * 1024
@@ -17,7 +17,7 @@ _BOUNDARY_BYTES_MAX: Final = 200
 _FIELD_BYTES_MAX: Final = 4 * 1024
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Part:
     """The header of one part. `filename` is None for a field that is not a file."""
 

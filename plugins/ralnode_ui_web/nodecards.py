@@ -5,9 +5,9 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
 from ralnode.api.machines import Machine, by_host, describe_laptop, listed, traffic_of, unit_of_copies
 from ralnode.api.quantities import format_duration, format_size
@@ -25,7 +25,7 @@ SCALE: Final = 1000
 """The full width of a bar, in SVG units."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Bar:
     """The widths of a node's replicas and free space, in thousandths of the largest capacity of any node. The cache
     counts as free, because it is evicted when room is needed.

@@ -7,10 +7,10 @@ reported, but asks nothing of the user. `pages.py` calls `repairs`, and the modu
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass
 from typing import Final
 from urllib.parse import quote
 
-from ralnode._value_class import value_class
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
 from ralnode.api.problems import DISK_FILLED, DISK_KINDS, WATCH_KINDS
 from ralnode.api.quantities import format_duration, format_size
@@ -26,7 +26,7 @@ _CAPACITY_FACTOR: Final = 1.05
 _RECENT_MS: Final = 3_600_000
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Repair:
     """One problem with its advice, and optionally a link or command that helps."""
 

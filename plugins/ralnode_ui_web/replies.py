@@ -8,13 +8,13 @@ import json
 import re
 import time
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import Any, Final
 from urllib.parse import quote
 
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 
-from ralnode._value_class import value_class
 from ralnode.api import (
     NodeApi,
     NotFoundError,
@@ -67,7 +67,7 @@ _TITLES: Final = {
 }
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ErrorReply:
     """An error response that is not rendered yet. `kind` and `exit_code` go into the JSON form. `links` are pairs of
     path and label for the HTML form.

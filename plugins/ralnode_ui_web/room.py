@@ -6,7 +6,8 @@ amount.
 
 from __future__ import annotations
 
-from ralnode._value_class import value_class
+from dataclasses import dataclass
+
 from ralnode.api import ClusterStatus
 from ralnode.api.machines import Machine, by_host, unit_of_copies
 from ralnode.api.quantities import format_size
@@ -14,7 +15,7 @@ from ralnode_ui_web.nodecards import UP
 from ralnode_ui_web.text_format import counted
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Share:
     """One machine's segment of the bar of free space. `shade` selects one of four colours."""
 
@@ -26,7 +27,7 @@ class Share:
     shade: int
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Room:
     """The content of the panel. `reasons` are sentences that explain how the free space leads to `storable`."""
 

@@ -9,9 +9,9 @@ from __future__ import annotations
 import base64
 import hashlib
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
 from itertools import accumulate
 
-from ralnode._value_class import value_class
 from ralnode.api import RefusedError, UsageError
 from ralnode.api.ordering import SortedListing
 from ralnode.api.tree_answers import ListingLine
@@ -21,7 +21,7 @@ class StaleSelectionError(RefusedError):
     """The folder has changed since the selection was made. The message names no file."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Selection:
     """Some entries of a listing, or all of them on all its pages."""
 

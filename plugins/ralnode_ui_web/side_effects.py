@@ -6,9 +6,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any, Final
 
-from ralnode._value_class import value_class
 from ralnode.api import NodeApi, NotFoundError
 from ralnode_ui_web.selection import name_hash
 
@@ -16,7 +16,7 @@ ORIGINALS_FIELD: Final = "original_on"
 """The field in which a confirmation form repeats `SideEffects.original_holders`."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SideEffects:
     """What somebody should know before a move or deletion. Usually that is nothing."""
 

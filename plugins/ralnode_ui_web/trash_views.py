@@ -6,13 +6,13 @@ A deleted folder opens as the trash of its path. The visitor's tree limits every
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Final
 
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from ralnode._value_class import value_class
 from ralnode.api.ordering import is_macos_metadata
 from ralnode.api.tree_answers import DeletedLine
 from ralnode_ui_web.filelist import Query
@@ -23,7 +23,7 @@ from ralnode_ui_web.text_format import version
 PAGE_ITEMS: Final = 200
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class TrashPage:
     """One page of a folder's trash or of a search in it, which `templates/parts/deleted.html` renders."""
 

@@ -8,9 +8,9 @@ or a change of machine, the script presents the receipt that it was given.
 from __future__ import annotations
 
 import asyncio
+from dataclasses import dataclass
 from typing import Final, cast
 
-from ralnode._value_class import value_class
 from ralnode.api import NodeApi, RalnodeError
 from ralnode.internal.repeated_uploads import FollowsUploads
 
@@ -20,7 +20,7 @@ _READ_STALL_SECONDS: Final = 5.0
 """A stored file whose next block takes longer to read is uploaded again."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Receipt:
     """The path, the CID and the version id under which an upload was saved, and the note about a changed name."""
 

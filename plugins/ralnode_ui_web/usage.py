@@ -6,11 +6,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from datetime import date
 from itertools import groupby, pairwise
 from typing import Any, Final
 
-from ralnode._value_class import value_class
 from ralnode.api.quantities import format_size
 from ralnode_ui_web.charts import Axes, Chart, Point
 from ralnode_ui_web.text_format import counted
@@ -21,7 +21,7 @@ _TICKS_MAX: Final = 4
 _SOON_DAYS: Final = 30
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class UsagePanel:
     """The content of the panel. `reasons` are sentences that say what the forecast rests on."""
 

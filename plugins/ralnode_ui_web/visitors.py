@@ -8,14 +8,13 @@ from __future__ import annotations
 import ipaddress
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from starlette.datastructures import Headers
 from starlette.requests import HTTPConnection
 from starlette.types import Scope
 
-from ralnode._value_class import value_class
 from ralnode.api import Identity, NodeApi
 from ralnode.api.access import FULL_CONTROL, Grant, Right, User
 from ralnode.api.sockets import unmapped
@@ -33,7 +32,7 @@ _ADMIN_OVER_HTTP: Final = "An admin stays signed in only over HTTPS. This sign-i
 _ONLY_HERE: Final = "This sign-in ends when you close the browser, or when this machine restarts."
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Visitor:
     """The sender of one request, and the sender's grant. `name` identifies the sender in the event log.
 

@@ -6,10 +6,10 @@ from __future__ import annotations
 
 import heapq
 import re
+from dataclasses import dataclass
 from operator import itemgetter
 from typing import TYPE_CHECKING, Final
 
-from ralnode._value_class import value_class
 from ralnode.api.filenames import escape_path
 from ralnode.api.left_out import FolderSummary, LeftOutFile, LeftOutPage
 from ralnode.api.problems import WATCH_FAILED, WATCH_MISSING
@@ -25,7 +25,7 @@ _PAGE_CHARACTERS_MAX: Final = 100_000
 """The amount of text after which a page ends, so that a page of very long paths stays small enough for a peer."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class LeftOutParams:
     """The parameters of the `left_out` command."""
 

@@ -4,10 +4,10 @@ sends to the node (routes.py).
 
 from __future__ import annotations
 
-from ralnode._value_class import value_class
+from dataclasses import dataclass
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class WatchParams:
     """A request to watch a folder, or to change or move a watched one. None keeps a setting, or takes its default."""
 
@@ -26,7 +26,7 @@ class WatchParams:
     """
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class UnwatchParams:
     """A request to stop watching a folder. With `force`, files that are not copied yet do not prevent that."""
 
@@ -34,14 +34,14 @@ class UnwatchParams:
     force: bool = False
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class UnlinkParams:
     """A request to drop the store's links into a folder that the node is about to lose access to."""
 
     path: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class FolderLine:
     """The settings and the state of one watched folder, as `ralnode watch list` shows them."""
 
@@ -72,7 +72,7 @@ class FolderLine:
     """The number of removed files that the last `watch add` stores again, or None until they are found."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class FoldersAnswer:
     """The answer of `/v1/folders/list`."""
 
@@ -85,7 +85,7 @@ class FoldersAnswer:
     """Whether the node's unit gives it a reader."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class LinkedAnswer:
     """The answer of `/v1/folders/unlink`. The links were dropped only if its count is 0."""
 

@@ -9,7 +9,6 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api.filenames import escape_path, unescape_path
 from ralnode.internal.folder_list import WatchedFolder
 from ralnode.localfs.model import Item
@@ -48,7 +47,7 @@ class SavedState:
         return unescape_path(top + slash + rest)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Candidate:
     """An entry on disk that differs from the index, and so has to be read."""
 
@@ -86,7 +85,7 @@ class Reason(StrEnum):
         return self in (Reason.PRIVATE_KEY, Reason.OTHER_USER)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class LeftOut:
     """A file that is not in the pool, or a directory with all that is in it, and the reason. `path` is relative to the
     watched folder.
@@ -97,7 +96,7 @@ class LeftOut:
     detail: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class FolderState:
     """A summary of how far the pool is behind a watched folder."""
 

@@ -7,9 +7,9 @@ accept the deletion, so that they raise no alarm (removals.py). A machine that c
 from __future__ import annotations
 
 import asyncio
+from dataclasses import dataclass
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import RalnodeError, UnavailableError
 from ralnode.api.filenames import escape_path
 from ralnode.control.protocol.jsonable import from_jsonable
@@ -21,7 +21,7 @@ _PREVIEW_SECONDS: Final = 3.0
 _ACCEPT_SECONDS: Final = 20.0
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class OriginalsParams:
     """The parameters of the `watched_originals` command."""
 
@@ -31,7 +31,7 @@ class OriginalsParams:
     asks_peers: bool = True
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Originals:
     """The files of one watched folder that a deletion would take out of the pool."""
 
@@ -41,7 +41,7 @@ class Originals:
     file_count: int
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class OriginalsAnswer:
     originals: tuple[Originals, ...]
 

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import os
 import stat
+from dataclasses import dataclass
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import LocalError
 from ralnode.localfs.excludes import is_data_folder
 from ralnode_watch.model import Reason
@@ -28,7 +28,7 @@ class WithheldError(LocalError):
         self.reason = reason
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Privacy:
     """The privacy settings of one folder. Each check raises WithheldError for an entry that must not be stored."""
 

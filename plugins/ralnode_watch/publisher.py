@@ -9,11 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import asdict, replace
+from dataclasses import asdict, dataclass, replace
 from functools import partial
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import LocalError, RalnodeError, Root, StorageFullError, with_remark
 from ralnode.api.filenames import escape_name
 from ralnode.api.limits import KIB, MIB
@@ -49,7 +48,7 @@ COPIED_BYTES_MAX: Final = 256 * KIB
 _SPARE_BYTES: Final = 8 * MIB
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Publisher:
     """The writer of one watched folder's files. `disk` is the thread for calls that may hang with that folder's disk.
     `untouched` knows the files that an earlier release published and that have not changed since.

@@ -7,10 +7,9 @@ The publisher runs it inside the namespace transaction, so nothing can change be
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from ralnode._value_class import value_class
 from ralnode.api import RalnodeError, with_remark
 from ralnode.api.filenames import escape_target
 from ralnode.files.ingest.file_index import NO_VERSION, IndexEntry, Presence
@@ -24,7 +23,7 @@ from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.keep_both import free_path, has_content, move_aside
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Move:
     """The earlier place of a file that was moved on the disk."""
 

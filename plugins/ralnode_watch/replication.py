@@ -11,12 +11,11 @@ import asyncio
 import shlex
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import field
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import BlockKey, Held, NotFoundError, Root, Storage
 from ralnode.api.roles.storage import UnlinkingStorage
 from ralnode.api.workers import Workers
@@ -33,7 +32,7 @@ from ralnode_watch.publisher import live_paths
 _PAGE_ENTRIES: Final = 4096
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ReplicationChecker:
     """The comparison of one folder's file index with the blocks that the pool holds. `disk` is the thread for calls
     that may hang.

@@ -7,11 +7,10 @@ from __future__ import annotations
 import shlex
 import time
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import asdict, replace
+from dataclasses import asdict, dataclass, replace
 from functools import partial
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import LocalError
 from ralnode.api.filenames import escape_path
 from ralnode.localfs.excludes import Excludes
@@ -38,7 +37,7 @@ _WAITING_MAX: Final = 4 * BATCH_FILES
 """The scan pauses while this many files wait, which bounds the memory."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Clock:
     """The monotonic clock and the wall clock, which tests replace."""
 

@@ -8,11 +8,11 @@ no other files. After any other move, every right stays with its path.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from enum import IntEnum
 from typing import Literal, NamedTuple
 from unicodedata import normalize
 
-from ralnode._value_class import value_class
 from ralnode.access.shares import shares_in, write_share
 from ralnode.access.users import check_unambiguous
 from ralnode.api import UsageError
@@ -57,7 +57,7 @@ class AccessChange(NamedTuple):
     after: Level
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class MoveEffect:
     """The effect of one move on access."""
 

@@ -7,10 +7,9 @@ its last use is therefore a second row, which admits nobody by itself. Every row
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, fields
+from dataclasses import asdict, dataclass, fields
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.namespace.model.pool_settings import read_settings, write_settings
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
@@ -21,7 +20,7 @@ USED_SUFFIX: Final = ".used"
 """The end of the name of the row that holds a sign-in's last use, in Unix milliseconds."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SignInRecord:
     """The value of a sign-in's row."""
 

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.access import nt_hashes
 from ralnode.access.passwords import record_digest
 from ralnode.api import NodeId
@@ -26,7 +26,7 @@ KEYS_OWNER: Final = "smb-keys"
 _HASHES_OWNER: Final = "smb-hashes"
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SmbPasswords:
     """The stored keys and hashes at one moment."""
 

@@ -13,11 +13,10 @@ import logging
 import secrets
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final, NamedTuple
 
-from ralnode._value_class import value_class
 from ralnode.access import passwords, sign_ins, smb_passwords
 from ralnode.access.user_names import NAME_CHARS_MAX, is_user_name, normalize_name
 from ralnode.api import NotFoundError, RalnodeError, Tree, UsageError
@@ -44,7 +43,7 @@ _ROLE_NAMES: Final = ("admin", "viewer")
 """The names with which people sign in when they use one of the page's two shared passwords."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class RightsChange:
     """The rights to give to a user and to take away. Folders are as they were typed, and "/" is the whole pool."""
 

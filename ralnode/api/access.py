@@ -8,11 +8,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import TYPE_CHECKING, Final, Protocol
 
-from ralnode._value_class import value_class
 from ralnode.api.errors import (
     LocalError,
     NotFoundError,
@@ -59,7 +58,7 @@ _COMMAND_ADVICE: Final = re.compile(r"\. (?=[A-Z][^.]*(?:: |[(`])ralnode [a-z])"
 """The start of a sentence that recommends a command. Such sentences stand at the end of a message."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Grant:
     """The folders and rights of one credential. The default allows nothing.
 
@@ -159,7 +158,7 @@ def _is_in_any(path: str, folders: tuple[str, ...]) -> bool:
     return any(not folder or path == folder or path.startswith(folder + "/") for folder in folders)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class User:
     """A person who signs in with a name and a password, on any machine of the pool."""
 

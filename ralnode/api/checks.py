@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from enum import StrEnum
-
-from ralnode._value_class import value_class
 
 
 class Level(StrEnum):
@@ -17,7 +16,7 @@ class Level(StrEnum):
     BAD = "bad"
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Finding:
     """One result of a check."""
 

@@ -5,14 +5,13 @@ The command line and the page share the two functions that describe such files t
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Final
-
-from ralnode._value_class import value_class
 
 PAGE_FILES_MAX: Final = 1000
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class DamagedFile:
     """A file with blocks that no online machine has."""
 
@@ -36,7 +35,7 @@ class DamagedFile:
     """The time when the version in `last_whole` was written; 0 if there is none."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class DamagedPage:
     """One page of the damaged files at or below a path."""
 

@@ -5,16 +5,16 @@ Both work in short steps, so each result is a page with a cursor for the next st
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api.tree_answers import ListingLine
 
 PATTERN_CHARS_MAX: Final = 1024
 """The longest search pattern: four times the longest file name."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Search:
     """The conditions of a search. A match meets all of them, and a condition on size or time excludes folders."""
 
@@ -45,7 +45,7 @@ class Search:
         return {self.larger_bytes, self.smaller_bytes, self.newer_unix_ms, self.older_unix_ms} != {None}
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class FoundPage:
     """The matches of one step of a search. A page may be empty although more pages follow."""
 
@@ -60,7 +60,7 @@ class FoundPage:
     """The `start` of the next step; empty after the last."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class FolderSize:
     """The number and total size of the files in a folder at any depth. Replicas are not counted."""
 
@@ -69,7 +69,7 @@ class FolderSize:
     size_bytes: int = 0
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class UnfinishedUpload:
     """Content that takes room and has no name yet: the parts of an upload, or what an interrupted add has stored."""
 
@@ -79,7 +79,7 @@ class UnfinishedUpload:
     machine: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class UsagePage:
     """The sizes that one step of counting found. A folder's size is the sum over all steps."""
 

@@ -11,11 +11,11 @@ docs/plugins.md is the guide for authors, and a test compares it with this file.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from dataclasses import dataclass
 from typing import Any, Final, Generic, TypeVar
 
 import pluggy
 
-from ralnode._value_class import value_class
 from ralnode.api.checks import Finding
 from ralnode.api.problems import ProblemKind
 from ralnode.api.roles import Context, Discovery, Gateway, Gossip, Planner, Service, Storage, Transport, Ui
@@ -31,12 +31,12 @@ hookimpl = pluggy.HookimplMarker(PROJECT)
 R = TypeVar("R", covariant=True)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class NoOptions:
     """The options of a provider that has nothing to configure."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Provider(Generic[R]):
     """One way to play a role.
 
@@ -57,7 +57,7 @@ class Provider(Generic[R]):
     """The words for the kinds of problem that the provider's service reports."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class NodeCommand:
     """A control command that runs inside the node. The control socket may always send it.
 

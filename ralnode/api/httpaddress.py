@@ -5,10 +5,10 @@ It also checks redirects. It opens no connection.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Final
 from urllib.parse import urljoin, urlsplit
 
-from ralnode._value_class import value_class
 from ralnode.api import PeerError, UsageError
 from ralnode.api.credentials import redacted
 
@@ -16,7 +16,7 @@ URL_CHARS_MAX: Final = 2048
 _PORTS: Final = {"http": 80, "https": 443}
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class GatewayAddress:
     """A validated HTTP or HTTPS URL without credentials.
 

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from ralnode._value_class import value_class
+from dataclasses import dataclass
+
 from ralnode.api.quantities import format_duration
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class LaptopReport:
     """The progress of a laptop in handing its files to the storing machines. A time is 0 if the event never happened."""
 

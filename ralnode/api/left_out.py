@@ -5,11 +5,12 @@ It lists one machine's watched folders, and a page of the files in them that are
 
 from __future__ import annotations
 
-from ralnode._value_class import value_class
+from dataclasses import dataclass
+
 from ralnode.api.errors import NotFoundError, RalnodeError
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class FolderSummary:
     """One watched folder and its state."""
 
@@ -23,7 +24,7 @@ class FolderSummary:
     """The number of excluded and hidden entries. A directory counts once."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class LeftOutFile:
     """A file, or a whole directory, that is not stored, with the reason."""
 
@@ -34,7 +35,7 @@ class LeftOutFile:
     is_problem: bool
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class LeftOutPage:
     folders: tuple[FolderSummary, ...]
     files: tuple[LeftOutFile, ...]

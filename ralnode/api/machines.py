@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 
-from ralnode._value_class import value_class
 from ralnode.api.model import Liveness
 from ralnode.api.status import NodeStatus
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Machine:
     """The nodes that run on one host."""
 

@@ -11,11 +11,10 @@ import sqlite3
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
-from dataclasses import field
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api.database import is_safe_to_map
 from ralnode.api.errors import StorageError, StorageFullError
 from ralnode.api.quantities import format_size
@@ -27,7 +26,7 @@ _SPARE_BYTES: Final = 256 * 1024
 """The space that even the smallest migration needs, for schema pages and their WAL frames."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Migration:
     """The step from one version to the next. `apply` must not commit, so it cannot use `executescript`."""
 
@@ -45,7 +44,7 @@ def _write_user_version(connection: sqlite3.Connection, version: int) -> None:
     connection.execute(f"PRAGMA user_version = {version:d}")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Schema:
     """The current version of a database, and how to get there from nothing or from any released version."""
 

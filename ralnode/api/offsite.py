@@ -5,16 +5,16 @@ It is part of `ClusterStatus`, and tells the command line and the page whether t
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api.quantities import format_duration
 
 _AHEAD_MS_MAX: Final = 10 * 60 * 1000
 """A time further in the future comes from a wrong clock, and must not put the warning off."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class OffsiteStatus:
     """The expected age, the last success and the last failure of the off-site copy."""
 

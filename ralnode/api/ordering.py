@@ -11,12 +11,11 @@ import heapq
 import re
 import struct
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Final, TypeAlias
 from unicodedata import normalize
 
-from ralnode._value_class import value_class
 from ralnode.api.errors import UsageError
 from ralnode.api.finding import FolderSize
 from ralnode.api.tree_answers import ListingLine
@@ -38,7 +37,7 @@ _NUMBER: Final = re.compile(r"0*([0-9]{1,100})")
 _ACCENTS: Final = re.compile("[\u0300-\u036f]")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SortedListing:
     """An immutable list of entries in one order. It keeps neither the CIDs of files nor the totals of folders."""
 

@@ -6,10 +6,9 @@ Each setting is inherited from the nearest folder that sets it. This module also
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
-from ralnode._value_class import value_class
 from ralnode.api.errors import StorageFullError, UsageError
 from ralnode.api.limits import COPIES_MAX, PRIORITY_MAX
 
@@ -27,7 +26,7 @@ PolicyChange: TypeAlias = Mapping[str, int | None]
 """New values by setting. None removes a setting, so that the path inherits it again."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Policy:
     """The settings in force at one path."""
 

@@ -7,10 +7,8 @@ with the words and the advice that the status prints for each. Plugins add their
 
 from __future__ import annotations
 
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from typing import Final
-
-from ralnode._value_class import value_class
 
 WATCH_MISSING: Final = "watched disk missing"
 WATCH_FAILED: Final = "watcher failed"
@@ -108,7 +106,7 @@ KINDS: Final = tuple(_TEXTS)
 _PLUGIN_TEXTS: Final[dict[str, tuple[str, str, str]]] = {}
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ProblemKind:
     """The words for a plugin's own kind of problem. `singular` and `plural` follow a count, as in "2 tapes are full"."""
 
@@ -128,7 +126,7 @@ class ProblemKind:
         _PLUGIN_TEXTS[self.kind] = (singular, plural, advice)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Problem:
     """One kind of problem on one node, with a count. Later releases and plugins add kinds, so `kind` may be any
     text.

@@ -12,6 +12,7 @@ import socket
 import ssl
 import time
 from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, ClassVar, Final, cast
 
@@ -19,7 +20,6 @@ import uvicorn
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 from uvicorn.server import ServerState
 
-from ralnode._value_class import value_class
 from ralnode.api._httpconnection import HttpConnection
 from ralnode.api.errors import LocalError
 from ralnode.api.httpconditions import http_date
@@ -206,7 +206,7 @@ class BoundedBodyProtocol(BoundedProtocol):
         self.cycle.transport, self.cycle.on_response = cast("asyncio.Transport", joiner), answered
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Limits:
     """The limits of a whole server. The limits for one client belong to the protocol class."""
 

@@ -6,10 +6,10 @@ engine/health/pool_status.py builds it. The page, `ralnode status`, `--json` and
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, Literal, TypeAlias
 
-from ralnode._value_class import value_class
 from ralnode.api.laptop import LaptopReport
 from ralnode.api.model import Liveness
 from ralnode.api.offsite import OffsiteStatus
@@ -53,7 +53,7 @@ class Health(StrEnum):
     UNAVAILABLE = "data unavailable"
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Activity:
     """A long-running task and its progress."""
 
@@ -65,7 +65,7 @@ class Activity:
     """The number of steps known so far, including the finished ones."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class NodeStatus:
     """One node, as the reporting node sees it."""
 
@@ -187,7 +187,7 @@ class NodeStatus:
         return max(0, (min(left, self.disk_free_bytes) if self.disk_total_bytes else left) + self.cache_bytes)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class EntryStatus:
     """A name at the top of the pool: a file, or a folder with all that is in it."""
 
@@ -222,7 +222,7 @@ class EntryStatus:
         return self.health in (Health.NO_ROOM, Health.REPAIRING, Health.AT_RISK, Health.UNAVAILABLE)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class GatewayStatus:
     """The address at which a gateway of this node listens. A port is 0 if it is closed."""
 
@@ -236,7 +236,7 @@ class GatewayStatus:
     """SHA-256 of its TLS certificate, if the gateway reports it."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class CheckStatus:
     """The progress of this node's scrub (`ralnode verify`), which checks every stored block against its hash."""
 
@@ -254,7 +254,7 @@ class CheckStatus:
     """The time when the next check begins by itself."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class EventLine:
     """One line of the event log."""
 
@@ -266,7 +266,7 @@ class EventLine:
     """A description of the event for people to read."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class PlanChange:
     """A plan that this node adopted, with its causes and the blocks that it brings here."""
 
@@ -286,7 +286,7 @@ class PlanChange:
     """The size of the planned blocks that this node lacked when it adopted the plan."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ClusterStatus:
     """The status of the whole pool, as one node sees it."""
 

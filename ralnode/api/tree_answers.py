@@ -6,13 +6,12 @@ The control commands about files return the same fields as JSON, so the field na
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 
-from ralnode._value_class import value_class
 from ralnode.api.policy import KEEP_SECONDS, Policy
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class QuotaUse:
     """A folder's quota, and how much of it is used."""
 
@@ -30,7 +29,7 @@ class QuotaUse:
     """The part of `trash_bytes` that does not count against the quota, so that users can make room by deleting."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class PolicyAnswer:
     """The settings of a path, and what follows from them."""
 
@@ -46,7 +45,7 @@ class PolicyAnswer:
     """A message for each setting that is not met, such as more copies than machines or an exceeded quota."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class PolicyPreview:
     """The trash that a change of settings would destroy, because it is older than the new `keep`."""
 
@@ -54,7 +53,7 @@ class PolicyPreview:
     size_bytes: int = 0
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ListingLine:
     """An entry of a folder. `kind` is empty if it cannot be known without reading the entry's block."""
 
@@ -78,7 +77,7 @@ class ListingLine:
     """The size of the files in a folder at any depth; None if they were not counted."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class FolderAnswer:
     """One page of a folder's listing. For a file it says only that the path is no folder."""
 
@@ -96,7 +95,7 @@ class FolderAnswer:
     """Files in it, at any depth, that cannot be read now."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class HolderLine:
     """The parts of a file that one node has, estimated from a sample of its blocks."""
 
@@ -110,7 +109,7 @@ class HolderLine:
     """The same digits for all blocks that the node can send, including cached and linked ones."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class FileAnswer:
     """The details of one file or folder."""
 
@@ -140,7 +139,7 @@ class FileAnswer:
     """A note, if the current version is incomplete, on the machines that it needs and the last whole version."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class RemovedAnswer:
     """The result of removing a path or of emptying the trash."""
 
@@ -156,7 +155,7 @@ class RemovedAnswer:
     """The room that these names took, as a quota counts it."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class BroughtBackAnswer:
     """The result of a restore. Each list of paths has only the first few of its count."""
 
@@ -180,7 +179,7 @@ class BroughtBackAnswer:
     taken_paths: tuple[str, ...] = ()
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class MovedAnswer:
     """The result of a move."""
 
@@ -192,7 +191,7 @@ class MovedAnswer:
     """Sentences on what the move means for users, keys, shares and links. Only the command `mv` gives them."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class VersionLine:
     """One version in the history of a file or folder."""
 
@@ -220,7 +219,7 @@ class VersionLine:
     """Whether it differs from the previous version in its permissions and not in its content."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class LogAnswer:
     """The history of a path, newest first."""
 
@@ -232,7 +231,7 @@ class LogAnswer:
     """The time given as `PATH@TIME`, after which changes are left out; 0 if none was given."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class DeletedLine:
     """A deleted file or folder that can still be restored."""
 
@@ -250,7 +249,7 @@ class DeletedLine:
     """The time when it expires from the trash. For a folder, this is when the first of its files expires."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class TrashAnswer:
     """The trash of one folder."""
 

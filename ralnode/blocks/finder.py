@@ -21,7 +21,6 @@ from typing import Final
 
 import numpy as np
 
-from ralnode._value_class import value_class
 from ralnode.api import (
     BlockKey,
     Held,
@@ -56,7 +55,7 @@ through the peers.
 _HAVE_SECONDS_MAX: Final = 3.0
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class WantedBlocks:
     """A request for blocks. `source` is the content that they belong to, or None if that is unknown."""
 

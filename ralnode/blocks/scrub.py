@@ -15,7 +15,6 @@ from contextlib import suppress
 from dataclasses import KW_ONLY, dataclass, field, replace
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import BlockKey, CheckStatus, RalnodeError, RefusedError, Storage, VerifyProgress
 from ralnode.blocks.disk_retry import retry_while_disk_fails
 from ralnode.core.clock import clock
@@ -33,7 +32,7 @@ day.
 """
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class VerifyState:
     """The progress and findings of the current or last scrub."""
 

@@ -8,16 +8,15 @@ to the front before typer sees the line.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
-
-from ralnode._value_class import value_class
 
 FLAGS: Final = frozenset({"--json", "--debug"})
 OPTIONS_WITH_VALUE: Final = frozenset({"--node", "--socket", "--config"})
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class GlobalOptions:
     """The options that every command accepts. They are kept in typer's `ctx.obj`."""
 
@@ -28,7 +27,7 @@ class GlobalOptions:
     config: Path | None = None
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class CommandLine:
     """A command line in two parts: the global `options`, and the `rest`, which is the command's name and arguments."""
 

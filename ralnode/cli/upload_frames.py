@@ -8,12 +8,12 @@ import os
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import dataclass
 from io import FileIO
 from itertools import islice
 from pathlib import Path
 from typing import Final, TypeAlias
 
-from ralnode._value_class import value_class
 from ralnode.api import LocalError
 from ralnode.api.limits import KIB
 from ralnode.control.protocol.adds import SkippedFile
@@ -49,7 +49,7 @@ _COARSE_TICK_SECONDS: Final = 2.02
 """The kernel dates files in steps of up to 10 ms, and FAT in steps of 2 s."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class UploadTotals:
     """The totals of an upload, counted before it is sent."""
 

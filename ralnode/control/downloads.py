@@ -5,10 +5,9 @@ tree_frames.py), `/v1/list` lists a folder, and `/v1/watch` follows the status. 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 
-from ralnode._value_class import value_class
 from ralnode.api import Listed, Reading, UnavailableError, UsageError
 from ralnode.api.finding import FolderSize
 from ralnode.api.tree_answers import ListingLine
@@ -31,7 +30,7 @@ _SIZED_AT_ONCE = 500
 """The number of a folder's entries whose sizes are looked up in one query."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ReadQuery:
     """The query parameters of `/v1/read`."""
 
@@ -47,14 +46,14 @@ class ReadQuery:
             raise ValueError("offset and length must not be negative")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ListQuery:
     """The query parameters of `/v1/list`. `ref` is written as in `ReadQuery`."""
 
     ref: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class WatchQuery:
     """The query parameters of `/v1/watch`. With `old_keys`, the status also has the keys of release 5bd0c8b."""
 

@@ -10,11 +10,10 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import RalnodeError, UsageError
 from ralnode.api.limits import BLOCK_BYTES_MAX, COPIES_MAX, FORBIDDEN_IN_NAMES, PRIORITY_MAX
 from ralnode.control.access import ControlAccess
@@ -47,7 +46,7 @@ OFFSETS_BYTES_MAX: Final = 4 << 20
 OFFSETS_FILES_MAX: Final = 1024
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class AddQuery:
     """The query parameters that all routes for adding share."""
 

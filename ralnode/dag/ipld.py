@@ -6,9 +6,9 @@ them.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Final, TypeAlias, Union
 
-from ralnode._value_class import value_class
 from ralnode.dag import cid as cids
 from ralnode.dag.errors import DagError
 
@@ -21,7 +21,7 @@ memory.
 INTEGER_MAX: Final = (1 << 64) - 1
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Link:
     cid: bytes
 

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from array import array
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from typing import Final
 
 import numpy as np
 import numpy.typing as npt
 
-from ralnode._value_class import value_class
 from ralnode.dag import cid as cids
 from ralnode.dag import pb, unixfs
 from ralnode.dag.errors import DagError
@@ -25,7 +25,7 @@ FANOUT_MAX: Final = 1024
 _NO_SIZES: Final[array[int]] = array("Q")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class FsNode:
     """A decoded and checked UnixFS node. Use `link` and `links`, which hide the two forms of storing links."""
 

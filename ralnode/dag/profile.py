@@ -7,11 +7,10 @@ the CIDs of ralnode's proof of concept.
 from __future__ import annotations
 
 import re
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api.limits import BLOCK_BYTES_MAX, KIB, MIB
 from ralnode.dag.errors import DagError
 
@@ -31,7 +30,7 @@ class HamtRule(StrEnum):
     """The sum of the lengths of its names and CIDs."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Profile:
     """The parameters of a balanced sha2-256 DAG with fixed-size chunks. Invalid values raise DagError, a ValueError."""
 

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, NamedTuple, TypeAlias
 
-from ralnode._value_class import value_class
 from ralnode.dag import cid as cids
 from ralnode.dag.errors import PathError
 from ralnode.dag.path import split_path
@@ -61,7 +61,7 @@ class GatewayError(Exception):
         self.reason = reason
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class GatewayRequest:
     """A parsed request for a raw block or a CAR."""
 

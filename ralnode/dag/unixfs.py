@@ -8,13 +8,12 @@ from __future__ import annotations
 
 from array import array
 from collections.abc import Iterable
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Final
 
 import numpy as np
 
-from ralnode._value_class import value_class
 from ralnode.api.limits import LINKS_PER_NODE_MAX
 from ralnode.dag import varint
 from ralnode.dag.errors import DagError
@@ -39,7 +38,7 @@ class Kind(IntEnum):
     SHARD = 5
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Data:
     """A decoded UnixFS message."""
 

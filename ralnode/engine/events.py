@@ -10,7 +10,6 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
 
-from ralnode._value_class import value_class
 from ralnode.api.access import User
 from ralnode.api.model import Address, Entry, Keys, NodeId, Peer, Root, Source, Usage, View
 from ralnode.api.problems import Problem
@@ -24,18 +23,18 @@ from ralnode.engine.placement.plan_computation import Outcome, Task
 # --- events ---------------------------------------------------------------------------------------------------------
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Ticked:
     """The time `Engine.wake_at` has come."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class DatagramReceived:
     data: bytes
     sender: Address
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class PeerHinted:
     """Discovery or the user names an address where somebody may listen."""
 
@@ -43,7 +42,7 @@ class PeerHinted:
     origin: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SyncRequested:
     """A peer POSTed a sync body; answer with `ReplySync(request, …)`."""
 
@@ -53,7 +52,7 @@ class SyncRequested:
     body: bytes
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SyncAnswered:
     """A peer has answered a `SyncWith`."""
 
@@ -64,7 +63,7 @@ class SyncAnswered:
     have_request: int = 0
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SyncFailed:
     """A `SyncWith` got no valid answer."""
 
@@ -177,12 +176,12 @@ class HeldListed:
     held: States
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Loaded:
     """An engine that was started with `is_loading` has received all contents."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class NamesPulled:
     """A `PullNames` has ended. Any `NamesChanged` that it caused came before this event."""
 
@@ -198,7 +197,7 @@ class CopiesListed:
     keys: Keys
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class InteriorStored:
     """All interior nodes of these contents are durable here, after a `FetchInterior`. The engine then lists their
     blocks.
@@ -207,7 +206,7 @@ class InteriorStored:
     roots: tuple[Root, ...]
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class InteriorFailed:
     """A `FetchInterior` has failed for these contents."""
 
@@ -288,7 +287,7 @@ class BlocksReleased:
     keys: Keys
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class FetchEnded:
     """A `FetchBlocks` or `CopyLinked` is over; `reason` is empty when all that the peer had has come."""
 
@@ -298,7 +297,7 @@ class FetchEnded:
     full: bool = False
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class PlanComputed:
     """A `ComputePlan` has ended. If the planner failed, `outcome` is None and `reason` says why."""
 
@@ -308,12 +307,12 @@ class PlanComputed:
     reason: str = ""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class UsageMeasured:
     usage: Usage
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class NodeChanged:
     """The owner changed something about this node; None leaves a field as it is."""
 
@@ -334,49 +333,49 @@ class NodeChanged:
     """Whether this node keeps no copies for the pool. A change ends any draining."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class LanChanged:
     """This machine's LAN interfaces are now in these subnets, such as 192.168.1.0/24. They are not published."""
 
     networks: tuple[str, ...]
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ProblemsChanged:
     """This node's record should list these problems from now on."""
 
     problems: tuple[Problem, ...]
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class NodeForgotten:
     """A user says that this dead node does not come back."""
 
     node: NodeId
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class FeatureActivated:
     """A user needs a feature that every member supports."""
 
     feature: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ReadersChosen:
     """A user says who may read the files, on every machine."""
 
     readers: Readers
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class PlannerChosen:
     """A user names the planner of the whole pool."""
 
     name: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class PlannerLoaded:
     """The latest `LoadPlanner` has ended, and this planner computes all further plans."""
 
@@ -388,12 +387,12 @@ class PlannerLoaded:
     """The reason why this is not the planner that was asked for; see cluster/planner_records.py."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class TimeConfirmed:
     """The owner says that this machine's clock is right."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Stopping:
     """The node is shutting down. With `for_good` it also leaves the cluster."""
 
@@ -443,7 +442,7 @@ Event: TypeAlias = (
 # --- effects --------------------------------------------------------------------------------------------------------
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SyncWith:
     """POST this body to the peer; `SyncAnswered` or `SyncFailed` follows, with the same `have_request`."""
 
@@ -453,7 +452,7 @@ class SyncWith:
     """The number of the have request (replication/have.py) in the body, or 0 for anti-entropy."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ReplySync:
     """Answer a `SyncRequested`. If `refusal` is set, the request was malformed: close it, and count it against the
     peer.
@@ -464,21 +463,21 @@ class ReplySync:
     refusal: str = ""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SaveState:
     """Make these documents durable; None deletes."""
 
     items: Mapping[bytes, bytes | None]
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class PullNames:
     """Ask this peer for the names that it knows and this node does not; `NamesChanged` and `NamesPulled` follow."""
 
     peer: Peer
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ComputePlan:
     """Call `plan_computation.place` in a thread; `PlanComputed` follows."""
 
@@ -487,14 +486,14 @@ class ComputePlan:
     task: Task
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class LoadPlanner:
     """Build the planner that the pool has chosen. `PlannerLoaded` follows, unless another `LoadPlanner` comes first."""
 
     name: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class FetchInterior:
     """Fetch the interior nodes of one content, or of several whose only interior node is the root. Report each content
     in an `InteriorStored` or an `InteriorFailed`.
@@ -504,7 +503,7 @@ class FetchInterior:
     peer: Peer
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ListBlocks:
     """Walk the interior nodes in the store, and ask it which of the blocks it has; `BlocksListed` follows."""
 
@@ -558,12 +557,12 @@ class ReleaseBlocks:
     keys: Keys
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class CancelFetch:
     task: int
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class CancelInterior:
     """Cancel every `FetchInterior` from this peer. `InteriorFailed` follows for each that had not just ended."""
 
@@ -580,21 +579,21 @@ class DeleteBlocks:
     keys: Keys
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ListCopies:
     """List all replicas in the store, so that the engine finds those which interrupted work left unused. `CopiesListed`
     follows.
     """
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class GiveUp:
     """Stop the node, and do not restart it until its owner has acted."""
 
     reason: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Report:
     """A line for the event log; `level` is info, warning or error."""
 

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
+from dataclasses import dataclass
 from datetime import date, timedelta
 from enum import StrEnum
 from typing import Final, NamedTuple
 
-from ralnode._value_class import value_class
 from ralnode.history.usage import UsageDay
 
 _SPAN_DAYS_MIN: Final = 14
@@ -50,7 +50,7 @@ class Outlook(StrEnum):
     """The room runs out within three years."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Forecast:
     """An estimate of when the pool will be full."""
 

@@ -9,11 +9,10 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import UTC, date, datetime, timedelta
 from typing import Final, TypeVar
 
-from ralnode._value_class import value_class
 from ralnode.api import EventLine, Health, Instant, RalnodeError, Storage
 from ralnode.engine.placement.space_offer import has_failed
 from ralnode.engine.pool_view import PoolView
@@ -28,7 +27,7 @@ _AWAKE_TICKS: Final = 2
 _IDLE_SAMPLE_SECONDS: Final = 300.0
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class UsageAnswer:
     """The pool's daily usage, as this machine has recorded it."""
 

@@ -5,9 +5,9 @@ Both figures count content once, without its replicas. The usage therefore stays
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import ClusterStatus, Liveness
 from ralnode.engine.cluster.membership import LIVE
 from ralnode.engine.placement.space_offer import storable_bytes
@@ -17,7 +17,7 @@ DAYS_MAX: Final = 730
 """The number of days that are kept. Two years take about 15 kB."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class UsageDay:
     """The last measurement of one day."""
 

@@ -12,10 +12,9 @@ import binascii
 import hashlib
 import ipaddress
 import re
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api.errors import UsageError
 from ralnode.api.model import Address
 from ralnode.api.typed_text import QUOTES, tidy
@@ -40,7 +39,7 @@ UTF-16 read as ASCII.
 _LOOKALIKES: Final = str.maketrans("018", "olb")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class JoinCode:
     """A cluster's secret and the transport addresses of some members. On a LAN with discovery, no address is needed."""
 

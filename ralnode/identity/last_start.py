@@ -15,11 +15,10 @@ import pwd
 import shlex
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from dataclasses import asdict, field
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from ralnode._value_class import value_class
 from ralnode.api import ConfigError
 from ralnode.core.config.effective import SYSTEM_DATA_DIR, Config, default_data_dir, usual_files
 from ralnode.identity.data_dir_record import FOLDER, TEMPORARY, DataDirRecord, state_folder, write_record
@@ -32,7 +31,7 @@ WAITING_SLOT: Final = "waiting"
 _NOT_RECORDED: Final = ("node.data_dir", "node.join_code", "node.capacity_bytes", "node.log_level")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class LastStart:
     """The data folder, configuration file and overrides with which a node was last started."""
 

@@ -10,10 +10,10 @@ from __future__ import annotations
 import json
 import shlex
 from collections.abc import Mapping
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import ConfigError, LocalError
 from ralnode.dag import cid
 from ralnode.identity.identity import KEY_FILE, SECRET_FILE, stored_id
@@ -22,7 +22,7 @@ PENDING_KEY_FILE: Final = "identity.moving"
 """The key in a move's target. It is written after everything else has been copied."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class MoveMarker:
     """The contents of a marker: the id of the moving node, the other folder, and whether the node belongs to a
     service.

@@ -9,10 +9,10 @@ import fcntl
 import os
 import stat
 import tempfile
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api.filesystem import file_system_type
 
 _IN_MEMORY: Final = frozenset({"tmpfs", "ramfs"})
@@ -26,7 +26,7 @@ _IMAGE: Final = (
 )
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Flaw:
     """A reason why a file system is unsuitable, with its remedy. `found` completes the sentence "the folder is …"."""
 

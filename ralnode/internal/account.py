@@ -7,10 +7,10 @@ from __future__ import annotations
 import os
 import pwd
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
-from ralnode._value_class import value_class
 from ralnode.internal.layout import USER, Layout
 
 
@@ -26,7 +26,7 @@ class Owner(NamedTuple):
         return cls(found.st_uid, found.st_gid)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class User:
     """One entry of the password database."""
 

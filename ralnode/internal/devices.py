@@ -9,10 +9,10 @@ import json
 import os
 import re
 import subprocess
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import LocalError
 from ralnode.cli import system
 
@@ -21,7 +21,7 @@ _ZPOOL_SECONDS: Final = 60.0
 """The longest wait for `zpool`, which can hang while a pool is suspended."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Mount:
     """A mounted file system: its mount point, and the physical disks that hold it."""
 

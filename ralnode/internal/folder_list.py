@@ -7,11 +7,10 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Iterable
-from dataclasses import asdict, replace
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
-from ralnode._value_class import value_class
 from ralnode.api import ConfigError, LocalError
 from ralnode.api.files import atomic_write
 
@@ -22,7 +21,7 @@ know.
 """
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class WatchedFolder:
     """The settings of one watched folder, as they are saved in `watched.json`."""
 

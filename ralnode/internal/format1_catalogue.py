@@ -16,7 +16,6 @@ from dataclasses import dataclass, field
 from hashlib import blake2b
 from typing import Any, Final
 
-from ralnode._value_class import value_class
 from ralnode.api import Address, Identity, NodeId, NodeInfo, Root
 from ralnode.engine.cluster.signed_records import NODE_ID_BYTES, SIGNED_PREFIX
 from ralnode.engine.encoding import dagcbor
@@ -29,7 +28,7 @@ PREFIXES: Final = (_RECORD, _AUTHOR, b"catalogue/reserved")
 _TYPE_NODE: Final = 1
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SourceRecord:
     """An author's record of a file or folder, or of its removal."""
 

@@ -11,10 +11,10 @@ import os
 import time
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import NodeInfo, RalnodeError, Storage
 from ralnode.api.workers import Workers
 from ralnode.files.ingest.file_index import IndexEntry
@@ -29,7 +29,7 @@ from ralnode.namespace.write.add_rules import origin_prefix
 PREFIX: Final = b"node/seed/"
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Seeded:
     """The stored state of one top-level entry: its `signature_of` when it was published, and its path."""
 
@@ -41,7 +41,7 @@ class Seeded:
         return json.dumps({"signature": self.signature, "path": self.path}).encode()
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Untouched:
     """The top-level entries of the watched folder that are unchanged since they were published, but have no rows to be
     compared with.

@@ -8,15 +8,14 @@ import json
 import os
 import stat
 from collections.abc import Mapping
-from dataclasses import asdict
+from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from ralnode._value_class import value_class
 from ralnode.api import ConfigError
 from ralnode.api.files import atomic_write
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ReaderGrant:
     """Root's permission to read one folder: as which user, and which of its entries."""
 

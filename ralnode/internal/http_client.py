@@ -16,11 +16,11 @@ import threading
 import time
 from collections.abc import Callable, Generator, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final
 
 from ralnode import __version__
-from ralnode._value_class import value_class
 from ralnode.api import BadBlockError, Document, NotFoundError, PeerError, RefusedError, UnavailableError
 from ralnode.api.httpaddress import GatewayAddress
 from ralnode.api.limits import BLOCK_BYTES_MAX, KIB
@@ -312,7 +312,7 @@ def _check_document(response: http.client.HTTPResponse, address: GatewayAddress)
         raise UnavailableError(f"{address} answers with status {response.status}")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Dialect:
     """The way to ask one kind of server for a block or document."""
 

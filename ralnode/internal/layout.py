@@ -5,10 +5,10 @@ install, doctor and watch plugins find a service's files through `Layout`.
 from __future__ import annotations
 
 import os
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.control.protocol.socket_path import FILE_NAME
 
 USER: Final = "ralnode"
@@ -18,7 +18,7 @@ DISK_HEAD: Final = "# Made by `ralnode disk add`. To undo: ralnode disk remove."
 """The first line of a configuration whose unit is started and purged with the main one."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Layout:
     """The paths of an installation below `root`, which is `/` or the tree of a disk image that is being built."""
 

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import re
 import subprocess
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import LocalError
 from ralnode.cli import system
 from ralnode.control.protocol.socket_path import SYSTEM_SOCKET
@@ -24,7 +24,7 @@ _COMMAND: Final = re.compile(r"argv\[\]=.*? mount (?P<point>/.*?)(?P<options> --
 _SOCKET: Final = re.compile(r" --socket[ =](.*?)(?: --|$)")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class MountUnit:
     """A unit that mounts the pool at every start."""
 

@@ -8,9 +8,9 @@ from __future__ import annotations
 import random
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager
+from dataclasses import dataclass
 from typing import cast
 
-from ralnode._value_class import value_class
 from ralnode.api import Context, NodeApi, Storage
 from ralnode.core.config.derived import settings_of
 from ralnode.core.config.effective import Config
@@ -60,7 +60,7 @@ def build_store(
         yield identity, build_one(choose(plugins, config).one("storage"), config, context)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Rebuilt:
     """The result of `ralnode rebuild-index`."""
 

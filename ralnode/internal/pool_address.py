@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import ssl
+from dataclasses import dataclass
 from typing import Protocol, runtime_checkable
 
-from ralnode._value_class import value_class
 
-
-@value_class
+@dataclass(frozen=True, slots=True)
 class PoolAddress:
     """The name that leads to a live machine of the pool. All fields are empty while the pool has no name."""
 

@@ -5,10 +5,8 @@ posix_facts.py stores them. The fields are a part of the mount's protocol, so th
 from __future__ import annotations
 
 import stat
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from typing import Final
-
-from ralnode._value_class import value_class
 
 XATTR_BYTES_MAX: Final = 1750
 """The room for a file's encoded extended attributes, within the 2 KiB of facts that every release accepts."""
@@ -16,7 +14,7 @@ _XATTR_OVERHEAD_BYTES: Final = 20
 _SETTABLE: Final = ("mode", "mtime_ns", "uid", "gid")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Attributes:
     """The metadata of a file that its owner can set."""
 

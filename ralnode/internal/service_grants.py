@@ -7,11 +7,10 @@ from __future__ import annotations
 
 import os
 import pwd
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import LocalError
 from ralnode.api.filesystem import mounts
 from ralnode.internal import access, account, units
@@ -22,7 +21,7 @@ from ralnode.internal.layout import Layout
 _NO_GROUP: Final = 65534
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Service:
     """An installed ralnode system service, identified by its configuration file, and its grants."""
 

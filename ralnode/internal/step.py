@@ -5,13 +5,13 @@ carries out one, which data_folder_dropin.py builds.
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
 
-from ralnode._value_class import value_class
 from ralnode.api.files import atomic_write
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Step:
     """One change to the machine, with the test whether it has already been made."""
 

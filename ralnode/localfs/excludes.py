@@ -9,18 +9,17 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import UsageError
 from ralnode.localfs.gitignore import Pattern, PatternError, split_lines
 
 IGNORE_FILE: Final = b".ralignore"
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Excludes:
     """The patterns in force in one folder. As in git, the command's come first, then the nearest `.ralignore`."""
 

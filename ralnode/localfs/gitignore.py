@@ -11,9 +11,8 @@ import codecs
 import re
 import string
 import unicodedata
+from dataclasses import dataclass
 from typing import Final
-
-from ralnode._value_class import value_class
 
 _TOKEN: Final = re.compile(rb"(?P<stars>\*+)|(?P<slash>\\?/)|(?P<any>\?)|(?P<set>\[[!^]?)|\\?(?P<byte>.)", re.DOTALL)
 _SET_MEMBER: Final = re.compile(
@@ -48,7 +47,7 @@ class PatternError(ValueError):
     """A pattern is malformed, so that git would match nothing with it. The text says why."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Pattern:
     """One compiled line of an ignore file."""
 

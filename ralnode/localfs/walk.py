@@ -13,7 +13,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import LocalError, NotFoundError, UsageError
 from ralnode.api.filenames import escape_name, escape_path
 from ralnode.api.limits import ADD_DEPTH_MAX, FILE_NAME_BYTES_MAX
@@ -27,7 +26,7 @@ from ralnode.localfs.posix_acl import plain_mode
 from ralnode.localfs.stamp_trust import FileSystems
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Totals:
     """The size of an add, as it is known before any content is read."""
 
@@ -114,7 +113,7 @@ def scan(top: Path, *, hidden: bool, selection: Selection | None = None) -> Iter
         raise LocalError(f"cannot read {os.fsdecode(error.filename or top)}: {_reason(error)}") from error
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class _Scan:
     hidden: bool
     selection: Selection | None

@@ -8,11 +8,11 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 from functools import cache
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
-from ralnode._value_class import value_class
 from ralnode.manual.topics import INDEX, page_files, resolve_link
 
 if TYPE_CHECKING:
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 _INDEX_ROW: Final = re.compile(r"\| \[(.+?)\]\((.+?)\) \| (.*) \|")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class IndexRow:
     """One page, as the index lists it under the heading `group`."""
 
@@ -32,7 +32,7 @@ class IndexRow:
     summary: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Section:
     """A heading, and the plain text up to the next heading. A page's title has level 1."""
 

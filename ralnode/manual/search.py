@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api.errors import UsageError
 from ralnode.manual.pages import Section, read_index, read_page, sections_of
 
@@ -18,7 +18,7 @@ _EXCERPT_CHARS: Final = 150
 _LEAD_CHARS: Final = 40
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SearchHit:
     """A section that matches. Its `topic` includes the anchor, and its `title` begins with that of the page."""
 

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import os
 import sys
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
@@ -13,7 +14,6 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 from rich.text import Text
 
-from ralnode._value_class import value_class
 from ralnode.api import RefusedError, UnavailableError
 from ralnode.api.machines import by_host, unit_of_copies
 from ralnode.cli.client import NodeClient
@@ -37,7 +37,7 @@ _STORES_ALREADY: Final = (
 )
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Joined:
     """The result of a join. `state` is `stored` (the user must start the node), `started` (the service runs with the
     secret) or `told` (the running node was a member already and has been given the addresses).

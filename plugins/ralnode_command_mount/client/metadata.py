@@ -8,10 +8,9 @@ import os
 import stat
 import time
 from collections.abc import Coroutine
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from ralnode._value_class import value_class
 from ralnode.api.limits import FILE_NAME_BYTES_MAX
 from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeConnection
@@ -28,7 +27,7 @@ _FILES_SHOWN: Final = 1 << 32
 """The number of free inodes that `df -i` shows. Some programs refuse to write where there are none."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class MetadataHandlers:
     """The handlers for metadata. The kernel has checked permissions."""
 

@@ -8,9 +8,8 @@ import errno
 import stat
 import time
 from contextlib import AsyncExitStack
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
-from ralnode._value_class import value_class
 from ralnode.api.filenames import escape_name, escape_target, unescape_name
 from ralnode.api.limits import RESERVED_PREFIX
 from ralnode.api.paths import check_path
@@ -27,7 +26,7 @@ from ralnode_command_mount.fuse.abi import Request
 from ralnode_command_mount.messages import Attributes, Entry, Written
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class NameHandlers:
     """The handlers for names. The kernel has checked permissions, and locks the folders that a change concerns."""
 

@@ -5,10 +5,9 @@ from __future__ import annotations
 import re
 import stat
 import time
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api.filenames import unescape_name
 from ralnode_command_mount.client.inodes import CACHE_SECONDS, Inode
 from ralnode_command_mount.fuse import abi
@@ -21,7 +20,7 @@ _PRIVATE_USE: Final = re.compile("[\uf001-\uf027]")
 _SECOND_NS: Final = 1_000_000_000
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Presentation:
     """The options of a mount that concern owners and permissions."""
 

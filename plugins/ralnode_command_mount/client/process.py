@@ -10,12 +10,12 @@ import signal
 import sys
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 import uvloop
 
-from ralnode._value_class import value_class
 from ralnode.api import LocalError, UnavailableError, UsageError
 from ralnode.cliapi.terminal import clean, count
 from ralnode.core.process.memory import freeze_gc, keep_buffers
@@ -46,7 +46,7 @@ _STOP_SECONDS_MAX: Final = 200.0
 _STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class MountOptions:
     """What to mount where, and for whom."""
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -14,7 +15,6 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse
 from starlette.routing import Route
 
-from ralnode._value_class import value_class
 from ralnode.api import NodeCommand
 from ralnode.api.problems import Problem
 from ralnode.engine.cluster.features import LARGE_FACTS
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from ralnode_command_mount.node.server import MountServer
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class UnstoredParams:
     """The parameters of the control command `unstored`."""
 

@@ -11,10 +11,9 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
-from ralnode._value_class import value_class
 from ralnode.api import PeerError
 from ralnode.api.problems import MOUNT_LOST, MOUNT_WAITING, Problem
 from ralnode.control.protocol.jsonable import from_jsonable, to_jsonable
@@ -31,7 +30,7 @@ _NAMED_MAX: Final = 3
 """The most files that the status names. `ralnode unstored` lists the others."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class _Record:
     mount: int
     file: UnstoredFile

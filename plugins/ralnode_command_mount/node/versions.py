@@ -5,10 +5,9 @@ from __future__ import annotations
 import stat
 from collections.abc import Callable
 from contextlib import nullcontext
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import count
 
-from ralnode._value_class import value_class
 from ralnode.api import Facts, Root
 from ralnode.internal.posix_facts import facts_with
 from ralnode.namespace.model import patches
@@ -53,7 +52,7 @@ def _can_lend_leaves(row: Row | None, base: Root) -> bool:
     return row.content.interior_count > 0 and row.content.leaf_count <= -(-row.content.size_bytes // LEAF_BYTES)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class VersionWriter:
     """The change of the namespace that completes one `Commit` request."""
 

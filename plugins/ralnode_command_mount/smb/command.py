@@ -6,12 +6,12 @@ import os
 import platform
 import shlex
 import sys
+from dataclasses import dataclass
 from typing import Annotated, Final
 
 import typer
 from rich.console import Group, RenderableType
 
-from ralnode._value_class import value_class
 from ralnode.api import NotFoundError, RefusedError, UnavailableError, UsageError
 from ralnode.api.policy_text import parse_setting
 from ralnode.cliapi.node import node_client
@@ -27,7 +27,7 @@ PLACES: Final = Places()
 app = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ShareStatus:
     """A share as `--json` prints it."""
 

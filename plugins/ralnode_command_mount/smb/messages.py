@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 
-from ralnode._value_class import value_class
 
-
-@value_class
+@dataclass(frozen=True, slots=True)
 class ReportedShare:
     name: str
     first_folder: str
@@ -15,12 +14,12 @@ class ReportedShare:
     folder: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SharesParams:
     shares: tuple[ReportedShare, ...]
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SharedFolders:
     folders: Mapping[str, str]
     other_machines: Mapping[str, tuple[str, ...]]

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import hashlib
+from dataclasses import dataclass
 from pathlib import Path
 
-from ralnode._value_class import value_class
 from ralnode_command_mount.smb.share import Share
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Places:
     """The paths below the root of a system."""
 

@@ -10,9 +10,9 @@ import hashlib
 import pwd
 import re
 from collections.abc import Iterable
+from dataclasses import dataclass
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import NotFoundError, UsageError
 from ralnode.namespace.model.rows import is_within
 
@@ -23,7 +23,7 @@ _SAMBAS_NAMES: Final = frozenset({"global", "globals", "homes", "printers", "pri
 _USER_NAME: Final = re.compile(r"\w[\w.@$-]*(?: [\w.@$-]+)*")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Share:
     """A folder of the pool that one Unix account may use over SMB."""
 

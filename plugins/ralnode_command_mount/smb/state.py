@@ -5,11 +5,10 @@ from __future__ import annotations
 import json
 import os
 from contextlib import suppress
-from dataclasses import asdict, field
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import TypeVar
 
-from ralnode._value_class import value_class
 from ralnode.api import LocalError, RalnodeError
 from ralnode.api.files import atomic_write
 from ralnode.control.protocol.jsonable import from_jsonable
@@ -18,7 +17,7 @@ from ralnode_command_mount.smb.places import Places
 T = TypeVar("T")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Setup:
     """The state that lasts from `ralnode smb enable` to `disable`. Only root can read it."""
 
@@ -32,7 +31,7 @@ class Setup:
     """The `holders` of the latest plan."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class UserShare:
     """A share of the pool's users. `read` names those who may only read."""
 
@@ -42,7 +41,7 @@ class UserShare:
     write: tuple[str, ...]
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Report:
     """The helper's report, for `ralnode smb list` and the node's status."""
 

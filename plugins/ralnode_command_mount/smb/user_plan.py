@@ -9,10 +9,9 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.access import nt_hashes
 from ralnode.access.user_names import is_user_name
 from ralnode.api import PeerError, UsageError
@@ -27,7 +26,7 @@ _USERS_MAX: Final = 256
 _RIGHTS_MAX: Final = 4096
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Login:
     """A user whom Samba lets in."""
 
@@ -55,7 +54,7 @@ class Login:
         return has_same_password and keeps(earlier.read, self.read) and keeps(earlier.write, self.write)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SambaPlan:
     """The state that Samba should have. The default lets nobody in."""
 

@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import field
-
-from ralnode._value_class import value_class
+from dataclasses import dataclass, field
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class RegisterParams:
     public_key: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SmbAccount:
     """One user. Any member of the pool can write these values, so root must check them. "" is the whole pool."""
 
@@ -27,7 +25,7 @@ class SmbAccount:
     """The input of `nt_hashes.unseal`. It is empty until the user signs in or gets a new password."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SmbAccounts:
     public_key: str
     """This machine's registered key, or "" if it has none."""

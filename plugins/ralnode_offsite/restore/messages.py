@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import shlex
+from dataclasses import dataclass
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.internal.posix_attributes import Attributes
 
 COMMAND: Final = "offsite.restore"
@@ -25,7 +25,7 @@ DECLINED: Final = "declined"
 """The owner wants no users, keys or notifications from this restore."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Restore:
     """The choices of a restore, of which a later command must repeat the first three in order to resume it."""
 
@@ -49,7 +49,7 @@ class Restore:
         return shlex.join([*words, "--overwrite"] if self.overwrites else words)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class RestoreParams:
     """The parameters of `COMMAND`."""
 
@@ -66,14 +66,14 @@ class RestoreParams:
     """The value that `note` records as `Restore.access`."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class RestoreState:
     """The answer of `COMMAND`."""
 
     unfinished: Restore | None
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SavedItem:
     """A file, folder, link or special file of a snapshot, under its path in the pool."""
 
@@ -82,7 +82,7 @@ class SavedItem:
     size_bytes: int = 0
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Offer:
     """Items for the node to restore. Folders and links need no content, so they are stored at the first offer."""
 
@@ -92,7 +92,7 @@ class Offer:
     """Whether the content of the only item follows."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Outcome:
     """The result for one item."""
 

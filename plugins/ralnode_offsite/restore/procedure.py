@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import asdict, replace
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 import typer
 
-from ralnode._value_class import value_class
 from ralnode.api import Health, LocalError, NotFoundError, RalnodeError, StorageFullError, UnavailableError
 from ralnode.api.quantities import format_size
 from ralnode.cli.client import NodeClient
@@ -25,7 +24,7 @@ from ralnode_offsite.restore.transfer import Counts, Transfer
 from ralnode_offsite.run import settled_status
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class RestoreReport:
     """The result of a restore that has tried every file."""
 

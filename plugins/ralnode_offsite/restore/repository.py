@@ -13,11 +13,11 @@ import tempfile
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import LocalError, NotFoundError, UnavailableError, UsageError
 from ralnode.cli import system
 from ralnode_offsite import restic
@@ -25,7 +25,7 @@ from ralnode_offsite import restic
 _POLL_SECONDS: Final = 0.05
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SavedSnapshot:
     """A snapshot that `ralnode offsite run` has made."""
 

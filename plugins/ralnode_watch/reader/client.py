@@ -11,12 +11,12 @@ import socket
 import stat
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from threading import Lock
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import LocalError, UsageError
 from ralnode.files.ingest.file_index import join_local, split_local
 from ralnode.internal import reader_protocol as protocol
@@ -39,7 +39,7 @@ class ReaderError(LocalError):
     """The reader is down, hangs, or refuses the folder."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ReaderAddress:
     """The paths of the reader's socket and of this service's grants, and the timeout for an answer."""
 

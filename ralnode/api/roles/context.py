@@ -9,10 +9,10 @@ import logging
 import random
 import ssl
 from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
-from ralnode._value_class import value_class
 from ralnode.api.limits import DISK_TIMEOUT_SECONDS
 from ralnode.api.model import Address, NodeId
 from ralnode.api.roles.surface import NodeApi
@@ -49,7 +49,7 @@ class Identity(Protocol):
         ...
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Settings:
     """The settings from the `[node]` section that plugins need."""
 
@@ -84,7 +84,7 @@ def _discard(_line: str) -> None:
     """Ignore a progress line. This is the default when no service manager waits for the node to open."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Context:
     """The argument of `Provider.build`. Building must do no IO."""
 

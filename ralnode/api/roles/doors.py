@@ -6,16 +6,15 @@ A gateway that accepts these keys implements `Door`.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Literal, NamedTuple, Protocol, TypeAlias, runtime_checkable
 
-from ralnode._value_class import value_class
 from ralnode.api.access import Grant, Right
 
 KeyScope: TypeAlias = Literal["read", "write"]
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ProgramKey:
     """An access key for a program. It is valid on every machine until a user removes it."""
 

@@ -7,14 +7,14 @@ Randomness comes from the seeded generator in the `Context`.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import Protocol, TypeAlias, runtime_checkable
 
-from ralnode._value_class import value_class
 from ralnode.api.model import Address, Instant, Liveness, NodeId
 from ralnode.compat.api import restore
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Member:
     """A node as membership knows it. `address` is its UDP address; `transport_port` is on the same host."""
 
@@ -26,7 +26,7 @@ class Member:
     incarnation: int = 0
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SendDatagram:
     """A request to send an encrypted UDP packet of at most limits.DATAGRAM_BYTES_MAX bytes."""
 
@@ -34,14 +34,14 @@ class SendDatagram:
     data: bytes
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class MemberChanged:
     """A member is new, or its liveness, name or address has changed."""
 
     member: Member
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class VersionHeard:
     """A report that the node `author` has made records up to this version number."""
 

@@ -7,13 +7,13 @@ store must never block the event loop for more than 50 ms.
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol, runtime_checkable
 
 import numpy as np
 import numpy.typing as npt
 
-from ralnode._value_class import value_class
 from ralnode.api.limits import MIB
 from ralnode.api.model import Block, BlockKey, FileSlice, Held, Keys, Usage
 from ralnode.compat.api import restore
@@ -30,7 +30,7 @@ class Reservation(Protocol):
         ...
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class VerifyProgress:
     """One progress report of a scrub (`Storage.verify`)."""
 

@@ -10,14 +10,13 @@ from __future__ import annotations
 import hashlib
 import itertools
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple, Protocol
 
-from ralnode._value_class import value_class
 from ralnode.api.limits import FILE_NAME_BYTES_MAX
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Facts:
     """The metadata that a writer gives a file, at most 2 KiB in all."""
 
@@ -37,7 +36,7 @@ class Facts:
 NO_FACTS: Final = Facts()
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Item:
     """A snapshot of a file's or folder's attributes."""
 
@@ -66,7 +65,7 @@ class Item:
         return self.path.rpartition("/")[2]
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Staged:
     """Content that `Tree.stage` has received and that has no path yet."""
 
@@ -80,7 +79,7 @@ class Staged:
     """The bytes of a small file, which is stored only when it gets its path. Only the tree may use them."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Condition:
     """A precondition on a path, which is checked at the moment of a change. The default always holds."""
 

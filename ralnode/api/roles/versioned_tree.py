@@ -7,13 +7,13 @@ shortens the history that the pool's owner sees.
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from dataclasses import dataclass
 from typing import Protocol
 
-from ralnode._value_class import value_class
 from ralnode.api.roles.tree import ANY, Condition, Item, Tree
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class FileVersion:
     """A kept version of a file, or a deletion of it."""
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated
 
 import typer
 from rich.text import Text
 
-from ralnode._value_class import value_class
 from ralnode.api import LocalError
 from ralnode.cli.chunk_options import ChunkSize, Exclude, Hidden, MaxLinks, NoRalignore, ProfileName, RawLeaves
 from ralnode.cli.exclude_checks import select_paths
@@ -24,7 +24,7 @@ from ralnode.localfs.excludes import Excludes
 from ralnode.localfs.walk import Selection
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class CidOf:
     """The result for one path, which `--json` prints."""
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
+from dataclasses import dataclass
 from itertools import chain, islice
 from pathlib import Path
 from typing import Annotated, NoReturn
@@ -11,7 +12,6 @@ from typing import Annotated, NoReturn
 import typer
 from rich.text import Text
 
-from ralnode._value_class import value_class
 from ralnode.api import UnavailableError, UsageError
 from ralnode.api.filenames import unescape_name
 from ralnode.api.quantities import format_size
@@ -28,7 +28,7 @@ from ralnode.control.protocol.frames import Frame, Unreadable
 from ralnode.control.protocol.jsonable import from_jsonable
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class GetResult:
     """The summary of what `get` has written."""
 

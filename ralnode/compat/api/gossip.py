@@ -4,9 +4,9 @@ has one. plugins.py recognises such a plugin and wraps it in `GossipAdapter`.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from ralnode._value_class import value_class
 from ralnode.api.model import Address, Instant, NodeId
 from ralnode.api.roles.gossip import GossipOutput, Member, VersionHeard
 
@@ -18,7 +18,7 @@ class Versions(NamedTuple):
     holdings: int
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class VersionsHeard:
     """The output with which an old plugin reports an author's versions. The adapter turns it into `VersionHeard`."""
 

@@ -9,13 +9,12 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 import numpy as np
 import numpy.typing as npt
 
-from ralnode._value_class import value_class
 from ralnode.api.mixing import draws, node_salt
 from ralnode.api.model import Blocks, NodeId, Plan, PlanNode, View
 from ralnode.compat.api.views import Layout, SourcePlan, SourceView
@@ -27,7 +26,7 @@ a quarter of them.
 _RANK_MAX: Final = 254
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Solution:
     """The plans of all nodes for one view."""
 

@@ -5,10 +5,9 @@ them. `restore` in this package loads them on first use. The node applies none o
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final, Protocol, runtime_checkable
 
-from ralnode._value_class import value_class
 from ralnode.api.model import BlockKey
 from ralnode.api.status import EntryStatus, Health
 from ralnode.compat.api import removed
@@ -19,7 +18,7 @@ SYNC_RECORDS_BYTES: Final = 64 * 1024
 TOMBSTONE_DAYS: Final = 30
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Holding:
     """The leaves of one source that a node has, as replicas (`owned`) and as linked blocks."""
 
@@ -41,7 +40,7 @@ class ListingStorage(Protocol):
         ...
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SourceStatus:
     """The status of a top-level file or folder in release 5bd0c8b, which `EntryStatus` has replaced."""
 

@@ -7,13 +7,12 @@ from __future__ import annotations
 import functools
 import hashlib
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final
 
 import numpy as np
 import numpy.typing as npt
 
-from ralnode._value_class import value_class
 from ralnode.api.model import Blocks, NodeId, PlanNode, Root, Source, View
 from ralnode.compat.api.blockset import BlockSet
 
@@ -21,7 +20,7 @@ CID_PREFIX: Final = bytes.fromhex("01711220")
 """The first bytes of a made-up root: CIDv1, dag-cbor, and a SHA-256 hash of 32 bytes."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SourceView:
     """The object that the old call `View(me, nodes, sources)` builds. `sources` is sorted by root."""
 
@@ -33,7 +32,7 @@ class SourceView:
     """The view's blocks, for a planner that was ported to `view.blocks` and still has `needs_holdings`."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SourcePlan:
     """The object that the old call `Plan(want)` builds. `urgent` is the part of `want` to fetch first."""
 

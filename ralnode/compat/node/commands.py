@@ -6,10 +6,9 @@ belong to no file. adapter.py imports this module, which declares them.
 from __future__ import annotations
 
 import inspect
-from dataclasses import fields
+from dataclasses import dataclass, fields
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
-from ralnode._value_class import value_class
 from ralnode.api import RefusedError, UnavailableError
 from ralnode.api.limits import EVENT_LOG_MAX
 from ralnode.compat.node.roots import resolve_source
@@ -100,7 +99,7 @@ _READ_BLOCKS_MAX: Final = 16
 """The most blocks that are in memory at once while leftovers are measured."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class EventsParams:
     limit: int = EVENT_LOG_MAX
 
@@ -109,7 +108,7 @@ class EventsParams:
             raise ValueError(f"limit = {self.limit}: must be at least 1")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ForeseeParams:
     action: Literal["remove", "capacity", "drain", "undrain", "stop"]
     source: str = ""
@@ -117,7 +116,7 @@ class ForeseeParams:
     away_minutes: float | None = None
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class LeftoversParams:
     action: Literal["count", "delete", "look"] = "look"
     before_unix_ms: int = 0

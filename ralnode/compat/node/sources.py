@@ -7,9 +7,9 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from ralnode._value_class import value_class
 from ralnode.api import EntryStatus, Health, NotFoundError
 from ralnode.compat.node.roots import find_roots, resolve_source
 from ralnode.control.commands.declaration import command
@@ -25,7 +25,7 @@ _SOURCES_AT_ONCE: Final = 2000
 OLD_HEALTHS: Final = (Health.HEALTHY, Health.FULL, Health.REPAIRING, Health.AT_RISK, Health.UNAVAILABLE)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SourceParams:
     source: str
     """The name or CID of a top-level entry."""

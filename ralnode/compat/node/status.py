@@ -6,14 +6,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from cryptography import x509
 from cryptography.hazmat.primitives.hashes import SHA256
 
-from ralnode._value_class import value_class
 from ralnode.api import ClusterStatus, EntryStatus, NodeStatus
 from ralnode.compat.node.roots import LISTING_FILES_MAX, find_roots
 from ralnode.compat.node.sources import Json, describe_sources, old_health
@@ -25,7 +24,7 @@ if TYPE_CHECKING:
     from ralnode.compat.node.adapter import CompatAccess
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SourcesPageParams:
     offset: int = 0
     limit: int = 1000

@@ -8,16 +8,16 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from operator import attrgetter
 from typing import Any, Final, TypeVar
 
-from ralnode._value_class import value_class
 from ralnode.control.access import ControlAccess
 
 _Handler = TypeVar("_Handler", bound=Callable[..., Awaitable[Any]])
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Command:
     """A control command. `run(node, params)` gets an instance of the dataclass `params`, and returns a dataclass or a
     mapping. The control socket may send every command; `from_peer` and `from_page` say whether other nodes and the

@@ -9,10 +9,10 @@ import asyncio
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
+from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import Planner, RefusedError, UnavailableError, View
 from ralnode.api.quantities import format_size
 from ralnode.control.commands.planning import plan_in_force
@@ -32,7 +32,7 @@ _NO_WAY_BACK: Final = (
 )
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Trial:
     """The effects that a plan would have on the pool."""
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Any
 
-from ralnode._value_class import value_class
 from ralnode.control.protocol.jsonable import to_jsonable
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class AddProgress:
     """The progress of an add. `bytes_done` counts durable content, including an earlier attempt's; `bytes_total` is 0
     while unknown.
@@ -19,7 +19,7 @@ class AddProgress:
     files_done: int = 0
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SkippedFile:
     """An entry that an add has not stored, or has not removed."""
 
@@ -30,13 +30,13 @@ class SkippedFile:
     reason: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class RenamedFile:
     path: str
     new_path: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class AddedAnswer:
     """The result of adding one file or folder, which is now published in the namespace."""
 
@@ -77,7 +77,7 @@ def describe_added(added: AddedAnswer) -> dict[str, Any]:
     return {**to_jsonable(added), "name": added.path, "is_directory": added.is_folder}
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class CopiesAnswer:
     """The smallest number of machines that keep any block of a file or folder."""
 

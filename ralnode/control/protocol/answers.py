@@ -5,18 +5,18 @@ JSON or renders them for people.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import Any
 
-from ralnode._value_class import value_class
 from ralnode.api import NodeStatus, PlanNode, Source, Usage
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class NodesAnswer:
     nodes: tuple[NodeStatus, ...]
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class CapacityAnswer(Usage):
     node: str = ""
     before_bytes: int | None = None
@@ -24,7 +24,7 @@ class CapacityAnswer(Usage):
     is_laptop: bool = False
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class StopAnswer:
     node: str
     away_seconds: float | None
@@ -32,7 +32,7 @@ class StopAnswer:
     """The node's process id, so that a client on the same machine can wait for its end."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class PlanLine:
     """This node's share of one top-level file or folder."""
 
@@ -48,7 +48,7 @@ class PlanLine:
     why: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class PlanAnswer:
     node: str
     planner: str
@@ -60,7 +60,7 @@ class PlanAnswer:
     entries: tuple[PlanLine, ...]
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class WhyAnswer:
     """The explanation of where the plan puts one block of a file."""
 
@@ -80,7 +80,7 @@ class WhyAnswer:
     """The names of other nodes that can send the block from their cache or from a linked file."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ViewAnswer:
     """The inputs of the active plan, for `ralnode plan simulate`. They are equal on all nodes that agree on the
     plan.
@@ -95,7 +95,7 @@ class ViewAnswer:
     """Whether the planner is told which blocks belong to the same file."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ConfigRow:
     key: str
     value: str
@@ -110,7 +110,7 @@ def format_value(value: Any) -> str:
     return ", ".join(map(str, value)) if isinstance(value, tuple) and not hasattr(value, "_fields") else str(value)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ConfigAnswer:
     rows: tuple[ConfigRow, ...]
     path: str = ""
@@ -118,13 +118,13 @@ class ConfigAnswer:
     warnings: tuple[str, ...] = ()
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class InviteAnswer:
     code: str
     group: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class VerifyAnswer:
     """The progress or result of a scrub, which checks every stored block against its hash."""
 
@@ -151,7 +151,7 @@ class VerifyAnswer:
     """Blocks that were set aside earlier, have turned out to be good, and are in use again."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ChangePreview:
     """The risks of a change that has not been made."""
 
@@ -165,7 +165,7 @@ class ChangePreview:
     """Whether `one_copy` would lift the refusal."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class DrainAnswer:
     """The progress of a node's draining. The node keeps serving its blocks until it is stopped."""
 
@@ -179,7 +179,7 @@ class DrainAnswer:
     """The nodes that are still in use on the same machine, which must therefore stay on."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class StorageAnswer:
     """Whether a node keeps copies for the pool, or is a laptop."""
 
@@ -190,7 +190,7 @@ class StorageAnswer:
     """The size of the blocks that a laptop keeps until the storing machines have confirmed their copies."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ReplacedAnswer:
     node: str
     old: str
@@ -199,20 +199,20 @@ class ReplacedAnswer:
     """Whether the old node was online. It is then being drained, and reports when it can be switched off."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class DoneAnswer:
     """The answer of a command that reports only the node that ran it."""
 
     node: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ForgottenAnswer:
     node: str
     id: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ShareAnswer:
     """The setting for who may read files without a password: `members` or `lan`."""
 
@@ -229,7 +229,7 @@ class ShareAnswer:
     """A sentence that names the offline nodes which still have the old setting, or empty if there are none."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class RotatedAnswer:
     """The result of a rotation. Only this node and `nodes` have the new secret and remain members."""
 
@@ -240,7 +240,7 @@ class RotatedAnswer:
     """The nodes that are online but were not named."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class PageAnswer:
     """The status page's answer to a request about sign-in. A secret in it is shown only this once."""
 
@@ -252,7 +252,7 @@ class PageAnswer:
     """Roles that have a password."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class TokenLine:
     """A token for programs, without its secret."""
 
@@ -266,7 +266,7 @@ class TokenLine:
     """The user who made the key for a gateway, if any."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SignInLines:
     """The values that a user types into `programs` to sign in with a key."""
 
@@ -274,7 +274,7 @@ class SignInLines:
     fields: Mapping[str, str]
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class TokensAnswer:
     page_url: str
     """Empty when this machine has no status page with sign-in."""

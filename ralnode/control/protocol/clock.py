@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from ralnode._value_class import value_class
+from dataclasses import dataclass
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ClockParams:
     confirm: bool = False
     unix_ms: int = 0
     """The time that the owner has seen. The confirmation is refused if the clock has been set since."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ClockAnswer:
     node: str
     unix_ms: int

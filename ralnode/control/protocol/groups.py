@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from ralnode._value_class import value_class
+from dataclasses import dataclass
+
 from ralnode.control.protocol.answers import ChangePreview
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class GroupsAnswer:
     """Whether the pool keeps each file's blocks on the same machines."""
 
@@ -15,7 +16,7 @@ class GroupsAnswer:
     """The names of the nodes whose release cannot do that."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class RegroupAnswer:
     """What regrouping moves, or would move."""
 

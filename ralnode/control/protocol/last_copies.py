@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from ralnode._value_class import value_class
+from dataclasses import dataclass
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class LastCopiesParams:
     nodes: tuple[str, ...] = ()
     """The ids of the nodes that would be erased together with the one that is asked."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class LastCopiesAnswer:
     """The numbers of files that would be lost, because no other machine has confirmed some part of them. None is too low."""
 

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import field
-
-from ralnode._value_class import value_class
+from dataclasses import dataclass, field
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class AddLinkParams:
     path: str
     expires_seconds: float = 7 * 86_400
@@ -16,13 +14,13 @@ class AddLinkParams:
     """The user who makes the link, if any. The link ends when this user loses the right to read its path."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ListLinksParams:
     user: str = ""
     """The user who asks, if any. Only an admin sees the links of others."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class RemoveLinkParams:
     link: str
     """The link's id or URL."""
@@ -30,7 +28,7 @@ class RemoveLinkParams:
     """The user who asks, if any. Only an admin may revoke the links of others."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class LinkLine:
     id: str
     path: str
@@ -45,7 +43,7 @@ class LinkLine:
     has_password: bool = False
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class NewLinkAnswer:
     id: str
     path: str
@@ -57,12 +55,12 @@ class NewLinkAnswer:
     """Further sentences for the link's maker, such as that its password will travel unencrypted."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class LinksAnswer:
     links: tuple[LinkLine, ...]
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class RemovedLinkAnswer:
     id: str
     path: str

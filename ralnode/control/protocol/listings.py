@@ -2,23 +2,24 @@
 
 from __future__ import annotations
 
-from ralnode._value_class import value_class
+from dataclasses import dataclass
+
 from ralnode.api import EntryStatus
 from ralnode.api.tree_answers import ListingLine
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class EntriesAnswer:
     entries: tuple[EntryStatus, ...]
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ListingAnswer:
     top: ListingLine
     entries: tuple[ListingLine, ...] = ()
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class CidAnswer:
     path: str
     cid: str

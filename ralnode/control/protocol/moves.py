@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from ralnode._value_class import value_class
+from dataclasses import dataclass
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class PreviewMoveParams:
     """Some moves, each from a path of `old` to the path at the same position in `new`."""
 
@@ -22,19 +22,19 @@ class PreviewMoveParams:
             raise ValueError("old and new must have the same number of paths")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class RenamedPathParams:
     path: str
     begun_ms: int = 0
     """The time at which the caller saw the path, or 0. A later rename counts even if the name is in use again."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class RenamedPath:
     path: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class MovePreview:
     """What some moves would mean for users, keys, shares, links and watched folders."""
 

@@ -4,10 +4,9 @@ and control/commands/registry.py fills it strictly from the request.
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Any
 
-from ralnode._value_class import value_class
 from ralnode.api import Address, Readers
 from ralnode.api.damaged import PAGE_FILES_MAX
 from ralnode.api.finding import Search
@@ -16,18 +15,18 @@ from ralnode.api.limits import ABSENCE_DAYS_MAX
 AWAY_MINUTES_MAX = ABSENCE_DAYS_MAX * 24 * 60
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Nothing:
     """The parameters of a command that takes none."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class PathParams:
     path: str = ""
     """A path in the pool, as users write it."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ListParams:
     path: str = ""
     start: str = ""
@@ -39,7 +38,7 @@ class ListParams:
             raise ValueError(f"limit = {self.limit}: must be from 1 to 10,000")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class DamagedParams:
     path: str = ""
     start: str = ""
@@ -47,7 +46,7 @@ class DamagedParams:
     limit: int = PAGE_FILES_MAX
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class FindParams:
     path: str
     words: str
@@ -56,14 +55,14 @@ class FindParams:
     """The value of `next` in the previous page."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class WalkParams(Search):
     path: str = ""
     """PATH or PATH@TIME."""
     start: str = ""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class UsageParams:
     path: str = ""
     """PATH or PATH@TIME."""
@@ -75,21 +74,21 @@ class UsageParams:
             raise ValueError(f"depth = {self.depth}: must not be negative")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class RemoveParams:
     path: str
     now: bool = False
     """Whether to delete all versions for good, bypassing the trash."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class UndeleteParams:
     path: str = ""
     trash_later: bool = False
     """Whether a restore to PATH@TIME also moves the files that came later to the trash."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class EmptyTrashParams:
     path: str | None = None
     """The path whose trash is emptied; None means all. Earlier releases refuse this key, so they never empty more than
@@ -101,7 +100,7 @@ class EmptyTrashParams:
             raise ValueError("the path is empty; leave it out to empty the whole trash. Nothing was changed")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SetParams:
     path: str
     settings: Any = field(default_factory=dict)
@@ -113,7 +112,7 @@ class SetParams:
             raise TypeError("settings must be an object")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class MoveParams:
     old: str
     new: str
@@ -126,13 +125,13 @@ class MoveParams:
     """Whether to erase the versions and the trash that would stay at the old path."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class NodeParams:
     node: str
     """Name or peer id."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ReplaceParams:
     node: str
     """Name or peer id of the old machine."""
@@ -140,25 +139,25 @@ class ReplaceParams:
     """Accept that some files are on one machine only afterwards."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ShareParams:
     readers: Readers | None = None
     """The new setting, or None to only show the present one."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class RotateParams:
     nodes: tuple[str, ...] = ()
     """The names or peer ids of the other nodes that get the new secret."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SecretParams:
     secret: str = field(repr=False)
     """The new cluster secret in hexadecimal."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class CapacityParams:
     capacity_bytes: int | None = None
     """The new capacity, or None to only show the present one."""
@@ -166,7 +165,7 @@ class CapacityParams:
     """Accept that some files are on one machine only afterwards."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class StopParams:
     away_minutes: float | None = None
     restart: bool = False
@@ -177,13 +176,13 @@ class StopParams:
             raise ValueError(f"away_minutes = {self.away_minutes}: must be more than 0 and at most {AWAY_MINUTES_MAX}")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class WhyParams:
     path: str
     index: int
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class VerifyParams:
     action: str = "start"
     """start, progress, pause, resume, stop or accept-loss."""
@@ -199,7 +198,7 @@ class VerifyParams:
             raise ValueError(f"bytes_per_second = {self.bytes_per_second}: must be at least 1")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class HintParams:
     addresses: tuple[Address, ...]
     """`host:port` of the transport of a peer."""
@@ -209,7 +208,7 @@ class HintParams:
             raise ValueError(f"{len(self.addresses)} addresses: name 1 to 64")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class DrainParams:
     draining: bool | None = None
     """The new state: True starts draining, False cancels it, and None only shows the progress."""
@@ -217,7 +216,7 @@ class DrainParams:
     """Accept that some files are on one machine only afterwards."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class StorageParams:
     is_storing: bool | None = None
     """The new role: True keeps copies for the pool, False makes a laptop, and None only shows the role."""
@@ -225,7 +224,7 @@ class StorageParams:
     """Accept that some files are on one machine only afterwards."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class PreviewParams:
     """The change to preview, with the parameters that it would have."""
 
@@ -244,7 +243,7 @@ class PreviewParams:
             raise ValueError(f"action = {self.action!r}: must be remove, capacity, drain, restart, stop or forget")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class PageParams:
     """A request about sign-in for the status page, which decides which fields each action uses."""
 
@@ -254,7 +253,7 @@ class PageParams:
     password: str = field(default="", repr=False)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class TokenParams:
     """A request about the keys with which programs sign in to the status page or to gateways such as S3."""
 

@@ -2,23 +2,24 @@
 
 from __future__ import annotations
 
-from ralnode._value_class import value_class
+from dataclasses import dataclass
+
 from ralnode.control.protocol.answers import ChangePreview
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class PlannerParams:
     name: str
     """The planner's name, as `ralnode plugins` lists it."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class UseParams(PlannerParams):
     force: bool = False
     """Whether to accept a planner that places fewer copies than the default."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class PlannersAnswer:
     """The planners from which the owner can choose."""
 
@@ -31,7 +32,7 @@ class PlannersAnswer:
     """The pool's choice, or empty if nobody has made one."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class PlannerCheck:
     """One node's answer to the question whether it could run a planner."""
 
@@ -47,7 +48,7 @@ class PlannerCheck:
     """A clause that tells the owner how to remove the pin."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class UsePreview(ChangePreview):
     """The effects of choosing a planner. The refusal has one line for each reason."""
 
@@ -59,7 +60,7 @@ class UsePreview(ChangePreview):
     """The names of the nodes whose settings pin another planner."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class UseAnswer:
     planner: str
     is_changed: bool

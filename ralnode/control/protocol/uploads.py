@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from ralnode._value_class import value_class
+from dataclasses import dataclass
+
 from ralnode.api.finding import UnfinishedUpload
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class UploadsParams:
     """Asks for the unfinished uploads at or below a path; an empty path means all."""
 
@@ -17,7 +18,7 @@ class UploadsParams:
     """Do not pass the command on to the other machines."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class UploadsAnswer:
     uploads: tuple[UnfinishedUpload, ...] = ()
     unanswered: tuple[str, ...] = ()

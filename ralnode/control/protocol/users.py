@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import field
-
-from ralnode._value_class import value_class
+from dataclasses import dataclass, field
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class AddUserParams:
     name: str
     password: str = field(repr=False)
@@ -16,7 +14,7 @@ class AddUserParams:
     admin: bool = False
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SetUserParams:
     """A change to a user. Whatever it does not mention stays as it is."""
 
@@ -28,12 +26,12 @@ class SetUserParams:
     admin: bool | None = None
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class RemoveUserParams:
     name: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class UserLine:
     name: str
     is_admin: bool
@@ -43,12 +41,12 @@ class UserLine:
     """The user's folders that do not exist, because they were moved or deleted."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class UsersAnswer:
     users: tuple[UserLine, ...]
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class UserAnswer:
     """The user who was added, changed or removed."""
 
@@ -59,12 +57,12 @@ class UserAnswer:
     """Sentences on the consequences of the change."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ResetLinkParams:
     name: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ResetLinkAnswer:
     """A link with which a user chooses a new password. It is shown only this once."""
 
@@ -74,7 +72,7 @@ class ResetLinkAnswer:
     notes: tuple[str, ...] = ()
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ResetParams:
     """The use of a reset link. Without a password, the link is only checked."""
 
@@ -82,6 +80,6 @@ class ResetParams:
     password: str | None = field(default=None, repr=False)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ResetAnswer:
     name: str

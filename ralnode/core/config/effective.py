@@ -11,11 +11,10 @@ import os
 import socket
 import stat
 from collections.abc import Iterator, Mapping
-from dataclasses import field, fields, is_dataclass, replace
+from dataclasses import dataclass, field, fields, is_dataclass, replace
 from pathlib import Path
 from typing import Any, Final, get_type_hints
 
-from ralnode._value_class import value_class
 from ralnode.api import ConfigError
 from ralnode.api.peer_text import TRANSPORT_PORT, likely_transport
 from ralnode.api.typed_text import decode_text
@@ -45,7 +44,7 @@ _CERTIFICATE_KEYS: Final = frozenset({"tls_certificate", "tls_key"})
 _SECTIONS: Final[Mapping[str, type]] = {"node": NodeOptions, "use": UseOptions}
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Config:
     """The configuration of a node.
 

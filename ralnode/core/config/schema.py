@@ -6,10 +6,10 @@ field's type.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-from ralnode._value_class import value_class
 from ralnode.api import Address, Readers, limits
 from ralnode.api.peer_text import GOSSIP_PORT, PAGE_PORT, TRANSPORT_PORT, parse_peer, split_peers
 from ralnode.api.quantities import parse_rate
@@ -46,7 +46,7 @@ class Bandwidth(int):
         return cls(rate)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class NodeOptions:
     """The section `[node]`. `effective.load` fills in the defaults of `name` and `data_dir`."""
 
@@ -114,7 +114,7 @@ class NodeOptions:
             raise ValueError("group must not be empty")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class UseOptions:
     """The section `[use]`, which names the providers for each role. None leaves the choice to the defaults."""
 

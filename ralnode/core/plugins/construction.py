@@ -10,10 +10,10 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
 from ralnode import api
-from ralnode._value_class import value_class
 from ralnode.api import ConfigError, Context, PluginError, RalnodeError, UnavailableError
 from ralnode.api._old_plugins import adapt, adapt_context, check_supported
 from ralnode.api.serve import load_tls
@@ -23,7 +23,7 @@ from ralnode.core.plugins.host import Offer, PluginSet
 T = TypeVar("T")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Named(Generic[T]):
     """A service together with its name in log lines and in the status, such as `discovery mdns`."""
 

@@ -15,12 +15,11 @@ import importlib.metadata
 import importlib.util
 import sys
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from functools import cache, partial
 from pathlib import Path
 from typing import Any, Final
 
-from ralnode._value_class import value_class
 from ralnode.api import ENTRY_POINT_GROUP, PluginError
 from ralnode.cliapi import COMMAND_GROUP
 from ralnode.core.plugins.directories import SINGLE_FILES, directories, refusal, unsafe
@@ -37,7 +36,7 @@ NEWER_COMMANDS: Final = frozenset(
 """The commands that came after release 0.2.0. A third party could declare such a word there, and so keeps it."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Refused:
     """A plugin, or a directory of them, that was not loaded. `ralnode plugins` shows every one."""
 
@@ -46,7 +45,7 @@ class Refused:
     reason: str
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Candidate:
     """A plugin that was found. `load` imports it and may raise anything at all."""
 
@@ -90,7 +89,7 @@ class Candidate:
         return word in (self.name, self.module, self.module.removeprefix("ralnode_"))
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Where:
     """The inputs of the search for plugins: the environment and the command line's extra directories."""
 

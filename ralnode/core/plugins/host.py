@@ -10,11 +10,11 @@ from __future__ import annotations
 import dataclasses
 import re
 from collections.abc import Collection, Iterator
+from dataclasses import dataclass
 from typing import Any, Final
 
 import pluggy
 
-from ralnode._value_class import value_class
 from ralnode.api import NodeCommand, PluginError, Provider, hooks
 from ralnode.api.problems import ProblemKind
 from ralnode.cliapi import CommandPlugin
@@ -27,7 +27,7 @@ from ralnode.core.plugins.roles import ROLES
 _NAME: Final = re.compile(r"[a-z][a-z0-9_-]{0,63}")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Offer:
     """A provider with the plugin that it comes from."""
 
@@ -41,7 +41,7 @@ class Offer:
     """Whether the provider is real. A chosen service whose plugin was refused gets a placeholder instead."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Loaded:
     """A row of `ralnode plugins`. `role` is empty if the plugin offers no provider on this platform."""
 
@@ -54,7 +54,7 @@ class Loaded:
     summary: str = ""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class PluginsAnswer:
     """The answer to `ralnode plugins`: the loaded plugins and the refused ones."""
 

@@ -6,9 +6,9 @@ host.py offers the substitute.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import Context, Planner, Provider
 
 NAME: Final = "rarest"
@@ -16,7 +16,7 @@ SUCCESSOR: Final = "rendezvous"
 PLUGIN_NAMES: Final = (f"planner_{NAME}", f"ralnode_planner_{NAME}")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class RarestOptions:
     """The options of the retired planner, which are accepted and ignored."""
 

@@ -6,9 +6,9 @@ several providers are an error. A role without any provider is an error only whe
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Any, NoReturn
 
-from ralnode._value_class import value_class
 from ralnode.api import Context, PluginError, Provider
 from ralnode.core.config.effective import Config
 from ralnode.core.config.parsing import suggest
@@ -16,7 +16,7 @@ from ralnode.core.plugins.host import Offer, PluginSet
 from ralnode.core.plugins.roles import DEFAULTS, EXCLUSIVE, MISSING_ROLE_EFFECT, ROLES
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Chosen:
     """The providers of this node by role, in the order of `[use]`; an exclusive role has at most one."""
 

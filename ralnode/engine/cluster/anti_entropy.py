@@ -9,10 +9,9 @@ the namespace's vector digest; if those differ, `Cluster` pulls the namespace se
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import Address, Gossip, GossipOutput, Instant, NodeId, Peer, PeerError, limits
 from ralnode.engine.blockmap.content_set import ContentSet
 from ralnode.engine.cluster.node_records import MergeResult, NodeRecords
@@ -28,7 +27,7 @@ _RECORDS_MAX: Final = _DELTA_BYTES // 150 + 1
 """The most records that a message may have. No record is shorter than 150 bytes."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SyncResult:
     """The result of merging one message from a peer."""
 

@@ -8,10 +8,9 @@ the namespace.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final, NamedTuple, TypeAlias
 
-from ralnode._value_class import value_class
 from ralnode.api.limits import AUTHORS_MAX
 from ralnode.api.model import Address, Instant, NodeId, NodeInfo
 from ralnode.api.roles import Identity
@@ -49,7 +48,7 @@ class Refusal(NamedTuple):
         return f"{self.reason} (node {self.author.hex()[:12] or 'unknown'})"
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class MergeResult:
     """The changes that a merge, or a write of this node's record, has made."""
 

@@ -8,10 +8,9 @@ forwarded as they are, and never encoded again.
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple
 
-from ralnode._value_class import value_class
 from ralnode.api.laptop import LaptopReport
 from ralnode.api.limits import ABSENCE_DAYS_MAX, CLOCK_AHEAD_MS_MAX, NAME_BYTES_MAX, RECORD_BYTES_MAX
 from ralnode.api.model import Address, NodeId, NodeInfo, Report
@@ -57,7 +56,7 @@ class Sharing(NamedTuple):
 DEFAULT_SHARING: Final = Sharing()
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Record:
     """The content of a node record: the node's own description, the dead nodes that its users have forgotten (each with
     the clock value of that decision), the latest `Sharing` and `PlannerChoice` that it knows, and its features.
@@ -73,7 +72,7 @@ class Record:
     """None in the records of releases up to 0.3.0."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Signed:
     """A verified record with the bytes it came in. `record` is None when this version cannot read its fields; `flaw`
     then says why."""

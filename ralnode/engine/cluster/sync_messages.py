@@ -7,10 +7,9 @@ can be added. `NodeRecords` and the gossip plugin interpret the parts.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api.limits import AUTHORS_MAX, RECORD_BYTES_MAX, SYNC_BYTES_MAX
 from ralnode.engine.cluster.record_versions import Digest, PackedDigest, pack_digest, unpack_digest
 from ralnode.engine.encoding import dagcbor, fields
@@ -19,7 +18,7 @@ VERSION: Final = 2
 TYPE_SYNC: Final = 1
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SyncBody:
     """An anti-entropy request or response. Both have the same fields, and both may carry records."""
 

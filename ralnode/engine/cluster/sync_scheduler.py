@@ -9,11 +9,11 @@ then.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from heapq import heappop, heappush
 from random import Random
 from typing import Final, Protocol, TypeAlias, TypeVar
 
-from ralnode._value_class import value_class
 from ralnode.api import Address, NodeId, Peer
 from ralnode.engine.cluster.address_hints import AddressHints
 
@@ -51,7 +51,7 @@ class PeerDirectory(Protocol):
         ...
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class RoundOptions:
     sync_interval_seconds: float = 10.0
     rejoin_interval_seconds: float = 30.0

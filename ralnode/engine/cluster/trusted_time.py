@@ -7,10 +7,9 @@ trash during a gap. Gaps end when another machine or the owner confirms the time
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
-from ralnode._value_class import value_class
 from ralnode.api import Instant
 from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
 from ralnode.engine.cluster.peer_clocks import EARLIEST_MS, STEP_MS, origin_ms
@@ -69,7 +68,7 @@ class Ages(NamedTuple):
         return date_ms
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class TrustedTime:
     """A node's record of how its wall clock has behaved. It is immutable, so other threads may read it."""
 

@@ -5,10 +5,9 @@ what is known and what the pool is waiting for. `HealthAssessor` (pool_status.py
 from __future__ import annotations
 
 from collections.abc import Sequence, Set
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import Activity, EntryStatus, Health
 from ralnode.api.quantities import format_duration, format_size
 from ralnode.engine.health.unreadable_contents import Damage
@@ -16,7 +15,7 @@ from ralnode.engine.health.unreadable_contents import Damage
 CHANGING_OVER: Final = "The machines are working out a new plan. All files keep their copies meanwhile."
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class HeadlineInputs:
     """The facts from which the headline is made. Machines are given by name."""
 

@@ -9,10 +9,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence, Set
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import (
     Activity,
     ClusterStatus,
@@ -52,7 +51,7 @@ CHECKING_FILES: Final = "checking files"
 DRAINED: Final = "drained"
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class NodeInputs:
     """One node's record, with this node's observations of it."""
 
@@ -64,7 +63,7 @@ class NodeInputs:
     is_cut_off: bool = False
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class HealthInputs:
     """Everything from which a status is made, taken at one instant."""
 
@@ -107,7 +106,7 @@ class HealthInputs:
     """The live nodes that have yet to plan in the way that the owner has just chosen."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class _OfflineImpact:
     """The offline nodes of the plan, and the files that they affect."""
 
@@ -116,7 +115,7 @@ class _OfflineImpact:
     """The top-level files and folders that have fewer replicas while those nodes are offline."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class _Unreadable:
     """The top-level entries that contain unreadable files, and the number of such files."""
 
@@ -124,7 +123,7 @@ class _Unreadable:
     file_count: int
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class _Shortfall:
     """The top-level entries that lack replicas, and the evidence about the cause."""
 

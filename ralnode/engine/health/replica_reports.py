@@ -8,12 +8,11 @@ nodes' checksums add up to those of all blocks (engine/placement/plan_totals.py)
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence, Set
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final
 
 import numpy as np
 
-from ralnode._value_class import value_class
 from ralnode.api import Keys, NodeId, NodeInfo, Report, Root
 from ralnode.api.problems import DISK_KINDS
 from ralnode.engine.blockmap.block_table import BlockTable
@@ -31,7 +30,7 @@ FILES_MAX: Final = 20
 """The most files that one report names. Each takes 36 bytes."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class ReplicaSummary:
     """The state of the pool's replicas, as this node derives it from the reports."""
 

@@ -6,11 +6,11 @@ offline.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Final
 
 import numpy as np
 
-from ralnode._value_class import value_class
 from ralnode.api import Keys, NodeId, NodeInfo, Root
 from ralnode.engine.blockmap.block_rows import ABSENT
 from ralnode.engine.blockmap.block_table import BlockTable
@@ -23,7 +23,7 @@ TRACED_BLOCKS_MAX: Final = 1_000_000
 """
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Damage:
     """The machines that must come back for unreadable files to be readable again."""
 

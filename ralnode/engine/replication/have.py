@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import Final
 
 import numpy as np
 import numpy.typing as npt
 
-from ralnode._value_class import value_class
 from ralnode.api import Keys, limits
 from ralnode.engine.encoding import dagcbor, fields
 
@@ -25,7 +25,7 @@ _VECTOR_ENTRY: Final = struct.Struct(">36sQ")
 Flags = npt.NDArray[np.bool_]
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class HaveRequest:
     """A request that asks which of the ascending `keys` a peer holds. `version_vector` is the asker's version vector, and is sent
     only for a release.
@@ -37,7 +37,7 @@ class HaveRequest:
     """A write waits for these names and copies. Older releases ignore it, and get them at their usual pace."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class HaveResponse:
     """A peer's response, with one element for each key, in the order of the request."""
 

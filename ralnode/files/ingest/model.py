@@ -10,7 +10,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
-from ralnode._value_class import value_class
 from ralnode.api import LocalError
 from ralnode.api.policy import PolicyChange
 from ralnode.dag.profile import V1_2025, Profile
@@ -22,7 +21,7 @@ if TYPE_CHECKING:
     from ralnode.files.write.transaction import WriteTransaction
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class AddOptions:
     """The options of one add."""
 
@@ -130,7 +129,7 @@ class WithdrawnError(LocalError):
     """The client could not read a file to its end, and continues with the next file."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Progress:
     """The progress of a running add."""
 
@@ -162,7 +161,7 @@ class EntryTotals(NamedTuple):
         )
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Added:
     """The result of an add that is stored but not published. Its blocks are staged, or linked to the user's files;
     publishing turns the staged blocks into replicas.

@@ -11,14 +11,13 @@ import asyncio
 import heapq
 from bisect import bisect_left
 from collections.abc import Callable, Container, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from operator import itemgetter
 from typing import Final, NamedTuple
 
 import numpy as np
 
-from ralnode._value_class import value_class
 from ralnode.api import Instant, Keys, Root, UnavailableError, UsageError
 from ralnode.api.damaged import PAGE_FILES_MAX, DamagedFile, DamagedPage
 from ralnode.api.limits import KEYS_MAX
@@ -56,7 +55,7 @@ class _File(NamedTuple):
     is_folder: bool
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class DamagedPaths:
     """All damaged files at one moment."""
 

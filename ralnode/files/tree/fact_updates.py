@@ -7,9 +7,8 @@ version that another writer has replaced since, and would put its ETag and metad
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
-from ralnode._value_class import value_class
 from ralnode.api import ChangedError, Condition, Facts, Instant, Item
 from ralnode.files.tree.item_rows import check_condition, checked_facts, complete_facts, item_of, require_item
 from ralnode.namespace.model import folders
@@ -20,7 +19,7 @@ from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class FactUpdate:
     """One call of `Tree.update_facts` or `Tree.set_facts`."""
 

@@ -25,7 +25,6 @@ from typing import Final
 import numpy as np
 import numpy.typing as npt
 
-from ralnode._value_class import value_class
 from ralnode.api import Block, Demand, Held, Keys, PlanNode, Reservation, Storage, StorageFullError
 from ralnode.api.limits import MIB
 from ralnode.api.measures import host_rooms
@@ -81,7 +80,7 @@ space.
 """
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class InterruptedWrite:
     """The blocks that a resumable write has left staged."""
 

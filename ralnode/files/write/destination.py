@@ -7,9 +7,8 @@ All lookups read the namespace, and change nothing in it.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 
-from ralnode._value_class import value_class
 from ralnode.api import Root
 from ralnode.api.policy import Policy, PolicyChange
 from ralnode.namespace.model.policy import Policies
@@ -20,7 +19,7 @@ from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.add_rules import AddTarget
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Destination:
     """The path of a write and its policy, which already includes the settings in `requested_policy`."""
 

@@ -8,9 +8,9 @@ does not fit.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from typing import Final, TypeAlias
 
-from ralnode._value_class import value_class
 from ralnode.api.limits import KIB
 from ralnode.localfs.measurement import Measurement
 
@@ -37,7 +37,7 @@ def constant_measure(measurement: Measurement | None) -> Measure | None:
     return measure
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class WriteSize:
     """The upper bound of a write. It includes holes, repeated blocks and blocks that the pool already has."""
 

@@ -15,13 +15,13 @@ import time
 from array import array
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, asynccontextmanager, suppress
+from dataclasses import dataclass
 from functools import partial
 from itertools import chain, compress
 from typing import Final, TypeVar
 
 import numpy as np
 
-from ralnode._value_class import value_class
 from ralnode.api import Block, BlockKey, Keys, RalnodeError, Reservation, Root, Storage, StorageFullError
 from ralnode.api.finding import UnfinishedUpload
 from ralnode.api.limits import MIB
@@ -76,7 +76,7 @@ _SPOOLED_KEYS: Final = 1 << 17
 """The number of keys that are moved to the spool at a time."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class WriteOptions:
     """The options for storing the blocks of a write. `GroupWriter` explains the last four."""
 

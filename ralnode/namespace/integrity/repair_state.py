@@ -11,9 +11,9 @@ from __future__ import annotations
 import json
 from bisect import bisect_right
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.namespace.model.conflicts import resolve
 from ralnode.namespace.model.encodings import POLICIES
 from ralnode.namespace.model.policy import path_in
@@ -36,7 +36,7 @@ FLAGS: Final = (WANTED, OPTIONS_LOST, DIFFERING)
 """The `meta` keys that cause a warning to the owner while they are not 0."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class DotSet:
     """A set of dots, which can be stored in the `meta` table as ranges."""
 

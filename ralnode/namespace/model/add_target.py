@@ -6,13 +6,12 @@ The command line imports this module, so it must not import the table.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 
-from ralnode._value_class import value_class
 from ralnode.api.policy import PolicyChange
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class AddTarget:
     """The pool path to which files are added, and the rules for files that are already there."""
 
@@ -60,7 +59,7 @@ class AddTarget:
         return bool(path)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class AddOutcome:
     """The result of an add: the path that was used, and counts of files by what happened to them."""
 

@@ -15,11 +15,11 @@ The flags that are encoded in a row's timestamps are explained in encodings.py.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import IntEnum
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from ralnode._value_class import value_class
 from ralnode.api import NO_FACTS, Facts, NodeId, Root, with_remark
 from ralnode.api.limits import COPIES_MAX, PRIORITY_MAX
 from ralnode.api.paths import PATH_BYTES_MAX as PATH_BYTES_MAX
@@ -76,7 +76,7 @@ class Dot(NamedTuple):
     number: int
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Content:
     """The root and the sizes of a version's DAG. Symbolic links and `Kind.FOLDER` rows have no blocks, and so no
     root.
@@ -164,7 +164,7 @@ def _plain(value: Any, what: str) -> str:
     return value
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Row(EncodedState):
     """One version of one path."""
 

@@ -14,10 +14,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import closing, suppress
-from dataclasses import asdict, field, replace
+from dataclasses import asdict, dataclass, field, replace
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.api import Facts, NotFoundError, RefusedError
 from ralnode.api.access import FULL_CONTROL, Grant
 from ralnode.namespace.model.encodings import LINKS
@@ -35,7 +34,7 @@ ID_CHARS: Final = 12
 _SHOWN_BELOW: Final = f"FROM rows r WHERE r.shown IS NOT NULL AND {SUBTREE}"
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class SharedLink:
     """One link, as stored in the facts of its row."""
 
@@ -65,7 +64,7 @@ class SharedLink:
         return self.digest[:ID_CHARS]
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class LinkTarget:
     """The entry at a path. If the path leads into an imported folder, `entry` is that folder and `rest` is the path
     within it.

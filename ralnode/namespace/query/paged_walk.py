@@ -8,9 +8,9 @@ files/tree/name_finder.py drives the steps.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import Kind, folders_above, joined, split
 from ralnode.namespace.query.patterns import Pattern
@@ -26,7 +26,7 @@ Totals = dict[str, tuple[int, int]]
 """The number and the bytes of files, by folder."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Walk:
     """The scope of a walk: its top folder, the cursor to start at, and the most levels to descend or None for all."""
 

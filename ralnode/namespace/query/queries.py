@@ -9,13 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import closing
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import cached_property, lru_cache
 from heapq import merge
 from itertools import islice, zip_longest
 from typing import TypeVar
 
-from ralnode._value_class import value_class
 from ralnode.namespace.model.encodings import HIDDEN, HIDDEN_ROW
 from ralnode.namespace.model.folders import IMPLIED, is_implied
 from ralnode.namespace.model.rows import (
@@ -37,7 +36,7 @@ from ralnode.namespace.query.trash_summary import SAME_DELETION_MS, Deleted, lis
 T = TypeVar("T")
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class DirEntry:
     """A file or folder under the path at which it is shown."""
 
@@ -54,7 +53,7 @@ class DirEntry:
         return self.row is None or self.row.content.kind in (Kind.FOLDER, Kind.DAG)
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Version:
     """One event in a file's history. `what` is "added", "changed", "renamed" or "deleted". For a rename, `other` is the
     name before or after.

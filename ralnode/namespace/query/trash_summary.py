@@ -12,7 +12,6 @@ from itertools import groupby, islice
 from operator import itemgetter
 from typing import Final
 
-from ralnode._value_class import value_class
 from ralnode.namespace.model.encodings import HIDDEN, HIDDEN_ROW, HOLD_OFFSET
 from ralnode.namespace.model.folders import is_vacant
 from ralnode.namespace.model.rows import NEVER, folders_above, joined, split
@@ -48,7 +47,7 @@ _MAY_MATCH: Final = """(instr(lower(r.parent || r.name), :fragment)
 """A filter that skips most rows in a search. SQLite folds only ASCII, so every non-ASCII path passes it."""
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Deleted:
     """A file or a whole folder that can be brought back."""
 

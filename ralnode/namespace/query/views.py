@@ -6,18 +6,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import groupby
 from typing import Any, ClassVar
 
-from ralnode._value_class import value_class
 from ralnode.namespace.model.encodings import HIDDEN, HIDDEN_NAME
 from ralnode.namespace.model.rows import Kind, decode_mtime, joined, split
 from ralnode.namespace.query.patterns import Pattern
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class NameRange:
     """A run of consecutive names in one folder."""
 

@@ -22,7 +22,6 @@ from typing import Any, Final, TypeVar
 
 import cbor2
 
-from ralnode._value_class import value_class
 from ralnode.api import PeerError
 from ralnode.api.limits import AUTHORS_MAX, CLOCK_AHEAD_MS_MAX, KIB, LEAVES_PER_SOURCE_MAX, MIB
 from ralnode.dag.cid import is_hash
@@ -174,7 +173,7 @@ def _framed(value: Any) -> bytes:
     return len(data).to_bytes(4, "big") + data
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Delta:
     """A decoded delta. The head is validated at once, and the rows as they are read."""
 

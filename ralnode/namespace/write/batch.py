@@ -10,9 +10,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
-from ralnode._value_class import value_class
 from ralnode.api import NO_FACTS, BadNameError, Facts, NotFoundError, OccupiedError, RefusedError, Root, UsageError
 from ralnode.api.filenames import is_equivalent
 from ralnode.api.policy import PolicyChange, check_policy_change
@@ -60,7 +59,7 @@ from ralnode.namespace.write.lineage import CHOSEN, twins_of
 from ralnode.namespace.write.row_writer import RowWriter
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class WriteRules:
     """The node's default copy count, and a test of whether all releases in the pool support settings on any path."""
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence, Set
 from contextlib import suppress
+from dataclasses import dataclass
 
-from ralnode._value_class import value_class
 from ralnode.api import OccupiedError, RefusedError
 from ralnode.namespace.model.attributes import Write, facts_after
 from ralnode.namespace.model.folders import IMPLIED
@@ -21,7 +21,7 @@ from ralnode.namespace.write.add_wins import note_added
 from ralnode.namespace.write.batch import WriteBatch
 
 
-@value_class
+@dataclass(frozen=True, slots=True)
 class Restored:
     """The result of a restore. `rows` are the restored versions, and `trashed` the later files that went to the
     trash.
