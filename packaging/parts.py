@@ -24,14 +24,17 @@ RECORD = Path(os.environ.get("RALNODE_CHECK_RECORD") or STATE_FOLDER / "ralnode-
 HARMLESS_OPTIONS = re.compile(
     r"( -[qvsxl]+| -r\w+| (-n ?|--(numprocesses|maxfail|durations|tb|color)[= ])\w+| --(verbose|quiet|exitfirst))*"
 )
-"""The pytest options that leave every test in a run that passes. Any other option may narrow it."""
+"""The pytest options that cannot leave a test out of a passing run. With any other option, a run does not count."""
 TEST_VARIABLES = re.compile(r"(RALNODE|PYTEST|HYPOTHESIS|SWEEP)_.*|PYTHON|PYTHONPATH|PYTHONOPTIMIZE")
+"""The environment variables that may change what the tests do. With one set, a run does not count unless it is harmless."""
 HARMLESS_VARIABLES = re.compile(r"RALNODE_(CHECK_RECORD|DEBIAN_MIRROR|DEBIAN_SECURITY_MIRROR|INTEROP|TREE)")
 SKIPPED_CODE = 77
 
 
 @dataclass(frozen=True)
 class Part:
+    """One part of the release check. The head of parts.toml explains the fields."""
+
     name: str
     about: str
     needs: list[str]
@@ -49,9 +52,9 @@ class Run:
     began_ns: int
     commit: str
     result: str
-    """One of "passed", "FAILED", "skipped", "interrupted", and "not counted" for a success that proves too little."""
+    """One of "passed", "FAILED", "skipped", "interrupted" and "not counted". The last is a success with remarks."""
     remarks: list[str]
-    """Why the run does not stand for the whole part on its commit."""
+    """The reasons why the run cannot count as a pass, such as skipped tests or uncommitted changes."""
     seconds: int = 0
 
     def describe(self) -> str:
@@ -60,14 +63,14 @@ class Run:
 
 
 @dataclass(frozen=True)
-class Standing:
-    """What the record says about one part."""
+class PartHistory:
+    """The last pass of one part, and the runs of that part which began after it."""
 
     last_pass: Run | None
     later_runs: list[Run]
 
     @classmethod
-    def of(cls, name: str, record: list[Run]) -> "Standing":
+    def of(cls, name: str, record: list[Run]) -> "PartHistory":
         last_pass = None
         later_runs: list[Run] = []
         for run in record:
@@ -83,7 +86,7 @@ class Standing:
         failures = [run for run in self.later_runs if run.result == "FAILED"]
         return failures[-1] if failures else None
 
-    def holds_for(self, commits: set[str]) -> bool:
+    def is_done_on(self, commits: set[str]) -> bool:
         """Tell whether the part last passed on one of these commits, and has not failed since."""
         return self.last_pass is not None and self.last_pass.commit in commits and self.later_failure is None
 
@@ -94,6 +97,7 @@ def refuse(message: str) -> NoReturn:
 
 
 def load_parts() -> dict[str, Part]:
+    """Return the parts by name, in running order. The part `python-X.Y` of this interpreter's version is left out."""
     own_python = f"python-{sys.version_info.major}.{sys.version_info.minor}"
     parts = {}
     for entry in tomllib.loads((ROOT / "packaging/parts.toml").read_text())["part"]:
@@ -137,14 +141,17 @@ def current_commit() -> str:
     return git("rev-parse", "HEAD") or "unknown"
 
 
-def is_committed() -> bool:
+def is_checkout_clean() -> bool:
     return git("status", "--porcelain", "--untracked-files=normal") == ""
 
 
 def accepted_commits(since: str | None) -> set[str]:
-    """Return the commits whose passes stand for this checkout: its own, or all from `since` up to its own."""
+    """Return the commits on which a pass counts: those from `since` to HEAD.
+
+    Without `since`, only HEAD counts, and only while the checkout has no uncommitted changes.
+    """
     if since is None:
-        return {current_commit()} if is_committed() else set()
+        return {current_commit()} if is_checkout_clean() else set()
     first = git("rev-parse", "--verify", f"{since}^{{commit}}")
     if first is None or git("merge-base", "--is-ancestor", first, "HEAD") is None:
         refuse(f"--since needs a commit in the history of this checkout, not {since}")
@@ -153,8 +160,9 @@ def accepted_commits(since: str | None) -> set[str]:
 
 
 def remarks_at_start(part: Part, mode: str, pytest_arguments: list[str]) -> list[str]:
+    """Return the reasons, known before a run begins, why it cannot count as a pass."""
     remarks = []
-    if not is_committed():
+    if not is_checkout_clean():
         remarks.append("with uncommitted changes")
     for name, value in sorted(os.environ.items()):
         if value and TEST_VARIABLES.fullmatch(name) and not HARMLESS_VARIABLES.fullmatch(name):
@@ -168,7 +176,10 @@ def remarks_at_start(part: Part, mode: str, pytest_arguments: list[str]) -> list
 
 
 def remarks_on_report(report: Path) -> list[str]:
-    """Say what a JUnit report lacks. A test that runs only on demand is no part of the check, and may be skipped."""
+    """Return a remark if a JUnit report is missing or empty, or has skipped tests.
+
+    A test whose reason for skipping says "on demand" is no part of the check, and gets no remark.
+    """
     if not report.exists():
         return ["no report of tests"]
     cases = ElementTree.parse(report).findall(".//testcase")
@@ -194,8 +205,9 @@ def begin_run(part: Part, mode: str, pytest_arguments: list[str]) -> Run:
 
 
 def end_run(part: Part, run: Run, exit_code: int, report: Path) -> Run:
+    """Record the result of a run, and return the ended run. `report` is the path of its JUnit report."""
     remarks = list(run.remarks)
-    if not remarks and (current_commit() != run.commit or not is_committed()):
+    if not remarks and (current_commit() != run.commit or not is_checkout_clean()):
         remarks.append("the checkout changed meanwhile")
     if exit_code == 0 and part.is_pytest:
         remarks += remarks_on_report(report)
@@ -214,7 +226,10 @@ def end_run(part: Part, run: Run, exit_code: int, report: Path) -> Run:
 
 
 def choose(parts: dict[str, Part], names: list[str], mode: str, done_commits: set[str]) -> list[str]:
-    """Return the parts to run: the named ones or all, without those whose pass on one of `done_commits` holds."""
+    """Return the parts to run: those in `names`, or all if it is empty.
+
+    A part that is done on one of `done_commits` is left out. The mode "release-only" also leaves out CI's parts.
+    """
     for name in names:
         if name not in parts:
             refuse(f"there is no part '{name}'; `sh packaging/check --release --list` names them")
@@ -224,7 +239,7 @@ def choose(parts: dict[str, Part], names: list[str], mode: str, done_commits: se
     chosen = []
     for name in dict.fromkeys(names or parts):
         is_left_to_ci = mode == "release-only" and parts[name].is_in_ci
-        if not is_left_to_ci and not Standing.of(name, record).holds_for(done_commits):
+        if not is_left_to_ci and not PartHistory.of(name, record).is_done_on(done_commits):
             chosen.append(name)
     return chosen
 
@@ -235,18 +250,18 @@ def print_summary(parts: dict[str, Part], since: str | None) -> None:
     passed_count = 0
     print(f"{'part':18} {'':4} {'passed on':9} {'in':>9}")
     for part in parts.values():
-        standing = Standing.of(part.name, record)
-        is_done = standing.holds_for(commits)
+        history = PartHistory.of(part.name, record)
+        is_done = history.is_done_on(commits)
         passed_count += is_done
         state = "done" if is_done else "due"
         commit = "never"
         duration = ""
-        if standing.last_pass:
-            commit = standing.last_pass.commit[:8]
-            duration = f"{standing.last_pass.seconds / 60:.1f} min"
+        if history.last_pass:
+            commit = history.last_pass.commit[:8]
+            duration = f"{history.last_pass.seconds / 60:.1f} min"
         print(f"{part.name:18} {state:4} {commit:9} {duration:>9}  {part.about}")
-        for run in standing.later_runs:
-            if run in (standing.later_failure, standing.later_runs[-1]):
+        for run in history.later_runs:
+            if run in (history.later_failure, history.later_runs[-1]):
                 print(f"    then {run.describe()}")
     if since:
         where = f"on {since} or later"

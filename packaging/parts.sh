@@ -1,12 +1,12 @@
 # Sourced by check: runs the parts of the release check. parts.toml lists them, and parts.py keeps their record.
 # Usage: . packaging/parts.sh; parts COMMAND ARGUMENT...; run_and_record NAME:NEED,NEED... PYTEST_ARGUMENT...
 
-# One Python runs everything; the others, the tests that are closest to asyncio, TLS and SQLite.
+# One Python runs all tests. The other versions run only this sample, which is closest to asyncio, TLS and SQLite.
 SAMPLE='tests/api tests/namespace/test_table.py tests/namespace/test_verification.py tests/node/lifecycle tests/plugins/transport_http tests/sim/test_seeds.py
     tests/core/process/test_logs.py tests/plugins/command_mount/test_interrupted_read.py'
 BUILD_SOURCES='ralnode plugins systemd packaging pyproject.toml README.md LICENSE'
 
-# The list of parts needs no .venv, so this is the Python that .venv is made from.
+# Listing the parts must work without a .venv, so parts.py runs on the Python from which a new .venv would be made.
 parts_python=$(find_python /usr/bin/python3) || { prepare_environment .venv '[dev]' && parts_python=.venv/bin/python; }
 parts() { "$parts_python" -I -S packaging/parts.py "$@"; }
 
@@ -82,7 +82,8 @@ build_arm64() {
     RALNODE_DEB_COMPRESSION=gzip sh packaging/build --arch arm64
 }
 
-# Dates alone would miss a deleted source, an interrupted build, and a build that somebody made with other settings.
+# Runs the build command, unless the folder holds a build of the present sources. The part `build` always runs it.
+# The stamp holds checksums, because dates would miss a deleted source, an interrupted build, and a build with other settings.
 build_unless_current() { # FOLDER COMMAND
     stamp=$1/.made-from
     # shellcheck disable=SC2086 # several paths

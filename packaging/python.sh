@@ -80,7 +80,7 @@ install_checkout() { # EXTRAS PIP_INSTALL_COMMAND...: builds with the locked bac
 prepare_environment() { # DIR EXTRAS [PIP_OPTION...]
     environment=$1 extras=$2
     shift 2
-    # The tests are bound by CPU. A distribution optimises its Python, whereas one from pyenv needs up to half as much again.
+    # The tests are bound by CPU. A distribution optimises its Python, whereas a Python from pyenv needs up to 50% more time.
     preferred=''
     [ "$environment" != .venv ] || preferred=/usr/bin/python3
     if ! python=$(find_python $preferred); then

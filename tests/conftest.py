@@ -39,7 +39,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--fork-commands",
         action="store_true",
-        help="let forks of one interpreter replace the executable too, except in `executable` tests",
+        help="start forks of one interpreter in place of the executable, except in `executable` tests",
     )
     parser.addoption(
         "--without-plugin",
@@ -149,6 +149,7 @@ def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> 
 
 
 def _programs_that_forks_replace(item: pytest.Item) -> list[tuple[str, ...]]:
+    """Return the beginnings of the command lines that `cli_fork` may run in a fork during this test."""
     folder = item.path.relative_to(tiers.TESTS).parts[0]
     if item.get_closest_marker("executable") or folder in FOLDERS_WITH_REAL_STARTS:
         return []

@@ -1,6 +1,6 @@
 """The mount's route and answers on the control socket.
 
-They stand apart from messages.py, because every node needs them and only a node with a mount needs that protocol.
+Every node imports this module. The mount's own protocol is in messages.py, which only a node with a mount imports.
 """
 
 from __future__ import annotations

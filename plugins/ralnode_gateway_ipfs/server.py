@@ -29,7 +29,7 @@ class GatewayProtocol(BoundedBodyProtocol):
     taking_seconds = BoundedProtocol.taking_seconds
 
 
-class _LateApp:
+class _LazyApp:
     """An application that is built for its first request. If that fails, the next request tries again."""
 
     def __init__(self, build: Callable[[], ASGIApp], log: logging.Logger) -> None:
@@ -55,7 +55,7 @@ class IpfsGateway:
         self._context = context
         self._options = options
         limits = Limits(options.connections_max, CLOSE_SECONDS)
-        server = AsgiServer(_LateApp(self._build_app, context.log), limits, GatewayProtocol)
+        server = AsgiServer(_LazyApp(self._build_app, context.log), limits, GatewayProtocol)
         self._server = LanServer("ipfs", options, server, self._host, context.log)
         self.start, self.wait, self.stop = self._server.start, self._server.wait, self._server.stop
 

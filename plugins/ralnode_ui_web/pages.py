@@ -66,7 +66,7 @@ class Page:
 
 
 def make_templates(**functions: Callable[..., object]) -> Templates:
-    """Return the templates, with the filters for numbers, times and URLs. They can also call `functions`."""
+    """Return the templates, with the filters for numbers, times and URLs. A template can call each of `functions` by name."""
     filters: dict[str, Callable[..., object]] = {
         "size": format_size, "counted": counted, "clock": clock, "day": day, "iso": iso, "moved": moved, "marked": marked,
         "quoted": quoted, "keep": format_keep, "quota_use": format_quota_use, "change": format_change,

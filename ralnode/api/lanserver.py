@@ -71,7 +71,7 @@ class LanServer:
     ) -> None:
         """Check the options of `[gateway.NAME]`, where `name` is NAME. Raises ConfigError.
 
-        If `server` is a function, it is called once, before the port first opens.
+        If `server` is a function, it is called before the port first opens, and again only if it has raised an error.
         `host` is called twice a second, and returns the address to listen at, or an empty string for none.
         If the owner has configured no certificate, the TLS port is open while `fallback_tls` returns a context.
         """

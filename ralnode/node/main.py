@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
-import numpy.ma  # noqa: F401 - `np.unique` would import it during the first write, which could fail
+import numpy.ma  # noqa: F401 - otherwise `np.unique` imports it in the first write, which fails if no descriptor is free
 
 from ralnode.api import LocalError, RalnodeError
 from ralnode.api.disk_errors import describe, is_damage

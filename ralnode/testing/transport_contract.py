@@ -273,7 +273,7 @@ class TransportContract(TransportLiesContract):
             await make_node("late", port=us.transport.port)
 
     async def test_a_port_is_free_again_after_the_stop(self, us: Node, make_node: MakeNode) -> None:
-        them = await _on_a_lasting_port(make_node, "them")
+        them = await _start_on_non_ephemeral_port(make_node, "them")
         port = them.transport.port
         await us.transport.sync(them.peer, b"")
         await them.transport.stop()
@@ -290,7 +290,7 @@ class TransportContract(TransportLiesContract):
             await task
 
 
-async def _on_a_lasting_port(make_node: MakeNode, name: str) -> Node:
+async def _start_on_non_ephemeral_port(make_node: MakeNode, name: str) -> Node:
     """Start a node on a port that the kernel never assigns, so that no other socket gets it while the node is down."""
     *ports, last_port = random.SystemRandom().sample(range(12_000, 20_000), 20)
     for port in ports:

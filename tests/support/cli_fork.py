@@ -26,20 +26,20 @@ from pathlib import Path
 replaced_programs = []
 """The beginnings of the command lines that a fork may run. tests/conftest.py sets them for each test."""
 
-_FIRST_ENVIRONMENT = dict(os.environ)
-_READ_AT_START = ("LD_", "PYTHON", "LANG", "LC_", "TZ", "TMPDIR")
+_SERVER_ENVIRONMENT = dict(os.environ)
+_PREFIXES_READ_AT_START = ("LD_", "PYTHON", "LANG", "LC_", "TZ", "TMPDIR")
 """The beginnings of the variables that the loader, the interpreter or an import reads only once."""
 _SUPPORTED_OPTIONS = {"cwd", "env", "stdin", "stdout", "stderr", "text", "encoding", "errors", "start_new_session"}
 _PR_SET_CHILD_SUBREAPER = 36
 _REQUEST_BYTES_MAX = 1 << 17
-_ONE_REQUEST = threading.Lock()
+_REQUEST_LOCK = threading.Lock()
 
 
 def popen(args, **options):
     """Start a command line as `subprocess.Popen` does, in a fork if one can run it."""
     words = [os.fspath(word) for word in args]
     for program in replaced_programs:
-        if words[: len(program)] == list(program) and _can_honour(words, options):
+        if words[: len(program)] == list(program) and _can_fork(words, options):
             return _Fork(words[len(program) :], **options)
     return subprocess.Popen(args, **options)
 
@@ -61,11 +61,11 @@ def run(args, *, input=None, capture_output=False, timeout=None, check=False, **
     return done
 
 
-def _can_honour(words, options):
+def _can_fork(words, options):
     """Tell whether a fork would treat this command line and these options of `Popen` as a new interpreter does."""
     environment = options.get("env") or os.environ
-    changed = [name for name, value in environment.items() if _FIRST_ENVIRONMENT.get(name) != value]
-    if any(name.startswith(_READ_AT_START) for name in changed):
+    changed = [name for name, value in environment.items() if _SERVER_ENVIRONMENT.get(name) != value]
+    if any(name.startswith(_PREFIXES_READ_AT_START) for name in changed):
         return False
     output = options.get("stdout")
     writes_to_terminal = isinstance(output, int) and output >= 0 and os.isatty(output)
@@ -89,8 +89,8 @@ class _Fork(subprocess.Popen):
         pipes = parameters[10:16]
         child_in, _, _, child_out, _, child_err = pipes
         streams = [number if end == -1 else end for number, end in enumerate((child_in, child_out, child_err))]
-        with _ONE_REQUEST, _adopting_orphans():
-            server = _server(_surroundings())
+        with _REQUEST_LOCK, _adopting_orphans():
+            server = _server(_user_and_namespaces())
             socket.send_fds(server, [json.dumps(self._request).encode()], streams)
             self.pid = int(server.recv(32))
         self._child_created = True
@@ -108,19 +108,22 @@ def _adopting_orphans():
         prctl(_PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0)
 
 
-def _surroundings():
-    """Return what a child inherits from the calling thread, and a request cannot carry."""
+def _user_and_namespaces():
+    """Return the calling thread's user ID, network namespace and mount namespace. A request cannot carry them."""
     namespaces = Path("/proc/thread-self/ns")
     return os.geteuid(), (namespaces / "net").readlink(), (namespaces / "mnt").readlink()
 
 
 @functools.cache
-def _server(_for_surroundings):
-    """Start the interpreter that forks, and return the socket to it. It ends when this socket is closed."""
+def _server(_cache_key):
+    """Return the socket to the interpreter that forks. The first call with each key starts such an interpreter.
+
+    The interpreter ends when its socket is closed.
+    """
     ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
     command = [sys.executable, "-P", __file__]
     with theirs:
-        process = subprocess.Popen(command, stdin=theirs, stdout=subprocess.DEVNULL, cwd="/", env=_FIRST_ENVIRONMENT)
+        process = subprocess.Popen(command, stdin=theirs, stdout=subprocess.DEVNULL, cwd="/", env=_SERVER_ENVIRONMENT)
     atexit.register(process.wait)
     atexit.register(ours.close)
     return ours
@@ -164,7 +167,10 @@ def _serve():
 
 
 def _fork_orphan():
-    """Act as `os.fork`, but through a process in between. That has ended on return, so the test has adopted the fork."""
+    """Fork twice, and return the grandchild's pid, or 0 in the grandchild.
+
+    The child in between has ended when the pid is returned, so the test process has adopted the grandchild.
+    """
     reading, writing = os.pipe()
     between = os.fork()
     if between == 0:
@@ -180,12 +186,12 @@ def _fork_orphan():
     return pid
 
 
-def _become(request, streams):
+def _apply_request(request, streams):
     """Give this process the streams, folder, environment and arguments of a request."""
     for number, stream in enumerate(streams):
         os.dup2(stream, number)
         os.close(stream)
-    # Python noted at its start whether the earlier streams could seek.
+    # Open these anew, because the old objects remember whether the server's streams could seek.
     sys.stdin, sys.stdout = (
         open(number, mode, encoding=old.encoding, errors=old.errors, closefd=False)  # noqa: SIM115
         for number, mode, old in ((0, "r", sys.stdin), (1, "w", sys.stdout))
@@ -200,5 +206,5 @@ def _become(request, streams):
 
 if __name__ == "__main__":
     entry = _import_product()
-    _become(*_serve())
+    _apply_request(*_serve())
     entry()

@@ -1,4 +1,4 @@
-"""Waits for a process beside the nodes, such as a mount, smbd, nginx or Kubo."""
+"""Waits for a condition that depends on a process other than a node, such as a mount, smbd, nginx or Kubo."""
 
 from collections.abc import Callable
 from subprocess import Popen
@@ -8,7 +8,10 @@ from waits import wait_for
 
 
 def wait_while_running(process: Popen[Any], condition: Callable[[], Any], what: str, **options: Any) -> Any:
-    """Wait as `wait_for` does with these options, but fail as soon as the process has ended."""
+    """Wait as `wait_for` does with these options, but fail as soon as the process has ended, whatever its exit code.
+
+    Unlike `wait_for`, this tolerates no exception by default.
+    """
     explain = options.get("explain", str)
     tolerated = options.pop("tolerated", ())
 

@@ -1,4 +1,4 @@
-"""Says which part of the release check runs a test. packaging/parts.toml lists the parts, and states the rule."""
+"""Says which part of the release check runs a test. packaging/parts.toml lists the parts, and says how tests are assigned."""
 
 import functools
 import tomllib
@@ -31,7 +31,10 @@ def collects(part, file):
 
 
 def parts_of(item):
-    """Return the parts that run a collected test. A marker that its file's entry does not offer leaves it in none."""
+    """Return the parts that run a collected test.
+
+    The list is empty if the test's `part` marker is wrong: the test is quick, or that part does not hold its file.
+    """
     marked = [marker.args[0] for marker in item.iter_markers("part")]
     if tier_of(item) == "quick":
         return [] if marked else ["quick"]
@@ -56,7 +59,7 @@ def numbered(family):
 
 
 def dealt_out(values, family):
-    """Return parameters for these values, which go to the numbered parts of a family in turn."""
+    """Return a pytest parameter for each value, marked for the parts FAMILY-1, FAMILY-2 and so on in turn."""
     parts = numbered(family)
     parameters = []
     for position, value in enumerate(values):

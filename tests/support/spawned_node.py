@@ -49,11 +49,12 @@ class SpawnedNode:
     """A node that runs as `program *arguments`, and may be started again after it has ended.
 
     `folder` is its home and working directory, and holds its log and control socket, so its path must be short.
-    `env` is added to its environment. If the node ends with an error, every wait fails, unless the test has called `wait`.
+    `env` is added to its environment. If the node ends with an error, every `wait_for` and `until` fails. A test that
+    expects such an end calls the node's `wait` first.
     """
 
     may_die = False
-    """Whether the node's faults are meant to end it now and then, so that its end fails no wait."""
+    """Whether injected faults may end the node. If so, waits go on after its death."""
 
     def __init__(
         self, program: Sequence[str], folder: Path, *arguments: str | Path, env: Mapping[str, str] | None = None

@@ -58,8 +58,10 @@ async def in_background(work: Coroutine[Any, Any, Any]) -> AsyncIterator[None]:
 
 
 def watch_process(process: Any, describe: Callable[[], str]) -> None:
-    """Let a wait whose condition does not hold fail if this `Popen` has ended with an error. `describe` returns the
-    process's name and log. The watch lasts until `unwatch_process`, or until the process and its file of tests have ended.
+    """Make every unfinished wait fail once this `Popen` has ended with an error. SIGKILL and SIGTERM are no errors.
+
+    `describe` returns the process's name and log. The watch lasts until `unwatch_process`. After each test file,
+    tests/conftest.py also drops the watches of processes that have ended.
     """
     _WATCHED_PROCESSES[process] = describe
 

@@ -128,7 +128,7 @@ def find(where: Where) -> tuple[list[Candidate], list[Refused]]:
 
 def _from_entry_points(safe: Sequence[Path]) -> list[Candidate]:
     points = importlib.metadata.entry_points()
-    identify = cache(_name_and_version)  # each reading parses the distribution's whole description
+    identify = cache(_name_and_version)  # reading a name or a version parses the whole metadata file
     found = [
         _of_entry_point(point, *identify(point.dist), safe)
         for group in (ENTRY_POINT_GROUP, COMMAND_GROUP)

@@ -50,9 +50,9 @@ def keep_buffers() -> None:
 
 @contextmanager
 def paused_gc() -> Iterator[None]:
-    """Collect no garbage inside the block, and never examine the objects that exist at its end.
+    """Collect no garbage inside the block, and exclude all objects that exist at its end from later collections.
 
-    This suits the imports at the start. They leave hardly any garbage, and looking for it took a tenth of their time.
+    This suits the imports at a node's start. They leave hardly any garbage, and collections cost a tenth of their time.
     """
     gc.disable()
     try:
