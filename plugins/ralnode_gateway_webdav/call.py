@@ -11,16 +11,17 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
-from urllib.parse import quote, unquote_to_bytes
+from urllib.parse import unquote_to_bytes
 
 from starlette.datastructures import Headers
 
 from ralnode.api import ProgramKey
 from ralnode.api.access import Grant, User
-from ralnode.api.filenames import escape_path, unescape_path
+from ralnode.api.filenames import escape_path
 from ralnode.api.httpbody import Body
 from ralnode_gateway_webdav.checksums import Checksums
 from ralnode_gateway_webdav.documents import BODY_BYTES_MAX, DavError
+from ralnode_gateway_webdav.hrefs import href_of
 from ralnode_gateway_webdav.locks import SECONDS_MAX
 
 _PARTS: Final = re.compile(r'\s*(?:(\()|(\))|(Not)\b|<([^<>]*)>|\[(?:W/)?"([^"\]]*)"\])\s*', re.IGNORECASE)
@@ -171,8 +172,3 @@ def path_of(encoded: str) -> str:
     if b"\0" in raw:
         raise DavError(400, "a name cannot have a zero byte")
     return escape_path(raw.strip(b"/"))
-
-
-def href_of(path: str, *, is_folder: bool) -> str:
-    """Return the URL path for a pool path. A folder's URL ends with a slash."""
-    return f"/{quote(unescape_path(path))}{'/' if is_folder and path else ''}"

@@ -14,6 +14,7 @@ from ralnode.api.lanserver import LanServer
 from ralnode.api.serve import AsgiServer, BoundedBodyProtocol, Limits
 from ralnode.internal.pool_address import PoolAddress
 from ralnode.internal.reverse_proxy import ProxyHeaders
+from ralnode_gateway_webdav.hrefs import href_of
 from ralnode_gateway_webdav.options import WebdavOptions
 
 CLOSE_SECONDS: Final = 1.0
@@ -46,8 +47,6 @@ class WebdavGateway:
 
     def sign_in(self, host: str, key: ProgramKey) -> SignIn:
         """Return the settings that a user enters into a WebDAV client to use this access key."""
-        from ralnode_gateway_webdav.call import href_of
-
         options, open_at = self._options, self._server.listening()
         host, path = f"[{host}]" if ":" in host else host, href_of(key.folder, is_folder=True)
         port, tls_port = open_at.port or options.port, open_at.tls_port or options.tls_port

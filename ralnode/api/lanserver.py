@@ -84,7 +84,7 @@ class LanServer:
         self._fallback_tls = fallback_tls
         self._host = ""
         self._port = options.port
-        self._bind_error: LocalError | None = None
+        self._start_error: LocalError | None = None
         self._plain: Acceptor | None = None
         self._tls: Acceptor | None = None
         self._certificate: Certificate | None = None
@@ -104,15 +104,15 @@ class LanServer:
         return GatewayStatus(self._host, plain.port if plain else 0, tls.port if tls else 0)
 
     async def start(self) -> None:
-        self._host, self._bind_error = self._wanted_host(), None
+        self._host, self._start_error = self._wanted_host(), None
         if not self._host:
             return
-        server = self._built_server()
         remedy = f"Stop the program that uses that port, set [gateway.{self._name}] port, or leave {self._name!r} out of [use] gateway."
         try:
+            server = self._built_server()
             listener = bind_port(self._host, self._port, f"the {self._name} gateway", remedy)
         except LocalError as error:
-            self._bind_error = error
+            self._start_error = error
             return
         self._plain = Acceptor(listener, server, self._log)
         self._port = self._plain.port
@@ -123,14 +123,14 @@ class LanServer:
 
         A change of address ends all connections. Players and download tools resume by themselves.
         """
-        while self._bind_error is None:
+        while self._start_error is None:
             await asyncio.sleep(LOOK_SECONDS)
             if self._wanted_host() != self._host:
                 await self.stop()
                 await self.start()
             elif self._host:
                 await self._maintain_tls()
-        raise self._bind_error
+        raise self._start_error
 
     async def stop(self) -> None:
         listeners = [each for each in (self._plain, self._tls) if each is not None]
@@ -141,8 +141,14 @@ class LanServer:
             await self._server.close()
 
     def _built_server(self) -> AsgiServer:
+        """Return the server, which is built on the first call. Raises LocalError if its code cannot be imported."""
         if callable(self._server):
-            self._server = self._server()
+            try:
+                self._server = self._server()
+            except (ImportError, OSError) as error:
+                raise LocalError(
+                    f"cannot load the code of the {self._name} gateway: {error}. After an upgrade, restart the node"
+                ) from error
         return self._server
 
     async def _maintain_tls(self) -> None:
