@@ -100,7 +100,9 @@ prepare_environment() { # DIR EXTRAS [PIP_OPTION...]
     if [ ! -x "$environment/bin/python" ] || [ "$(cat "$stamp" 2>/dev/null)" != "$wanted" ]; then
         echo "setting up $environment (once) ..."
         # What an earlier pyproject.toml wanted must not leak into an executable: that environment is rebuilt.
-        if [ "$environment" = .venv-build ] || [ ! -x "$environment/bin/python" ]; then "$python" -m venv --clear "$environment"; fi
+        if [ "$environment" = .venv-build ] || [ "$("$environment/bin/python" --version 2>&1)" != "$("$python" --version)" ]; then
+            "$python" -m venv --clear "$environment"
+        fi
         install_locked "base $(echo "$extras" | tr '[],' '   ')" "$environment/bin/python" -m pip install "$@" || return
         install_checkout "$extras" "$environment/bin/python" -m pip install "$@" || return
         printf '%s' "$wanted" >"$stamp"
