@@ -59,7 +59,8 @@ class Run:
 
     def describe(self) -> str:
         remarks = f" ({'; '.join(self.remarks)})" if self.remarks else ""
-        return f"{self.result} on {self.commit[:8]}{remarks}"
+        result = "interrupted or still running" if self.result == "interrupted" else self.result
+        return f"{result} on {self.commit[:8]}{remarks}"
 
 
 @dataclass(frozen=True)
@@ -112,7 +113,12 @@ def load_parts() -> dict[str, Part]:
 def read_record() -> list[Run]:
     """Return the runs in the order of their starts. The line for a run's end replaces the line for its start."""
     runs = {}
-    lines = RECORD.read_text().splitlines() if RECORD.exists() else []
+    try:
+        lines = RECORD.read_text().splitlines()
+    except FileNotFoundError:
+        lines = []
+    except OSError as error:
+        refuse(f"cannot read the record {RECORD}: {error.strerror}; RALNODE_CHECK_RECORD can name another file")
     for number, line in enumerate(lines, 1):
         try:
             run = Run(**json.loads(line))
@@ -123,9 +129,12 @@ def read_record() -> list[Run]:
 
 
 def append_to_record(run: Run) -> None:
-    RECORD.parent.mkdir(parents=True, exist_ok=True)
-    with RECORD.open("a") as file:
-        file.write(json.dumps(asdict(run)) + "\n")
+    try:
+        RECORD.parent.mkdir(parents=True, exist_ok=True)
+        with RECORD.open("a") as file:
+            file.write(json.dumps(asdict(run)) + "\n")
+    except OSError as error:
+        refuse(f"cannot write the record {RECORD}: {error.strerror}; RALNODE_CHECK_RECORD can name another file")
 
 
 def git(*arguments: str) -> str | None:
@@ -199,6 +208,8 @@ def remarks_on_report(report: Path) -> list[str]:
 def begin_run(part: Part, mode: str, pytest_arguments: list[str]) -> Run:
     """Record the run as interrupted, which stays true unless `end_run` is reached."""
     remarks = remarks_at_start(part, mode, pytest_arguments)
+    if remarks:
+        print(f"note: this run of '{part.name}' will not count as a pass ({'; '.join(remarks)})", file=sys.stderr)
     run = Run(part.name, time.time_ns(), current_commit(), "interrupted", remarks)
     append_to_record(run)
     return run

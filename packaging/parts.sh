@@ -10,6 +10,14 @@ BUILD_SOURCES='ralnode plugins systemd packaging pyproject.toml README.md LICENS
 parts_python=$(find_python /usr/bin/python3) || { prepare_environment .venv '[dev]' && parts_python=.venv/bin/python; }
 parts() { "$parts_python" -I -S packaging/parts.py "$@"; }
 
+# A mistyped option would fail every part that runs pytest, and the record would then show those parts as due again.
+verify_pytest_options() { # PYTEST_ARGUMENT...
+    case $1 in -*) ;; *) refuse "'$1' is not an option; to run a part, give --part NAME" ;; esac
+    prepare_environment .venv '[dev]'
+    .venv/bin/python -m pytest --markers "$@" >/dev/null ||
+        refuse "pytest does not start with '$*', so no part was run; \`sh packaging/check --help\` lists the check's own options"
+}
+
 run_and_record() { # NAME:NEED,NEED... PYTEST_ARGUMENT...
     part=${1%:*}
     needs=$(echo "${1#*:}" | tr , ' ')

@@ -214,7 +214,9 @@ def test_a_run_that_proves_less_than_the_whole_part_is_no_pass(check, commit, ar
 def test_uncommitted_changes_neither_earn_nor_inherit_a_pass(check, commit, tmp_path):
     check("--release", "--part", "deb-trixie")
     (tmp_path / "new").touch()
-    assert "deb-test" in check("--release", "--continue")[1]
+    done, calls = check("--release", "--continue")
+    assert "deb-test" in calls
+    assert "will not count as a pass (with uncommitted changes)" in done.stderr
     (tmp_path / "new").unlink()
     summary = summary_of("simulator", check("--release", "--list")[0])
     assert summary.startswith("due never then not counted") and "uncommitted changes" in summary
@@ -238,7 +240,8 @@ def test_an_interrupted_run_continues_with_the_part_that_it_was_in(check, commit
     first = commit()
     pid_of_check = "$(readlink build/check/latest | sed 's/.*-//')"
     check("--release", failing="deb-test", code=0, MEANWHILE=f"kill -s {signal} {pid_of_check}")
-    assert summary_of("deb-trixie", check("--release", "--list")[0]) == f"due never then interrupted on {first}"
+    summary = summary_of("deb-trixie", check("--release", "--list")[0])
+    assert summary == f"due never then interrupted or still running on {first}"
     done, calls = check("--release", "--continue")
     assert (done.returncode, calls) == (0, "packaging/deb-test trixie\n")
 
@@ -251,6 +254,28 @@ def test_after_a_mend_earlier_passes_count_only_from_the_named_commit_on(check, 
     assert check("--release", "--continue", "--since", first)[1] == "packaging/deb-test trixie\n"
     calls = check("--release", "--continue", "--since", second)[1]
     assert "--part simulator" in calls and "deb-test" not in calls
+
+
+def test_a_mistyped_option_runs_no_part_and_records_no_failure(check, tmp_path):
+    done, calls = check("--release", "--contineu", failing="--contineu", code=4)
+    assert (done.returncode, len(calls.splitlines())) == (64, 1)
+    assert not (tmp_path / "home").exists()
+
+
+def test_the_help_runs_nothing(check):
+    done, calls = check("--release", "--help")
+    assert (done.returncode, calls) == (0, "")
+    assert "--part NAME" in done.stdout
+
+
+def test_a_relative_record_lies_in_the_folder_of_the_caller(check):
+    done, _ = check("--release", "--list", RALNODE_CHECK_RECORD="no-such-record")
+    assert f"The record is {Path.cwd()}/no-such-record" in done.stdout
+
+
+def test_an_unreadable_record_is_named(check, tmp_path):
+    done, _ = check("--release", "--list", RALNODE_CHECK_RECORD=str(tmp_path))
+    assert done.returncode == 64 and f"cannot read the record {tmp_path}" in done.stderr
 
 
 def test_a_damaged_record_is_named(check, tmp_path):
@@ -292,7 +317,7 @@ def test_an_option_must_select_a_test_in_some_run_but_not_in_each(check):
     "arguments",
     ["--all --release", "--release tests/sim", "tests/sim --all", "--all --part quick", "--continue", "--release --part",
      "--release --part none", "--release --part --list", "--release-only --part quick", "--release --list --part quick",
-     "--release --since HEAD", "--release --continue --since none"],
+     "--release --since HEAD", "--release style", "--release --continue --since none"],
 )  # fmt: skip
 def test_contradicting_arguments_are_refused(check, arguments):
     done, calls = check(*arguments.split())
