@@ -28,6 +28,7 @@ from ralnode.api import (
     UnavailableError,
     UsageError,
 )
+from ralnode.api.access import Grant
 from ralnode.api.httpbody import Body, BrokenOffError
 from ralnode.api.httprange import UnsatisfiableError
 from ralnode.api.sockets import unmapped
@@ -103,6 +104,8 @@ class WebdavApp:
                 raise DavError(400, "a name with ? must be encoded. Nothing was changed")
             if not call.grant.sees(path):
                 raise DavError(404, "there is no such file or folder")
+            if method == "MKCOL" and _is_always_shown(call.grant, path):
+                raise DavError(405, "there is a folder with this name already")
             if method not in (*READS, "COPY", "MOVE") and not call.grant.may_write(path):
                 raise DavError(403, f"{client.name} may not change that")
             return await self._methods[method](replace(call, path=path))
@@ -129,6 +132,11 @@ class WebdavApp:
         if call.method in ("PUT", "MKCOL"):
             return await path_to_write(self._node.tree, self._locks, call, call.path)
         return await path_to_find(self._node.tree, call, call.path)
+
+
+def _is_always_shown(grant: Grant, path: str) -> bool:
+    """Tell whether a path is a granted folder or lies above one. The client sees it even before it exists."""
+    return path in grant.write or path in grant.folders or bool(grant.folders_below(path))
 
 
 def _text_response(status: int, reason: str) -> Response:

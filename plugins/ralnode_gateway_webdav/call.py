@@ -166,9 +166,9 @@ class Call:
 
 def path_of(encoded: str) -> str:
     """Return the pool path for a URL's path. A URL can carry any bytes, so clients never see the escapes that the pool
-    uses in names.
+    uses in names. `encoded` has one character for each byte of the request, as Latin-1 decodes them.
     """
-    raw = unquote_to_bytes(encoded)
+    raw = unquote_to_bytes(encoded.encode("latin-1"))
     if b"\0" in raw:
         raise DavError(400, "a name cannot have a zero byte")
     return escape_path(raw.strip(b"/"))

@@ -36,10 +36,33 @@ _LOCKS: Final = "".join(
     f"<D:lockentry><D:lockscope><D:{scope}/></D:lockscope><D:locktype><D:write/></D:locktype></D:lockentry>"
     for scope in ("exclusive", "shared")
 )
+_BYTES: Final = "application/octet-stream"
+_TEXT: Final = "text/plain"
+_VAGUE_TYPES: Final = ("", _BYTES, _TEXT, "binary/octet-stream", "application/x-www-form-urlencoded")
+"""The types that programs send with every upload, whatever the file is."""
 
 
 def content_type(item: Item) -> str:
-    return item.facts.content_type or _TYPES.guess_type(f"x/{item.name}")[0] or "application/octet-stream"
+    """Return the type with which a file's content is sent."""
+    return _known_type(item) or item.facts.content_type or _BYTES
+
+
+def _known_type(item: Item) -> str | None:
+    """Return a file's media type, or None if it is unknown. A vague type from the upload yields to the file's name."""
+    stored = item.facts.content_type
+    essence = stored.partition(";")[0].strip().lower()
+    if essence not in _VAGUE_TYPES or (essence == _TEXT and "." not in item.name):
+        return stored
+    named, compression = _TYPES.guess_type(f"x/{item.name}")
+    if compression or named == _BYTES:
+        return None
+    return stored if named == essence else named
+
+
+def _listed_type(item: Item) -> str | None:
+    """Return the type for a listing. An unknown type is left out, so that the file manager uses its own table."""
+    known = None if item.is_folder else _known_type(item)
+    return escape(known) if known else None
 
 
 def _checksum(item: Item) -> str | None:
@@ -60,7 +83,7 @@ _KNOWN: Final[Mapping[str, Callable[[Item], str | None]]] = {
     f"{DAV}getlastmodified": lambda item: http_date(item.facts.mtime_ms // 1000) if item.facts.mtime_ms else None,
     f"{DAV}creationdate": lambda item: _created(item) if item.facts.mtime_ms else None,
     f"{DAV}getcontentlength": lambda item: None if item.is_folder else str(item.size_bytes),
-    f"{DAV}getcontenttype": lambda item: None if item.is_folder else escape(content_type(item)),
+    f"{DAV}getcontenttype": _listed_type,
     f"{DAV}getetag": lambda item: None if item.is_folder else escape(f'"{item.facts.etag}"'),
     f"{DAV}supportedlock": lambda _: _LOCKS,
     _CHECKSUMS: _checksum,

@@ -130,22 +130,23 @@ class ReadMethods:
             return []
 
     async def _room(self, call: Call) -> Room | None:
-        """Return the space to report: that of the pool, or for a user only the quota of a folder of their own.
+        """Return the space to report, which is that of the tightest limit that the client may know.
 
-        Clients ask at the drive's root. If the user has exactly one writable folder, the root reports its quota.
+        A user may know only the quotas of their own folders. Clients ask at the drive's root, so the root reports the
+        quota of a client's only writable folder.
         """
-        if call.grant.has(Right.DIAGNOSTICS):
-            return await self._node.tree.room()
+        knows_pool = call.grant.has(Right.DIAGNOSTICS)
+        rooms = [await self._node.tree.room()] if knows_pool else []
         path = call.grant.write[0] if not call.path and len(call.grant.write) == 1 else call.path
         try:
             quotas = (await self._node.tree.policy(path)).quotas if path and call.grant.may_read(path) else ()
         except NotFoundError:  # an admin has moved or deleted the granted folder
-            return None
-        own = next((each for each in quotas if call.grant.may_read(each.folder)), None)
-        if own is None:
-            return None
-        used_bytes = own.used_bytes - own.exempt_bytes
-        return Room(used_bytes, max(0, own.quota_bytes - used_bytes))
+            quotas = ()
+        for quota in quotas:
+            if knows_pool or call.grant.may_read(quota.folder):
+                used_bytes = quota.used_bytes - quota.exempt_bytes
+                rooms.append(Room(used_bytes, max(0, quota.quota_bytes - used_bytes)))
+        return min(rooms, key=lambda room: room.free_bytes, default=None)
 
     async def _described(
         self, call: Call, item: Item, page: Sequence[Item], wanted: PropfindRequest

@@ -101,7 +101,7 @@ class WriteMethods:
         return Response(documents.MULTISTATUS + text + documents.MULTISTATUS_END, 207, media_type=XML)
 
     async def mkcol(self, call: Call) -> Response:
-        if not call.body.is_read:
+        if call.body.size_bytes or await call.body.whole(0) is None:  # a proxy may send an empty body in chunks
             raise DavError(415, "a folder is made without a body")
         if await find(self._node.tree, call.path):
             raise DavError(405, "there is something with this name already")
