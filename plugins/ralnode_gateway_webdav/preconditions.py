@@ -8,22 +8,15 @@ from __future__ import annotations
 
 from typing import Final
 
-from ralnode.api import ANY, Condition, Item, NotFoundError, Tree
+from ralnode.api import ANY, Condition, Item, Tree
 from ralnode.api.httpconditions import status_of
 from ralnode_gateway_webdav.call import Call, StateList
+from ralnode_gateway_webdav.claims import Claims, claims_of
 from ralnode_gateway_webdav.documents import DavError
 from ralnode_gateway_webdav.locks import Locks
-from ralnode_gateway_webdav.spelling import path_to_find
+from ralnode_gateway_webdav.spelling import find, path_of_list
 
 _CONDITIONS: Final = ("if", "if-match", "if-none-match", "if-unmodified-since")
-
-
-async def find(tree: Tree, path: str) -> Item | None:
-    """Return the item at a path, or None."""
-    try:
-        return await tree.stat(path)
-    except NotFoundError:
-        return None
 
 
 def status_for(call: Call, existing: Item | None) -> int:
@@ -44,22 +37,24 @@ def check_preconditions(call: Call, existing: Item | None) -> Condition:
     return Condition(is_absent=True) if existing is None else Condition(etags=frozenset({existing.facts.etag}))
 
 
-async def check_if(tree: Tree, locks: Locks, call: Call) -> None:
-    """Raise DavError if the request has an `If` header and none of its lists holds."""
+async def check_if(tree: Tree, locks: Locks, call: Call, *other_paths: str) -> Claims:
+    """Return the request's claims to locks. Raises DavError if it has an `If` header and none of its lists holds.
+
+    `other_paths` are the paths that the request changes besides its own.
+    """
+    claims = await claims_of(tree, locks, call, *other_paths)
     lists = call.conditions
-    if lists and not any([await _holds(tree, locks, call, each) for each in lists]):
+    if lists and not any([await _holds(tree, locks, call, claims, each) for each in lists]):
         raise DavError(412, "the If header does not hold: a lock has ended, or the file has changed")
+    return claims
 
 
-async def _holds(tree: Tree, locks: Locks, call: Call, conditions: StateList) -> bool:
-    path = call.path
-    if conditions.url:
-        named = call.path_in(conditions.url)
-        if named is None:  # a URL outside the drive has no lock and no ETag (RFC 4918, section 10.4.4)
-            return not any(state.is_wanted for state in conditions.states)
-        path = await path_to_find(tree, call, named)
+async def _holds(tree: Tree, locks: Locks, call: Call, claims: Claims, conditions: StateList) -> bool:
+    path = await path_of_list(tree, call, conditions)
+    if path is None:  # a URL outside the drive has no lock and no ETag (RFC 4918, section 10.4.4)
+        return not any(state.is_wanted for state in conditions.states)
     item = await find(tree, path) if call.grant.may_read(path) else None
-    tokens = {lock.token for lock in locks.covering(path)}
+    tokens = {lock.token for lock in (*locks.covering(path), *claims.locks) if lock.terms.covers(path)}
     etag = item.facts.etag if item else ""
     return all(
         (state.token in tokens if state.token else state.etag == etag) == state.is_wanted for state in conditions.states

@@ -21,8 +21,9 @@ from ralnode_gateway_webdav import documents
 from ralnode_gateway_webdav.call import Call
 from ralnode_gateway_webdav.documents import DavError, PropfindRequest
 from ralnode_gateway_webdav.locks import Locks
-from ralnode_gateway_webdav.preconditions import check_if, check_preconditions, find, status_for
+from ralnode_gateway_webdav.preconditions import check_if, check_preconditions, status_for
 from ralnode_gateway_webdav.properties import QUOTA, content_type, described
+from ralnode_gateway_webdav.spelling import find
 
 PAGE: Final = 250
 """The number of entries that PROPFIND describes at once. That blocks the event loop for 10 ms, or 50 ms on a slow

@@ -8,14 +8,23 @@ here.
 
 from __future__ import annotations
 
-from ralnode.api import Tree
+from ralnode.api import Item, NotFoundError, Tree
 from ralnode.api.access import Grant
 from ralnode.api.filenames import wants_exact_names
-from ralnode_gateway_webdav.call import Call
+from ralnode_gateway_webdav.call import Call, StateList
+from ralnode_gateway_webdav.lock_tokens import terms_of
 from ralnode_gateway_webdav.locks import Locks
 
 _MACOS = "WebDAVFS"
 """The start of the User-Agent of macOS, which sends every name decomposed (NFD), however it was listed."""
+
+
+async def find(tree: Tree, path: str) -> Item | None:
+    """Return the item at a stored path, or None."""
+    try:
+        return await tree.stat(path)
+    except NotFoundError:
+        return None
 
 
 async def path_to_find(tree: Tree, call: Call, path: str) -> str:
@@ -23,6 +32,14 @@ async def path_to_find(tree: Tree, call: Call, path: str) -> str:
     if wants_exact_names(call.headers.get("user-agent", "")):
         return await _in_stored_folder(tree, call.grant, path)
     return await _stored(tree, call.grant, path)
+
+
+async def path_of_list(tree: Tree, call: Call, conditions: StateList) -> str | None:
+    """Return the stored path to which a list of the `If` header applies, or None if its URL is outside the drive."""
+    if not conditions.url:
+        return call.path
+    named = call.path_in(conditions.url)
+    return None if named is None else await path_to_find(tree, call, named)
 
 
 async def path_to_write(tree: Tree, locks: Locks, call: Call, path: str) -> str:
@@ -34,7 +51,9 @@ async def path_to_write(tree: Tree, locks: Locks, call: Call, path: str) -> str:
         return path
     if found == call.path and call.method == "MOVE":  # renamed to its other spelling
         return await _in_stored_folder(tree, call.grant, path)
-    is_locked = any(lock.path == found for lock in locks.covering(found))
+    known_terms = [lock.terms for lock in locks.covering(found)]
+    known_terms += filter(None, (terms_of(token, call.lock_holder, found) for token in call.tokens))
+    is_locked = any(terms.path == found for terms in known_terms)
     is_expected = call.method == "PUT" and "if-match" in call.headers
     if is_locked or is_expected or call.headers.get("user-agent", "").startswith(_MACOS):
         return found

@@ -2,29 +2,33 @@
 UNLOCK.
 
 `app.py` calls them after authentication. Each checks the request's preconditions and the lock table before it changes
-the node's tree.
+the node's tree, and gives the tree a condition that protects the saves of others from the request's lock tokens.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator
+from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 
 from starlette.responses import Response
 
-from ralnode.api import Condition, Facts, Item, NodeApi, UsageError
+from ralnode.api import NO_FACTS, Condition, Facts, Item, NodeApi, Staged, UsageError
 from ralnode_gateway_webdav import documents
 from ralnode_gateway_webdav.call import Call
 from ralnode_gateway_webdav.checksums import Checksums
+from ralnode_gateway_webdav.claims import Claims, newest_write_ms, own_lock
 from ralnode_gateway_webdav.credentials import is_still_valid
 from ralnode_gateway_webdav.destination import destination_of
 from ralnode_gateway_webdav.documents import DavError
-from ralnode_gateway_webdav.locks import Locks
-from ralnode_gateway_webdav.preconditions import check_if, check_preconditions, find
+from ralnode_gateway_webdav.lock_tokens import Terms, content_digest
+from ralnode_gateway_webdav.locks import Lock, Locks
+from ralnode_gateway_webdav.preconditions import check_if, check_preconditions
 from ralnode_gateway_webdav.properties import read_time, updated
 from ralnode_gateway_webdav.read_methods import XML
-from ralnode_gateway_webdav.spelling import path_to_write
+from ralnode_gateway_webdav.spelling import find, path_to_write
 
 _LENGTH: Final = re.compile(r"[0-9]{1,19}")
 
@@ -55,31 +59,41 @@ class WriteMethods:
             checksums.check_hashed(staged.md5)
             if not is_still_valid(self._node, call.client):
                 raise DavError(403, f"the sign-in of {call.client.name} is no longer valid. Nothing was changed")
-            existing, only_if = await self._check_put(call)  # again: the content may have taken hours to come
+            existing, claims = await self._check_put(call)  # again: the content may have taken hours to come
             facts = Facts(mtime_ms, content_type=call.headers.get("content-type", ""))
-            item = await self._node.tree.put(call.path, [staged], facts, only_if)
+            item = await self._store(call.path, staged, facts, check_preconditions(call, existing), claims)
         except Exception:  # a cancelled write may still be committed, so it keeps its content
             await self._node.tree.forget(staged)
             raise
         headers = {"etag": f'"{item.facts.etag}"'} | ({"x-oc-mtime": "accepted"} if mtime_ms else {})
         return Response(status_code=204 if existing else 201, headers=headers)
 
-    async def _check_put(self, call: Call) -> tuple[Item | None, Condition]:
-        """Return the file that a PUT would replace, if any, and the condition for the commit. Raises DavError if the
+    async def _store(self, path: str, staged: Staged, facts: Facts, only_if: Condition, claims: Claims) -> Item:
+        """Commit a file with the marks of the request's tokens, or without them if its other attributes leave no room."""
+        only_if = claims.condition(only_if)
+        if claims.concern(path):
+            with suppress(UsageError):
+                return await self._node.tree.put(path, [staged], claims.marked(facts, staged.cid, path), only_if)
+        return await self._node.tree.put(path, [staged], facts, only_if)
+
+    async def _check_put(self, call: Call) -> tuple[Item | None, Claims]:
+        """Return the file that a PUT would replace, if any, and the request's claims. Raises DavError if the
         PUT is not allowed now.
         """
         existing = await find(self._node.tree, call.path)
         if existing is not None and existing.is_folder:
             raise DavError(405, "there is a folder with this name")
         await self._check_parent(call, call.path)
-        await self._check(call, call.path, with_all=existing is None)
-        return existing, check_preconditions(call, existing)
+        claims = await self._check(call, call.path, with_all=existing is None)
+        check_preconditions(call, existing)
+        _check_unchanged(claims, existing)
+        return existing, claims
 
     async def proppatch(self, call: Call) -> Response:
         body = await call.document()
         item = await self._node.tree.stat(call.path)
         only_if = check_preconditions(call, item)
-        await self._check(call, call.path)
+        claims = await self._check(call, call.path)
         updates = list(documents.read_proppatch(body))
         _, statuses = updated(item, updates)
 
@@ -89,7 +103,7 @@ class WriteMethods:
 
         if all(status == 200 for status in statuses.values()):
             try:
-                await self._node.tree.update_facts(call.path, new_facts, only_if)
+                await self._node.tree.update_facts(call.path, new_facts, claims.condition(only_if))
             except UsageError:
                 statuses = dict.fromkeys(statuses, 507)
         else:
@@ -116,9 +130,9 @@ class WriteMethods:
             raise DavError(403, "the whole pool cannot be deleted at once")
         existing = await self._node.tree.stat(call.path)
         _check_depth(call, existing, "infinity")
-        await self._check(call, call.path, with_all=True)
-        await self._node.tree.delete(call.path, check_preconditions(call, existing))
-        self._locks.drop(call.path)
+        claims = await self._check(call, call.path, with_all=True)
+        await self._node.tree.delete(call.path, claims.condition(check_preconditions(call, existing)))
+        self._locks.drop(call.path, claims.locks)
         return Response(status_code=204)
 
     async def copy_or_move(self, call: Call) -> Response:
@@ -141,16 +155,35 @@ class WriteMethods:
         existing = await find(self._node.tree, new)
         if not call.overwrites and existing is not None:
             raise DavError(412, "there is something with the new name already")
-        await self._check(call, new, with_all=True)
+        claims = await self._check(call, new, with_all=True)
+        _check_unchanged(claims, existing)
+        only_if = claims.condition(Condition(is_absent=existing is None))
         if is_move:
-            await self._check(call, old, with_all=True)
-        only_if = Condition(is_absent=existing is None)
-        if is_move:
+            self._locks.check(old, claims.locks, with_all=True)
+            _check_unchanged(claims, source)
+            await self._mark(source, new, claims)
             await self._node.tree.move(old, new, only_if, replaces=True)
-            self._locks.drop(old)
+            self._locks.drop(old, claims.locks)
         else:
-            await self._node.tree.copy(source, new, only_if=only_if, is_deep=call.depth != "0", replaces=True)
+            copied = await self._node.tree.copy(source, new, only_if=only_if, is_deep=call.depth != "0", replaces=True)
+            await self._mark(copied, new, claims)
         return Response(status_code=204 if existing else 201)
+
+    async def _mark(self, file: Item, destination: str, claims: Claims) -> None:
+        """Mark a file as written with the request's tokens, if it goes to a locked destination and has room for that.
+
+        A move carries the marks along. They also hold for the file's present path, in case the move fails.
+        """
+        if file.is_folder or not claims.concern(destination):
+            return
+
+        def new_facts(current: Item) -> Facts | None:
+            if current.cid != file.cid:  # somebody else has just saved it
+                return None
+            return claims.marked(current.facts, file.cid, file.path, destination)
+
+        with suppress(UsageError):
+            await self._node.tree.update_facts(file.path, new_facts)
 
     # --- locks ------------------------------------------------------------------------------------------------------
 
@@ -158,39 +191,54 @@ class WriteMethods:
         """Grant a lock, or refresh one if the request has no body. Locking an unused name creates an empty file."""
         body, existing = await call.document(), await find(self._node.tree, call.path)
         check_preconditions(call, existing)
-        await check_if(self._node.tree, self._locks, call)
-        if not body:
-            lock = self._locks.refresh(call.path, call.tokens, call.lock_holder, call.lock_seconds)
+        claims = await check_if(self._node.tree, self._locks, call)
+        if body:
+            lock = await self._grant(call, body, existing, claims)
         else:
-            _check_depth(call, existing, "0", "infinity")
-            wanted, is_deep = documents.read_lockinfo(body), call.depth != "0"
-            if existing is None:
-                await self._check_parent(call, call.path)
-                self._locks.check(call.path, call.tokens, call.lock_holder, with_all=True)
-            lock = self._locks.add(
-                call.path,
-                call.lock_holder,
-                call.lock_seconds,
-                wanted.owner,
-                is_deep=is_deep,
-                is_exclusive=wanted.is_exclusive,
-            )
-            if existing is None:
-                try:
-                    staged = await self._node.tree.stage(_empty_body())
-                    await self._node.tree.put(call.path, [staged], only_if=Condition(is_absent=True))
-                except BaseException:
-                    self._locks.drop(call.path)
-                    raise
+            lock = self._refresh(call, claims)
         described = lock.described(call.href_of(lock.path, is_folder=existing is not None and existing.is_folder))
         text = f'{documents.HEAD}<D:prop xmlns:D="DAV:"><D:lockdiscovery>{described}</D:lockdiscovery></D:prop>\n'
         headers = {"lock-token": f"<{lock.token}>"} if body else {}
         return Response(text, 200 if existing else 201, headers, media_type=XML)
 
+    async def _grant(self, call: Call, body: bytes, existing: Item | None, claims: Claims) -> Lock:
+        _check_depth(call, existing, "0", "infinity")
+        wanted = documents.read_lockinfo(body)
+        terms = Terms(call.path, call.lock_holder, is_deep=call.depth != "0", is_exclusive=wanted.is_exclusive)
+        if existing is not None and existing.is_folder:
+            terms = replace(terms, newest_ms=await newest_write_ms(self._node.tree, call.path))
+        else:
+            terms = replace(terms, content=content_digest(existing))
+        if existing is not None:
+            return self._locks.add(terms, call.lock_seconds, wanted.owner)
+        await self._check_parent(call, call.path)
+        self._locks.check(call.path, claims.locks, with_all=True)
+        lock = self._locks.add(terms, call.lock_seconds, wanted.owner)
+        try:
+            staged = await self._node.tree.stage(_empty_body())
+            await self._store(call.path, staged, NO_FACTS, Condition(is_absent=True), claims)
+        except BaseException:
+            self._locks.release(lock.token)
+            raise
+        return lock
+
+    def _refresh(self, call: Call, claims: Claims) -> Lock:
+        """Extend the client's lock on the request's path. A lock that the table has lost returns to it."""
+        for lock in claims.locks:
+            if lock.terms.covers(call.path) and not self._locks.was_released(lock.token):
+                return self._locks.hold(lock, call.lock_seconds)
+        raise DavError(412, "this lock has ended", "lock-token-matches-request-uri")
+
     async def unlock(self, call: Call) -> Response:
         check_preconditions(call, await find(self._node.tree, call.path))
         await check_if(self._node.tree, self._locks, call)
-        self._locks.remove(call.path, call.headers.get("lock-token", "").strip().strip("<>"), call.lock_holder)
+        token = call.headers.get("lock-token", "").strip().strip("<>")
+        lock = self._locks.held(token) or own_lock(self._locks, call, token, [call.path])
+        if lock is None or not lock.terms.covers(call.path) or self._locks.was_released(token):
+            raise DavError(409, "there is no such lock here", "lock-token-matches-request-uri")
+        if lock.terms.user != call.lock_holder:
+            raise DavError(403, "another program has this lock")
+        self._locks.release(token)
         return Response(status_code=204)
 
     # --- what they share --------------------------------------------------------------------------------------------
@@ -203,12 +251,19 @@ class WriteMethods:
         if existing is None or not existing.is_folder:
             raise DavError(409, "the folder for it does not exist")
 
-    async def _check(self, call: Call, path: str, *, with_all: bool = False) -> None:
+    async def _check(self, call: Call, path: str, *, with_all: bool = False) -> Claims:
         """Check the `If` header and then the locks, so that a failed condition is reported before a missing lock
-        token.
+        token. Return the request's claims.
         """
-        await check_if(self._node.tree, self._locks, call)
-        self._locks.check(path, call.tokens, call.lock_holder, with_all=with_all)
+        claims = await check_if(self._node.tree, self._locks, call, path)
+        self._locks.check(path, claims.locks, with_all=with_all)
+        return claims
+
+
+def _check_unchanged(claims: Claims, item: Item | None) -> None:
+    """Raise DavError if somebody else has saved a locked file. This only spares work: the commit checks it again."""
+    if item is not None and not claims.may_change(item):
+        raise DavError(412, "somebody else has saved the file since it was locked. Nothing was changed by this request")
 
 
 def _check_depth(call: Call, item: Item | None, *allowed: str) -> None:

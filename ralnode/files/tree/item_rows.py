@@ -9,6 +9,8 @@ from __future__ import annotations
 import base64
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import chain
+from typing import Protocol, runtime_checkable
 
 from ralnode.api import ChangedError, Condition, Facts, Instant, Item, NotFoundError, UsageError
 from ralnode.engine.blockmap.content_set import HIDDEN
@@ -18,6 +20,19 @@ from ralnode.namespace.model.rows import Dot, Kind, Row, clamp_time, decode_fact
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.query.timeline import visible
 from ralnode.namespace.write.batch import WriteBatch
+
+
+@runtime_checkable
+class Guard(Protocol):
+    """An optional extension of `Condition`, which the WebDAV gateway uses for the holders of locks.
+
+    A plain condition looks only at the target of a change. A guard is also asked about the source of a move, and about the
+    files in a folder that is moved, replaced or deleted.
+    """
+
+    def may_change(self, item: Item) -> bool:
+        """Tell whether the change may replace, move or delete an item. This runs in the transaction, so it must not block."""
+        ...
 
 
 def complete_facts(now: Instant, facts: Facts, etag: str = "") -> Facts:
@@ -45,6 +60,21 @@ def check_condition(existing: Item | None, path: str, only_if: Condition) -> Non
     """Raise ChangedError unless the item that is `existing` meets the precondition of a write."""
     if not only_if.allows(existing):
         raise ChangedError(f"something else is at {path} than expected. Nothing was changed")
+
+
+def check_guard(batch: WriteBatch, path: str, only_if: Condition) -> None:
+    """Raise ChangedError if a condition is a `Guard` that forbids changing the item at a path, or any file below it."""
+    if not isinstance(only_if, Guard):
+        return
+    txn = ReadTransaction(batch.table)
+    top = item_at(txn, path)
+    if top is None:
+        return
+    below = txn.everything(path) if top.is_folder else ()
+    files = (item_of(each, row) for each, row in below if row.content.kind is Kind.FILE)
+    for item in chain([top], files):
+        if not only_if.may_change(item):
+            raise ChangedError(f"{item.path} has been changed meanwhile. Nothing was changed")
 
 
 def item_at(txn: ReadTransaction, path: str) -> Item | None:

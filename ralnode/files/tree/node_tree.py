@@ -44,6 +44,7 @@ from ralnode.files.tree.history import History
 from ralnode.files.tree.item_cache import ItemCache
 from ralnode.files.tree.item_rows import (
     check_condition,
+    check_guard,
     checked_facts,
     complete_facts,
     item_at,
@@ -263,6 +264,7 @@ class NodeTree:
 
         def work(batch: WriteBatch) -> None:
             check_condition(require_item(batch, path), path, only_if)
+            check_guard(batch, path, only_if)
             row = batch.table.shown_at(path)
             if not with_content and (
                 folders.has_content(batch.table, path) or (row is not None and row.content.kind is Kind.DAG)
@@ -321,6 +323,7 @@ class NodeTree:
         await self._namespace.replacements.check_move(old, new)
 
         def work(batch: WriteBatch) -> Item:
+            check_guard(batch, old, only_if)
             _make_free(batch, new, only_if, is_folder=source.is_folder, replaces=replaces)
             batch.move(old, new, may_shorten=False, is_save=True)
             return require_item(batch, new)
@@ -434,6 +437,7 @@ def _make_free(batch: WriteBatch, path: str, only_if: Condition, *, is_folder: b
     batch.check_name(path)
     existing = item_at(ReadTransaction(batch.table), path)
     check_condition(existing, path, only_if)
+    check_guard(batch, path, only_if)
     if existing is not None and (existing.is_folder or is_folder):
         if not (replaces or existing.is_vacant):
             raise OccupiedError(f"{path} is there already. Nothing was changed")

@@ -67,6 +67,7 @@ SURVIVAL: Final = {
     XATTR:            (KEEP,      NEW,  KEEP,   NEW,     KEEP),
     LARGE:            (KEEP,      NEW,  KEEP,   NEW,     KEEP),
     _PROPERTIES:      (KEEP,      NEW,  KEEP,   NEW,     KEEP),  # an empty value removes them
+    "dav lock":       (NEW,       NEW,  NEW,    DROP,    KEEP),  # it counts only for its own path and content
     PATCH:            (DROP,      NEW,  NEW,    NEW,     KEEP),
     HOLE_BYTES:       (DROP,      NEW,  NEW,    NEW,     KEEP),
     MOUNT_VERSION:    (DROP,      DROP, DROP,   DROP,    DROP),  # a mount sets it on its own rows

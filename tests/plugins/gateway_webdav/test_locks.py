@@ -8,6 +8,7 @@ from webdav_drive import Answer, Drive
 from ralnode_gateway_webdav import locks
 from ralnode_gateway_webdav.call import State, StateList, read_if
 from ralnode_gateway_webdav.documents import DavError
+from ralnode_gateway_webdav.lock_tokens import Terms
 from ralnode_gateway_webdav.locks import Locks
 
 WISH = '<lockinfo xmlns="DAV:"><lockscope><{scope}/></lockscope><locktype><write/></locktype><owner>Ann &amp; Co</owner></lockinfo>'
@@ -60,33 +61,40 @@ async def test_a_condition_that_fails_is_reported_before_a_lock(drive: Drive) ->
     assert (await drive.ask("PUT", "/a", b"x", user="eve", **{"if": '(["other"])'})).status == 412
 
 
+def terms(path, user="ann"):
+    return Terms(path, user, is_deep=True, is_exclusive=True)
+
+
 def test_locks_end_by_themselves() -> None:
     now = [0.0]
     found = Locks(lambda: now[0])
-    first = found.add("a", "ann", 60, "", is_deep=True, is_exclusive=True)
+    first = found.add(terms("a"), 60, "")
     with pytest.raises(DavError):
-        found.add("a", "eve", 60, "", is_deep=True, is_exclusive=True)
+        found.add(terms("a", "eve"), 60, "")
     now[0] = 59
-    found.refresh("a", {first.token}, "ann", 60)
+    found.hold(first, 60)
     now[0] = 118
     with pytest.raises(DavError):
-        found.check("a/b", (), "eve", with_all=False)
+        found.check("a/b", (), with_all=False)
     now[0] = 119
-    found.check("a/b", (), "eve", with_all=False)
+    found.check("a/b", (), with_all=False)
+    found.add(terms("a", "eve"), 60, "")
     with pytest.raises(DavError):
-        found.refresh("a", {first.token}, "ann", 60)
+        found.hold(first, 60)
 
 
 def test_locks_do_not_fill_the_memory(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(locks, "LOCKS_MAX", 2)
     now = [0.0]
     found = Locks(lambda: now[0])
-    for path in ("a", "b"):
-        found.add(path, "ann", 60, "", is_deep=False, is_exclusive=True)
+    granted = [found.add(terms(path), 60, "") for path in ("a", "b")]
     with pytest.raises(DavError):
-        found.add("c", "ann", 60, "", is_deep=False, is_exclusive=True)
+        found.add(terms("c"), 60, "")
     now[0] = 60
-    found.add("c", "ann", 60, "", is_deep=False, is_exclusive=True)
+    granted.append(found.add(terms("c"), 60, ""))
+    for each in granted:
+        found.release(each.token)
+    assert [found.was_released(each.token) for each in granted] == [False, True, True]
 
 
 def test_conditions_are_read() -> None:

@@ -7,6 +7,7 @@ import zlib
 import pytest
 from webdav_drive import Drive
 
+from ralnode_gateway_webdav.lock_tokens import Terms
 from ralnode_gateway_webdav.locks import Locks
 
 ETAG = f'"{hashlib.md5(b"old").hexdigest()}"'
@@ -98,6 +99,6 @@ async def test_a_destination_is_on_this_host_or_its_proxy(
 def test_a_lock_reports_the_time_that_remains() -> None:
     now = 0.0
     locks = Locks(lambda: now)
-    locks.add("a", "ann", 600, "", is_deep=False, is_exclusive=True)
+    locks.add(Terms("a", "ann", is_deep=False, is_exclusive=True), 600, "")
     now = 100.5
     assert "Second-500<" in locks.covering("a")[0].described("/a")
