@@ -18,18 +18,25 @@ from typing import Final, NamedTuple, TypeAlias
 import ifaddr
 from zeroconf import InterfaceChoice, IPVersion
 
+from ralnode.api import _routes
+
 Ip: TypeAlias = IPv4Address | IPv6Address
 
 ANY: Final = ("", "0.0.0.0", "::")
 """The listen hosts that mean "all interfaces"."""
 _INNER: Final = ("docker", "br-", "veth", "virbr", "cni", "flannel", "podman", "lxc", "lxd")
-"""Name prefixes of container bridges. These have the same address on every machine, so dialling it reaches oneself."""
+"""Name prefixes of container bridges. These have the same address on every machine, so dialling it reaches oneself.
+An interface with a default route is no such bridge, whatever its name.
+"""
+_HOST_ONLY: Final = ("incusbr", "vboxnet", "vmnet", "mpqemubr")
+"""Name prefixes of the networks of virtual machines. A peer may run there, so their addresses are published, but last."""
 _TUNNELS: Final = ("zt", "tap", "ham")
 """Name prefixes of VPN interfaces that have the flags of an Ethernet card: ZeroTier, OpenVPN and Hamachi."""
 _VPN_RANGE: Final = ip_network("100.64.0.0/10")
 _SIOCGIFFLAGS: Final = 0x8913
 _LAN_FLAGS: Final = 0x2 | 0x1000
 """IFF_BROADCAST and IFF_MULTICAST. WireGuard and TUN interfaces lack at least one of them."""
+_IFF_RUNNING: Final = 0x40
 _TEMPORARY_FLAGS: Final = 0x01 | 0x20
 """IFA_F_TEMPORARY and IFA_F_DEPRECATED, which mark IPv6 addresses that will soon be gone."""
 _MDNS_GROUP: Final = "224.0.0.251"
@@ -78,35 +85,90 @@ def is_outside_ipv6(host: str) -> bool:
 
 def lan_networks() -> tuple[str, ...]:
     """Return the subnets of the interfaces that lead to a LAN, without those of VPNs and container bridges."""
-    adapters = [each for each in ifaddr.get_adapters() if not each.nice_name.startswith((*_INNER, *_TUNNELS))]
-    found = [own for adapter in adapters if _is_ethernet(adapter.nice_name) for own in _addresses_on(adapter)]
-    return tuple(sorted({str(own.network) for own in found if not (own.ip in _VPN_RANGE or own.ip.is_link_local)}))
+    return tuple(sorted({str(own.network) for _, own in _lan_interfaces()}))
 
 
 def published_hosts(listen_host: str, *, is_dual_stack: bool = False) -> list[str]:
     """Return the addresses at which other machines should dial a listener on a wildcard host, those on a LAN first.
 
-    With `is_dual_stack`, IPv6 addresses appear only if no LAN has IPv4. A node of an earlier release would dial them,
-    and then send its gossip there from a socket that has only IPv4.
+    Links name the first address, so that is the one that the household's devices most likely reach.
+
+    With `is_dual_stack`, IPv6 addresses appear only if that first address's LAN has no IPv4. A node of an earlier release
+    would dial them, and then send its gossip there from a socket that has only IPv4.
     """
-    networks, temporary = [ip_network(each) for each in lan_networks()], _temporary_addresses()
+    routes, temporary = _routes.gateway_routes(), _temporary_addresses()
     found = own_addresses(with_v6=listen_host == "::" or is_dual_stack, with_inner=False)
     found = [ip for ip in found if _useful([ip]) and not ip.is_link_local and ip not in temporary]
-    on_lan = {ip for ip in found if any(ip in network for network in networks)}
-    if listen_host != "::" and any(ip.version == 4 for ip in on_lan or found):
+    ranks = {own.ip: _rank(device, own, routes) for device, own in _lan_interfaces() if own.ip in found}
+    best = min(ranks, key=ranks.__getitem__, default=None)
+    has_ipv4 = best.version == 4 if best else any(ip.version == 4 for ip in found)
+    if listen_host != "::" and has_ipv4:
         found = [ip for ip in found if ip.version == 4]
+    found.sort(key=lambda ip: (ip != best, ip not in ranks, ip.version, ranks.get(ip, ()), _is_global_ipv6(ip)))
+    return [str(ip) for ip in found]
+
+
+def _rank(device: str, own: IPv4Interface | IPv6Interface, routes: Sequence[_routes.Route]) -> tuple[int, ...]:
+    """Return a sort key for an address on a LAN. The lowest belongs to the network of the home's router."""
+    own_routes = [route for route in routes if route.device == device]
+    defaults = [(route.gateway.version, route.metric) for route in own_routes if route.is_default]
+    return (
+        not _has_carrier(device),
+        not defaults,
+        *min(defaults, default=(0, 0)),
+        device.startswith(_HOST_ONLY),
+        not own_routes,  # a VPN that replaces the default route keeps a route to its server through the router
+        own.version,
+        _is_global_ipv6(own.ip),
+        not any(route.gateway in own.network for route in own_routes),
+        int(own.ip),
+    )
+
+
+def _is_global_ipv6(ip: Ip) -> bool:
+    """Tell whether an address is IPv6 and not unique-local. The provider may change such an address at any time."""
+    return ip.version == 6 and not any(ip in network for network in _AT_HOME)
+
+
+def _lan_interfaces() -> list[tuple[str, IPv4Interface | IPv6Interface]]:
+    """Return each address on a LAN, after the name of its device. A VPN is no LAN, even if it has the default route."""
     return [
-        str(ip) for ip in sorted(found, key=lambda ip: (ip not in on_lan, ip.version, ip.version == 6 and ip.is_global))
+        (_device_of(adapter), own)
+        for adapter in _outer_adapters()
+        if not adapter.nice_name.startswith(_TUNNELS) and _is_ethernet(adapter.nice_name)
+        for own in _addresses_on(adapter)
+        if not (own.ip in _VPN_RANGE or own.ip.is_link_local)
     ]
 
 
+def _outer_adapters() -> list[ifaddr.Adapter]:
+    """Return all adapters except container bridges."""
+    routed = {route.device for route in _routes.gateway_routes() if route.is_default}
+    return [
+        each for each in ifaddr.get_adapters() if _device_of(each) in routed or not each.nice_name.startswith(_INNER)
+    ]
+
+
+def _device_of(adapter: ifaddr.Adapter) -> str:
+    """Return the name of an adapter's device, which is `eth0` for the alias `eth0:1`."""
+    return adapter.nice_name.partition(":")[0]
+
+
 def _is_ethernet(name: str) -> bool:
+    return _flags_of(name) & _LAN_FLAGS == _LAN_FLAGS
+
+
+def _has_carrier(name: str) -> bool:
+    return bool(_flags_of(name) & _IFF_RUNNING)
+
+
+def _flags_of(name: str) -> int:
     try:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
             answer = fcntl.ioctl(probe, _SIOCGIFFLAGS, struct.pack("16s24x", name.encode()))
     except OSError:  # the interface has just gone
-        return False
-    return bool(struct.unpack_from("H", answer, 16)[0] & _LAN_FLAGS == _LAN_FLAGS)
+        return 0
+    return int(struct.unpack_from("H", answer, 16)[0])
 
 
 def _temporary_addresses() -> set[IPv6Address]:
@@ -122,12 +184,8 @@ def _addresses_on(adapter: ifaddr.Adapter) -> list[IPv4Interface | IPv6Interface
 
 
 def _interfaces(*, with_inner: bool) -> list[IPv4Interface | IPv6Interface]:
-    return [
-        own
-        for adapter in ifaddr.get_adapters()
-        if with_inner or not adapter.nice_name.startswith(_INNER)
-        for own in _addresses_on(adapter)
-    ]
+    adapters = ifaddr.get_adapters() if with_inner else _outer_adapters()
+    return [own for adapter in adapters for own in _addresses_on(adapter)]
 
 
 # --- multicast DNS --------------------------------------------------------------------------------------------------

@@ -60,3 +60,4 @@ def test_an_address_that_two_machines_have_is_not_shown() -> None:
     two = replace(one, id=b"2", addresses=(shared, Address("198.51.100.2", 1)))
     assert shown_addresses([one, two]) == {b"1": "198.51.100.1:1", b"2": "198.51.100.2:1"}
     assert shown_addresses([one]) == {b"1": "192.0.2.1:1"}
+    assert shown_addresses([one, two], me=b"1") == {b"1": "192.0.2.1:1", b"2": "198.51.100.2:1"}

@@ -205,7 +205,7 @@ class HealthAssessor:
         ]
         health = Health.CHECKING if unanswered and health in (Health.HEALTHY, Health.FULL) else health
         deficit_bytes = inputs.copies.missing_bytes + inputs.copies.unplaced_bytes
-        addresses = shown_addresses([node.info for node in inputs.nodes])
+        addresses = shown_addresses([node.info for node in inputs.nodes], inputs.me)
         nodes = tuple(self._node(inputs, node, addresses[node.info.id]) for node in inputs.nodes)
         seconds_left = _seconds_left(inputs.copies.missing_bytes, nodes, sum(inputs.rates.get(inputs.me, ())))
         outlook = self._headline_inputs(inputs, away, health, entries, seconds_left)
@@ -435,11 +435,16 @@ def _problems(node: NodeInputs) -> tuple[Problem, ...]:
     return tuple(each for each in node.info.problems if keeps_all or each.kind not in RUNNING_KINDS)
 
 
-def shown_addresses(infos: Sequence[NodeInfo]) -> dict[NodeId, str]:
-    """Pick for each node its first address that the fewest others have too: host-only networks repeat on every machine."""
+def shown_addresses(infos: Sequence[NodeInfo], me: NodeId | None = None) -> dict[NodeId, str]:
+    """Pick for each node its first address that the fewest others have too: host-only networks repeat on every machine.
+
+    The node `me` always gets its first address, which its links name, even if a machine elsewhere has or had the same.
+    """
     claims = Counter(host for info in infos for host in {each.host for each in info.addresses})
     return {
-        info.id: str(min(info.addresses, key=lambda each: claims[each.host])) if info.addresses else ""
+        info.id: str(min(info.addresses, key=lambda each: 0 if info.id == me else claims[each.host]))
+        if info.addresses
+        else ""
         for info in infos
     }
 
