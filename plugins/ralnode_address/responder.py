@@ -2,17 +2,21 @@
 
 python-zeroconf does not defend host names, so election.py does that with what is heard here. Beside its addresses, a
 holder publishes a TXT record with a tag that only members can compute. An address without such a tag is a stranger's.
+
+zeroconf gives the same answer on all its interfaces, so each interface has an instance of its own, with its own addresses.
 """
 
 from __future__ import annotations
 
 import asyncio
+import socket
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager
 from ipaddress import ip_address, ip_network
 from typing import Final
 
+import ifaddr
 from zeroconf import (  # type: ignore[attr-defined]  # its `__all__` omits the DNS classes
     DNSAddress,
     DNSOutgoing,
@@ -38,19 +42,54 @@ _TTL_SECONDS: Final = 10
 _ADDRESSES_MAX: Final = 4
 """The most addresses that are published. They must fit one value of a TXT record."""
 _TYPE_A, _TYPE_TXT, _TYPE_AAAA, _CLASS_IN = 1, 16, 28, 1
+_IP_MULTICAST_ALL: Final = 49
 
 
 def lan_addresses(bound_host: str) -> tuple[str, ...]:
-    """Return the LAN addresses of a listener, without those of VPNs and containers. IPv6 counts only without IPv4."""
+    """Return the LAN addresses of a listener, without those of VPNs and containers. IPv6 counts only without IPv4.
+
+    The result is sorted, so that a change of routes does not make the holder give up the name.
+    """
     networks = [ip_network(each) for each in lan_networks()]
     hosts = published_hosts("", is_dual_stack=bound_host == "::") if bound_host in ANY else [bound_host]
     found = [host for host in hosts if is_ip(host) and any(ip_address(host) in each for each in networks)]
-    return tuple(found[:_ADDRESSES_MAX])
+    usable: list[str] = []
+    for addresses in _by_device(found).values():
+        usable += [each for each in addresses if ":" not in each] or addresses
+    return tuple(sorted(usable[:_ADDRESSES_MAX]))
 
 
-async def _close(opened: AsyncZeroconf) -> None:
+def _by_device(addresses: Iterable[str]) -> dict[str, list[str]]:
+    """Group addresses by the network device that has them, in their order. Raises OSError if one has just gone."""
+    devices = {}
+    for adapter in ifaddr.get_adapters():
+        for own in adapter.ips:
+            host = own.ip if isinstance(own.ip, str) else own.ip[0]
+            devices[ip_address(host)] = adapter.name.partition(":")[0]  # `eth0:1` is an alias of `eth0`
+    groups: dict[str, list[str]] = {}
+    for address in addresses:
+        device = devices.get(ip_address(address))
+        if device is None:
+            raise OSError(f"no interface has the address {address}")
+        groups.setdefault(device, []).append(address)
+    return groups
+
+
+def _confine(zeroconf: Zeroconf, device: str) -> None:
+    """Let an instance hear only one device. Linux otherwise hands it the queries of every network on which any program
+    on this machine uses multicast DNS.
+    """
+    for reader in zeroconf.engine.readers:
+        link = reader.transport.get_extra_info("socket")
+        try:
+            link.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, device.encode())
+        except PermissionError:  # before Linux 5.7 only root may do that; this option covers multicast over IPv4
+            link.setsockopt(socket.IPPROTO_IP, _IP_MULTICAST_ALL, 0)
+
+
+async def _close(instances: Iterable[AsyncZeroconf]) -> None:
     """Withdraw the name and close the sockets. A cancellation waits for that, or the sockets would stay open."""
-    closing = asyncio.create_task(opened.async_close())
+    closing = asyncio.gather(*(each.async_close() for each in instances))
     try:
         await asyncio.shield(closing)
     finally:
@@ -70,61 +109,78 @@ class Responder(RecordUpdateListener):
     ) -> None:
         self.sightings = Sightings()
         self._identity, self._members, self._addresses = identity, members, list(addresses)
-        self._host = f"{name}."
-        listed = ",".join(addresses).encode()
-        self._service = ServiceInfo(
-            _SERVICE_TYPE,
-            f"{name.removesuffix('.local')}.{_SERVICE_TYPE}",
-            port=port,
-            properties={b"at": listed, b"by": self._tag(identity.id, listed)},
-            server=self._host,
-            parsed_addresses=self._addresses,
-            host_ttl=_TTL_SECONDS,
-            other_ttl=_TTL_SECONDS,
-        )
+        self._host, self._port = f"{name}.", port
+        self._service_name = f"{name.removesuffix('.local')}.{_SERVICE_TYPE}"
+        self._services: dict[AsyncZeroconf, ServiceInfo] = {}
+        """Each interface's instance of zeroconf, and the records that it publishes."""
 
     @asynccontextmanager
     async def open(self) -> AsyncIterator[None]:
         """Listen for the duration of the context, and withdraw the name at its end. Raises LocalError."""
-        version = IPVersion.V6Only if ":" in self._addresses[0] else IPVersion.V4Only
         try:
-            opened = AsyncZeroconf(interfaces=self._addresses, ip_version=version)
             try:
-                self._zeroconf = opened.zeroconf
-                await self._zeroconf.async_wait_for_start()
-                self._zeroconf.async_add_listener(self, None)
+                for device, addresses in _by_device(self._addresses).items():
+                    await self._listen_on(device, addresses)
                 yield
             finally:
-                await _close(opened)
+                await _close(self._services)
         except (OSError, RuntimeError, ZeroconfError) as error:  # RuntimeError: an interface has just gone
             raise LocalError(f"multicast DNS does not work ({str(error) or type(error).__name__})") from error
 
     def ask(self) -> None:
         """Ask who has the name. Answers come by multicast, since Avahi on this machine could take a unicast one."""
         query = DNSOutgoing(0)
-        for name, kind in ((self._host, _TYPE_A), (self._host, _TYPE_AAAA), (self._service.name, _TYPE_TXT)):
+        for name, kind in ((self._host, _TYPE_A), (self._host, _TYPE_AAAA), (self._service_name, _TYPE_TXT)):
             query.add_question(DNSQuestion(name, kind, _CLASS_IN))
-        self._zeroconf.async_send(query)
+        for instance in self._services:
+            instance.zeroconf.async_send(query)
 
     async def claim(self) -> None:
         """Answer for the name from now on. zeroconf's own probe is skipped, as it would find the last holder in its cache."""
-        await (await self._zeroconf.async_register_service(self._service, cooperating_responders=True))
+        announcements = [
+            await instance.zeroconf.async_register_service(service, cooperating_responders=True)
+            for instance, service in self._services.items()
+        ]
+        await asyncio.gather(*announcements)
 
     def announce(self) -> None:
-        self._zeroconf.async_send(self._zeroconf.generate_service_broadcast(self._service, None))
+        for instance, service in self._services.items():
+            instance.zeroconf.async_send(instance.zeroconf.generate_service_broadcast(service, None))
+
+    async def _listen_on(self, device: str, addresses: list[str]) -> None:
+        service = self._describe(addresses)
+        version = IPVersion.V6Only if ":" in addresses[0] else IPVersion.V4Only
+        instance = AsyncZeroconf(interfaces=addresses, ip_version=version)
+        self._services[instance] = service
+        await instance.zeroconf.async_wait_for_start()
+        _confine(instance.zeroconf, device)
+        instance.zeroconf.async_add_listener(self, None)
+
+    def _describe(self, addresses: list[str]) -> ServiceInfo:
+        listed = ",".join(addresses).encode()
+        return ServiceInfo(
+            _SERVICE_TYPE,
+            self._service_name,
+            port=self._port,
+            properties={b"at": listed, b"by": self._tag(self._identity.id, listed)},
+            server=self._host,
+            parsed_addresses=addresses,
+            host_ttl=_TTL_SECONDS,
+            other_ttl=_TTL_SECONDS,
+        )
 
     def async_update_records(self, zc: Zeroconf, now: float, records: list[RecordUpdate]) -> None:
         """Note the records of a packet. zeroconf also reports records that expire in its cache, which mean nothing."""
         for record in (update.new for update in records):
             if record.ttl and record.is_expired(now):
                 continue
-            if isinstance(record, DNSText) and record.key == self._service.key:
+            if isinstance(record, DNSText) and record.key == self._service_name.lower():
                 self._note_claim(record)
             elif isinstance(record, DNSAddress) and record.key == self._host and len(record.address) in (4, 16):
                 self.sightings.note_address(str(ip_address(record.address)), time.monotonic())
 
     def _note_claim(self, record: DNSText) -> None:
-        values = ServiceInfo(_SERVICE_TYPE, self._service.name, properties=record.text).properties
+        values = ServiceInfo(_SERVICE_TYPE, self._service_name, properties=record.text).properties
         listed = values.get(b"at") or b""
         for node in self._members():
             if values.get(b"by") == self._tag(node, listed):

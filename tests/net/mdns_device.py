@@ -2,29 +2,41 @@
 
 from __future__ import annotations
 
+import random
 import signal
 import socket
 import sys
 from contextlib import suppress
+from ipaddress import ip_address
 
 from zeroconf import DNSAddress, DNSIncoming, DNSOutgoing, DNSQuestion, ServiceInfo, Zeroconf
 
 
 def ask(name: str, address: str) -> None:
-    """Send a one-shot query twice a second, and print a line with the answers to each."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as link:
-        link.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, socket.inet_aton(address))
+    """Send a one-shot query twice a second, and print a line with the answers to each. `%DEVICE` asks over IPv6."""
+    while True:
+        sys.stdout.write(" ".join(sorted(_ask_once(name, address)) or ["nobody"]) + "\n")
+        sys.stdout.flush()
+
+
+def _ask_once(name: str, address: str) -> set[str]:
+    """Each query has a new port, by which Linux chooses among sockets, and a new id, since zeroconf ignores repeats."""
+    family = socket.AF_INET6 if address.startswith("%") else socket.AF_INET
+    with socket.socket(family, socket.SOCK_DGRAM) as link:
+        if family == socket.AF_INET6:
+            kind, group = 28, ("ff02::fb", 5353, 0, socket.if_nametoindex(address[1:]))
+        else:
+            kind, group = 1, ("224.0.0.251", 5353)
+            link.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, socket.inet_aton(address))
         link.settimeout(0.5)
-        for number in range(1, 2**16):
-            query, found = DNSOutgoing(0, multicast=False, id_=number), set()
-            query.add_question(DNSQuestion(f"{name}.", 1, 1))
-            link.sendto(query.packets()[0], ("224.0.0.251", 5353))
-            with suppress(TimeoutError):
-                while True:
-                    records = DNSIncoming(link.recv(9000)).answers()
-                    found |= {socket.inet_ntoa(each.address) for each in records if isinstance(each, DNSAddress)}
-            sys.stdout.write(" ".join(sorted(found) or ["nobody"]) + "\n")
-            sys.stdout.flush()
+        query, found = DNSOutgoing(0, multicast=False, id_=random.randrange(1, 2**16)), set()
+        query.add_question(DNSQuestion(f"{name}.", kind, 1))
+        link.sendto(query.packets()[0], group)
+        with suppress(TimeoutError):
+            while True:
+                records = DNSIncoming(link.recv(9000)).answers()
+                found |= {str(ip_address(each.address)) for each in records if isinstance(each, DNSAddress)}
+        return found
 
 
 def be(name: str, address: str) -> None:

@@ -17,7 +17,9 @@ async def test_a_cancellation_during_the_goodbye_leaves_no_socket_open():
     async def hold_and_withdraw():
         async with responder.open():
             await responder.claim()
-            transports.extend(reader.transport for reader in responder._zeroconf.engine.readers)
+            transports.extend(
+                reader.transport for each in responder._services for reader in each.zeroconf.engine.readers
+            )
             asyncio.get_running_loop().call_soon(task.cancel)
 
     task = asyncio.create_task(hold_and_withdraw())
