@@ -62,7 +62,11 @@ class AuthViews(Views):
         ]
 
     async def form(self, request: Request) -> Response:
-        return self._form(request, safe_path(request.query_params.get("next", "")))
+        """Show the form. A visitor who is signed in is passed on instead, unless `again` asks for another sign-in."""
+        where = safe_path(request.query_params.get("next", ""))
+        if request.state.who.is_signed_in and "again" not in request.query_params:
+            return go_to(where)
+        return self._form(request, where)
 
     async def sign_in(self, request: Request) -> Response:
         """Sign in a user. If the name is empty, "admin" or "viewer", try the shared passwords instead."""

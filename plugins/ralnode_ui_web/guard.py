@@ -234,7 +234,8 @@ class Guard:
         if who.user is not None:
             return ErrorReply(403, f"You are signed in as {who.user.name}, who may not do that. Ask an admin.")
         if who.is_signed_in:
-            return ErrorReply(403, "Only an admin can do that, and you are signed in as a viewer.")
+            links = (("/sign-in?again", "Sign in as an admin"), ("/files", "Back to your files"))
+            return ErrorReply(403, "Only an admin can do that, and you are signed in as a viewer.", links=links)
         return self._replies.sign_in_first(request)
 
     def _cross_site_reason(self, request: Request) -> str:

@@ -267,8 +267,13 @@ class Authenticator:
         return f"{protection if scope['scheme'] == 'https' else ''}ralnode-{self._port()}{prefix.replace('/', '-')}"
 
     def _cookie(self, scope: Scope, value: str, more: str = "") -> str:
+        """Return a Set-Cookie header. Browsers also send the cookie with a link from another site, so no GET route may
+        change anything.
+        """
         secure = "; Secure" if scope["scheme"] == "https" else ""
-        return f"{self._cookie_name(scope)}={value}; Path={prefix_of(scope) or '/'}; HttpOnly; SameSite=Strict{secure}{more}"
+        return (
+            f"{self._cookie_name(scope)}={value}; Path={prefix_of(scope) or '/'}; HttpOnly; SameSite=Lax{secure}{more}"
+        )
 
 
 def _token_grant(token: Token, *, reads_metrics: bool) -> Grant:

@@ -201,6 +201,7 @@ async def test_a_link_with_a_password_shows_nothing_until_it_is_given(house):
     assert (await visitor.post("/s/unlock", {"link": link[3:], "password": "a guess"})).status == 401
     answer = await visitor.post("/s/unlock", {"link": link[3:], "password": PASSWORD}, Origin="null")
     assert answer.headers["location"] == link and f"Path={link}" in answer.cookies[0]
+    assert "samesite=lax" in answer.cookies[0].lower()  # a shared link is usually opened from another site
     assert (await visitor.get(f"{link}/colosseum.txt?download")).body == b"text"
     assert await status(visitor, other) == 401
     with pytest.raises(NotFoundError):  # as a plugin that was written for 0.2.0 opens it

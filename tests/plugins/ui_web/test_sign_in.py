@@ -89,11 +89,11 @@ async def test_a_password_signs_in_and_a_wrong_one_does_not(web: Web) -> None:
     assert not any(PASSWORD in note for note in web.node.notes)
 
 
-async def test_the_cookie_is_kept_from_scripts_and_from_other_sites(web: Web) -> None:
+async def test_the_cookie_is_kept_from_scripts_and_from_other_sites_forms_but_follows_their_links(web: Web) -> None:
     browser = await with_password(web)
     answer = await browser.post("/sign-in", {"role": "admin", "password": PASSWORD})
     (cookie,) = [line for line in answer.cookies if line.startswith(f"ralnode-{web.port}=")]
-    assert "; HttpOnly" in cookie and "; SameSite=Strict" in cookie and "; Path=/" in cookie
+    assert "; HttpOnly" in cookie and "; SameSite=Lax" in cookie and "; Path=/" in cookie
     assert "Secure" not in cookie  # plain HTTP; test_over_tls has the other
 
 
@@ -111,6 +111,41 @@ async def test_nobody_is_sent_to_another_site_after_signing_in(web: Web) -> None
             break
         assert answer.headers["location"] == "/files", where
         await browser.get("/sign-in")
+
+
+async def test_a_visitor_who_is_signed_in_is_passed_on_but_only_within_the_site(web: Web) -> None:
+    admin = await web.admin()
+    assert (await admin.get("/sign-in?next=/account")).headers["location"] == "/account"
+    for where in (
+        "",
+        "//other.example",
+        "https://other.example/",
+        "/%5Cother.example",
+        "/%09/other.example",
+        "/../app",
+    ):
+        assert (await admin.get(f"/sign-in?next={where}")).headers["location"] == "/files", where
+    assert (await web.client().get("/sign-in?next=/account")).status == 200
+
+
+async def test_a_viewer_is_led_to_the_form_and_signs_in_as_admin(web: Web) -> None:
+    await with_password(web)
+    viewer = await web.viewer()
+    assert 'href="/sign-in?again"' in (await viewer.get("/account/users")).text
+    assert 'type="password"' in (await viewer.get("/sign-in?again")).text
+    await viewer.post("/sign-in", {"password": PASSWORD})
+    assert (await viewer.get("/api/v1/me")).json["role"] == "admin"
+
+
+async def test_no_link_signs_in_signs_out_or_performs_an_action(web: Web) -> None:
+    admin = await web.admin()
+    code = (await web.ui.administer("link", {}))["link"].partition("code=")[2]
+    for path in ("/sign-out", f"/sign-in/link?code={code}", f"/account/password?password={code}&again={code}"):
+        assert not (await admin.get(path)).cookies
+    assert "/actions/scrub" in (await admin.get("/actions/scrub?node=attic&confirmed=yes")).text
+    assert "verify" not in {each.name for each in web.node.calls}
+    assert (await admin.get("/api/v1/me")).json["role"] == "admin"
+    assert (await web.client().post("/sign-in/link", {"code": code})).status == 303
 
 
 async def test_the_sixth_sign_in_of_a_minute_is_refused_even_with_the_right_password(web: Web) -> None:
