@@ -14,6 +14,7 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from ralnode.api import ProgramKey
+from ralnode.api._pauses import allow_pause
 from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.body import SignedBody
 from ralnode_gateway_s3.errors import S3Error
@@ -54,7 +55,7 @@ class Call:
 
 class Streamed(Response):
     """A streaming response that stops when the client disconnects. The caller reads the first piece in advance, so that
-    an unreadable file yields an error response instead of a truncated body.
+    an unreadable file yields an error response instead of a truncated body. The reader may pause.
     """
 
     def __init__(
@@ -65,11 +66,13 @@ class Streamed(Response):
         self._rest = rest
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        allow_pause(scope)
         disconnect = asyncio.ensure_future(_disconnected(receive))
         try:
             async with aclosing(self._rest) as rest:
                 await send({"type": "http.response.start", "status": self.status_code, "headers": self.raw_headers})
                 await send({"type": "http.response.body", "body": self._first, "more_body": True})
+                self._first = b""  # a paused download would hold it
                 async for piece in rest:
                     if disconnect.done():
                         return

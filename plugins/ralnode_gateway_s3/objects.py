@@ -71,6 +71,8 @@ SOURCE_VERSION: Final = f"{_COPY_SOURCE}-version-id"
 _LISTED_PARTS_MAX: Final = 1000
 _IF_SIZE: Final = "x-amz-if-match-size"
 _IF_TIME: Final = "x-amz-if-match-last-modified-time"
+_AT_ONCE_BYTES_MAX: Final = 64 * 1024
+"""A larger download is streamed even if it is one piece, so that its reader may pause."""
 _DELETE_IF: Final = {"ETag": "if-match", "Size": _IF_SIZE, "LastModifiedTime": _IF_TIME}
 """The conditions in a DeleteObjects body, and the headers that mean the same."""
 
@@ -95,7 +97,7 @@ class Objects:
             return Response(None, status, about)
         pieces = await self._tree.open(item, span.start, span.stop)
         first = await anext(pieces)
-        if len(first) == span.stop - span.start:
+        if len(first) == span.stop - span.start <= _AT_ONCE_BYTES_MAX:
             await pieces.aclose()
             return Response(first, status, about)
         return Streamed(status, about, first, pieces)

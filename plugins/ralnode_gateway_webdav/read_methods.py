@@ -10,9 +10,10 @@ from contextlib import aclosing
 from typing import Final
 
 from starlette.responses import PlainTextResponse, Response, StreamingResponse
-from starlette.types import Send
+from starlette.types import Receive, Scope, Send
 
 from ralnode.api import Item, NodeApi, NotFoundError, Room, Root
+from ralnode.api._pauses import allow_pause
 from ralnode.api.access import Right
 from ralnode.api.httpconditions import http_date
 from ralnode.api.httprange import Span, wanted_spans
@@ -47,6 +48,14 @@ class Streamed(StreamingResponse):
     async def stream_response(self, send: Send) -> None:
         async with aclosing(self.body_iterator):  # type: ignore[type-var]
             await super().stream_response(send)
+
+
+class _Download(Streamed):
+    """The content of a file. Its reader has signed in, and so may pause."""
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        allow_pause(scope)
+        await super().__call__(scope, receive, send)
 
 
 class ReadMethods:
@@ -84,7 +93,7 @@ class ReadMethods:
         if call.method == "HEAD":
             await known_damage_of(self._node.tree).check_readable(item.cid)
             return Response(status_code=206 if is_part else 200, headers=headers)
-        return Streamed(await self._node.tree.open(item, span.start, span.stop), 206 if is_part else 200, headers)
+        return _Download(await self._node.tree.open(item, span.start, span.stop), 206 if is_part else 200, headers)
 
     async def _as_listed(self, call: Call, current: Item) -> Item:
         """Return the newest version whose size equals the end of the range, or else `current`. Raises DavError if the

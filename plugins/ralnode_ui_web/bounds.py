@@ -52,9 +52,6 @@ DRAIN_SECONDS_MAX: Final = 5.0
 the reason.
 """
 
-SEND_SECONDS_MAX: Final = 60.0
-"""A client that reads nothing for this long is disconnected; downloads can be resumed."""
-
 CONNECTIONS_MAX: Final = 160
 
 CLOSE_SECONDS: Final = 0.5

@@ -17,8 +17,10 @@ from urllib.parse import quote
 from starlette.requests import Request
 from starlette.responses import RedirectResponse, Response, StreamingResponse
 from starlette.routing import Route
+from starlette.types import Receive, Scope, Send
 
 from ralnode.api import NodeApi, Reading, RefusedError, UnavailableError, UsageError
+from ralnode.api._pauses import allow_pause
 from ralnode.api.httpconditions import status_of
 from ralnode.api.httprange import UnsatisfiableError, wanted_spans
 from ralnode.dag import cid
@@ -45,6 +47,14 @@ viewer's own sandbox.
 _NAME_CHARS_MAX: Final = 200
 _NOT_IN_NAMES: Final = re.compile(r'[\x00-\x1f\x7f/\\:*?"<>|\u200e\u200f\u202a-\u202e\u2066-\u2069]')
 """Characters that file systems reject, and bidirectional marks that could disguise a name such as `gpj.exe`."""
+
+
+class _Download(StreamingResponse):
+    """A file or an archive. Its reader has been admitted to the content, and so may pause."""
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        allow_pause(scope)
+        await super().__call__(scope, receive, send)
 
 
 class Contents:
@@ -144,7 +154,7 @@ async def send_file(request: Request, found: Reading, tag: str = "") -> Response
     status, kind = 206 if is_part else 200, shown or "application/octet-stream"
     if request.method == "HEAD":
         return Response(None, status, headers, kind)
-    return StreamingResponse(await _prefetch_first(found.read(start, stop - start)), status, headers, kind)
+    return _Download(await _prefetch_first(found.read(start, stop - start)), status, headers, kind)
 
 
 async def send_folder(request: Request, found: Reading, remark: str = "") -> Response:
@@ -159,14 +169,14 @@ async def send_folder(request: Request, found: Reading, remark: str = "") -> Res
         return await send_zip(request, whole(), f"{found.name or 'files'}{remark}")
     headers = {**_COMMON_HEADERS, "Content-Disposition": disposition(f"{found.name}{remark}.tar")}
     pieces = _explain_errors(write_tar(found, safe_name(found.name)))
-    return StreamingResponse(await _prefetch_first(pieces), 200, headers, "application/x-tar")
+    return _Download(await _prefetch_first(pieces), 200, headers, "application/x-tar")
 
 
 async def send_zip(request: Request, members: AsyncIterator[Member], name: str) -> Response:
     """Stream files and folders as the archive `name`.zip."""
     headers = {**_COMMON_HEADERS, "Content-Disposition": disposition(f"{name}.zip"), "X-Accel-Buffering": "no"}
     pieces = () if request.method == "HEAD" else await _prefetch_first(write_zip(members, int(time.time() * 1000)))
-    return StreamingResponse(pieces, 200, headers, "application/zip")
+    return _Download(pieces, 200, headers, "application/zip")
 
 
 async def read_text(found: Reading) -> str:
@@ -179,10 +189,10 @@ async def read_text(found: Reading) -> str:
 
 async def _prefetch_first(pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
     """Read the first piece now, so that an error in it can still become an error page."""
-    first = await anext(pieces, b"")
+    prefetched = [await anext(pieces, b"")]
 
     async def chained() -> AsyncIterator[bytes]:
-        yield first
+        yield prefetched.pop()  # a paused download must not hold it
         async for piece in pieces:
             yield piece
 

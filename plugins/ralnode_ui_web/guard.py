@@ -24,7 +24,7 @@ from starlette.types import Message, Receive, Scope, Send
 
 from ralnode.api import NodeApi, RalnodeError, RefusedError, UsageError
 from ralnode.api.access import Right
-from ralnode_ui_web.bounds import BODY_BYTES_MAX, BODY_SECONDS_MAX, FIELDS_MAX, SEND_SECONDS_MAX
+from ralnode_ui_web.bounds import BODY_BYTES_MAX, BODY_SECONDS_MAX, FIELDS_MAX
 from ralnode_ui_web.confined_node import ConfinedNode
 from ralnode_ui_web.hosts import Hosts
 from ralnode_ui_web.replies import ErrorReply, Replies, error_reply_of
@@ -264,9 +264,8 @@ _PARSERS: Final = {"application/x-www-form-urlencoded": parse_form, "application
 
 
 class _GuardedConnection:
-    """The wrapper around one request's ASGI `receive` and `send`. It adds the security headers, disconnects a client
-    that stops reading, and ends a live stream when its session ends. It also cuts off the uploads and downloads of a
-    user who has lost a right.
+    """The wrapper around one request's ASGI `receive` and `send`. It adds the security headers, and ends a live
+    stream when its session ends. It also cuts off the uploads and downloads of a user who has lost a right.
     """
 
     def __init__(self, auth: Authenticator, scope: Scope, receive: Receive, send: Send) -> None:
@@ -309,8 +308,4 @@ class _GuardedConnection:
             message = {"type": "http.response.body", "body": b"", "more_body": False}
         if message.get("more_body") and self._is_revoked():
             raise RefusedError("the user has lost the right to this download")
-        try:
-            async with asyncio.timeout(SEND_SECONDS_MAX):
-                await self._send(message)
-        except TimeoutError:
-            raise OSError(f"the client took nothing for {SEND_SECONDS_MAX:.0f} s") from None
+        await self._send(message)

@@ -1,6 +1,7 @@
 """Serves an ASGI app on a Unix socket or a TCP port, with or without TLS, using uvicorn's HTTP protocol.
 
 Each client is limited in the size of its request head, in how long it may stall, and in its number of connections.
+The reader of a download may pause until its connection is needed; see `_pauses`.
 `ralnode.api` does not import this module, so that only listeners pay for loading uvicorn.
 """
 
@@ -11,7 +12,7 @@ import ipaddress
 import socket
 import ssl
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, ClassVar, Final, cast
@@ -21,6 +22,7 @@ from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 from uvicorn.server import ServerState
 
 from ralnode.api._httpconnection import HttpConnection
+from ralnode.api._pauses import SCOPE_KEY, PauseWatch
 from ralnode.api.errors import LocalError
 from ralnode.api.httpconditions import http_date
 from ralnode.api.sockets import socket_for, unmapped
@@ -61,9 +63,24 @@ class TakingWatch:
     def _check_progress(self) -> None:
         now = (self._transport.get_write_buffer_size(), self._pause_count)
         if now[0] and now == self._before:
-            self._transport.abort()
+            self._expire()
         self._before = now
         self._timer = asyncio.get_running_loop().call_later(self._seconds, self._check_progress)
+
+    def _expire(self) -> None:
+        self._transport.abort()
+
+
+class _PausableTakingWatch(TakingWatch):
+    """A write timeout that spares a reader that may pause."""
+
+    def __init__(self, transport: asyncio.Transport, seconds: float, pause: PauseWatch) -> None:
+        self._pause = pause
+        super().__init__(transport, seconds)
+
+    def _expire(self) -> None:
+        if not self._pause.is_allowed:
+            super()._expire()
 
 
 class _HeadJoiner:
@@ -71,8 +88,9 @@ class _HeadJoiner:
     packet.
     """
 
-    def __init__(self, transport: asyncio.Transport) -> None:
+    def __init__(self, transport: asyncio.Transport, pause: PauseWatch) -> None:
         self._transport = transport
+        self._pause = pause
         self._head = b""
         self._has_begun = False
         self.is_closing = transport.is_closing
@@ -98,7 +116,7 @@ class _HeadJoiner:
 
     def close(self) -> None:
         self.flush()
-        self._transport.close()
+        self._pause.close_when_taken()
 
 
 class _HeadLimitedProtocol(HttpConnection):
@@ -154,7 +172,8 @@ class BoundedProtocol(_HeadLimitedProtocol):
     """An HTTP connection with limits against slow and greedy clients.
 
     It closes if the client sends nothing, sends a request head too slowly, stops reading, or has too many connections.
-    A head that is too large gets status 431 first.
+    A head that is too large gets status 431 first. A reader that the app has allowed to pause is closed only to make
+    room for another connection.
 
     An app may have a method `is_trusted_proxy(address)`. Such a proxy serves many people, so only the limit of the
     whole server applies to its connections.
@@ -165,25 +184,88 @@ class BoundedProtocol(_HeadLimitedProtocol):
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
-        self._watch = TakingWatch(transport, self.taking_seconds)
+        self._pause = PauseWatch(transport)
+        self._watch: TakingWatch = _PausableTakingWatch(transport, self.taking_seconds, self._pause)
         self.peer = peer_of(transport)
-        others = [each.peer for each in self.connections if isinstance(each, BoundedProtocol) and each is not self]
         is_trusted_proxy = getattr(self.config.app, "is_trusted_proxy", lambda _address: False)
-        if not may_connect(self.peer, others) and not is_trusted_proxy(self.peer):
+        if not self._is_within_client_limit() and not is_trusted_proxy(self.peer) and not self._make_room_in_client():
             transport.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._watch.end()
+        self._pause.note_loss()
         super().connection_lost(exc)
 
     def pause_writing(self) -> None:
         self._watch.paused()
+        self._pause.note_full_buffer()
         super().pause_writing()
 
     def on_headers_complete(self) -> None:
         self.url = self.url.replace(b"#", b"%23")  # part of the name; without it, DELETE /photos/#1 would mean /photos/
         self.server_state.default_headers = [(b"date", http_date(int(time.time())).encode())]
+        self._pause.end()
+        cast("dict[str, Any]", self.scope)[SCOPE_KEY] = self._pause
+        self._make_room_in_server()
         super().on_headers_complete()
+
+    def shutdown(self) -> None:
+        """Begin to close because the server does. A stalled reader is not waited for."""
+        if self._pause.stalled_since() is not None:
+            self.transport.abort()
+        elif not self.transport.is_closing():
+            super().shutdown()
+
+    def timeout_keep_alive_handler(self) -> None:
+        """Close an idle connection. It is not idle while its reader has paused before the end of the last response."""
+        if self._pause.is_waiting():
+            self.timeout_keep_alive_task = self.loop.call_later(
+                self.timeout_keep_alive, self.timeout_keep_alive_handler
+            )
+        else:
+            super().timeout_keep_alive_handler()
+
+    def _parse(self, data: bytes) -> None:
+        if not self._pause.is_closing:
+            super()._parse(data)
+
+    def _others(self) -> list[BoundedProtocol]:
+        return [each for each in self.connections if isinstance(each, BoundedProtocol) and each is not self]
+
+    def _is_within_client_limit(self) -> bool:
+        return may_connect(self.peer, [each.peer for each in self._others()])
+
+    def _make_room_in_client(self) -> bool:
+        """Drop a stalled reader that counts towards the limit that this client has reached. Return whether there was
+        one.
+        """
+        rivals = [each for each in self._others() if each.peer == self.peer]
+        if len(rivals) < CONNECTIONS_PER_CLIENT_MAX:
+            group = group_of(self.peer)
+            rivals = [each for each in self._others() if group_of(each.peer) == group]
+        return self._drop_longest_stalled(rivals)
+
+    def _make_room_in_server(self) -> None:
+        """Drop stalled readers for as long as uvicorn would refuse this request for the number of connections."""
+        while self.limit_concurrency is not None and len(self.connections) >= self.limit_concurrency:
+            if not self._drop_longest_stalled(self._others()):
+                return
+
+    def _drop_longest_stalled(self, candidates: Iterable[BoundedProtocol]) -> bool:
+        """Abort the connection whose reader has been stalled for longest. Return False if none is stalled."""
+        stalls = {}
+        for each in candidates:
+            since = each._pause.stalled_since()
+            if since is not None:
+                stalls[each] = since
+        if not stalls:
+            return False
+        longest = min(stalls, key=stalls.__getitem__)
+        longest.transport.abort()
+        # The connection and its task end a moment later, but must stop counting towards the limits now.
+        self.connections.discard(longest)
+        self.tasks.difference_update({longest._pause.task})
+        return True
 
 
 class BoundedBodyProtocol(BoundedProtocol):
@@ -197,7 +279,7 @@ class BoundedBodyProtocol(BoundedProtocol):
 
     def on_headers_complete(self) -> None:
         super().on_headers_complete()
-        joiner = _HeadJoiner(self.transport)
+        joiner = _HeadJoiner(self.transport, self._pause)
 
         def answered() -> None:
             joiner.flush()

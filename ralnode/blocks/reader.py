@@ -8,8 +8,8 @@ read through this module.
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Sequence
-from contextlib import aclosing, contextmanager
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+from contextlib import aclosing
 from functools import partial
 from typing import Final
 
@@ -19,11 +19,12 @@ from ralnode.api.limits import KIB, MIB
 from ralnode.api.paths import path_argument
 from ralnode.blocks.fallbacks import FallbackVersions
 from ralnode.blocks.finder import BlockFinder, WantedBlocks
+from ralnode.blocks.read_ahead import ReadAhead
 from ralnode.blocks.replica_counts import ReplicaCounter
 from ralnode.core.config.parsing import suggest
 from ralnode.core.times import parse_time
 from ralnode.dag import cid as cids
-from ralnode.dag.drive import Get, drive, read_file, stream
+from ralnode.dag.drive import Get, drive, stream
 from ralnode.dag.errors import DagError, MissingBlockError, PathError
 from ralnode.dag.listing import list_directory
 from ralnode.dag.path import Resolved, resolve
@@ -36,8 +37,6 @@ from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.service.path_resolver import dag_path, resolve_in_dag, resolve_path
 
 _PAGE: Final = 1000
-_LARGE_WINDOWS_MAX: Final = 4
-_LARGE_WINDOW_BYTES: Final = 8 * MIB
 _KINDS: Final = {NodeKind.DIRECTORY: "directory", NodeKind.SHARD: "directory", NodeKind.SYMLINK: "symlink"}
 RECENT_FILE_BYTES_MAX: Final = 128 * KIB
 RECENT_TOTAL_BYTES_MAX: Final = 8 * MIB
@@ -65,26 +64,6 @@ class RecentFiles:
             self._held_bytes += len(verified) + _RECENT_OVERHEAD_BYTES
             while self._held_bytes > RECENT_TOTAL_BYTES_MAX:
                 self._held_bytes -= len(self._contents.popitem(last=False)[1]) + _RECENT_OVERHEAD_BYTES
-
-
-class ReadAhead:
-    """Decides how far each read fetches ahead: a few reads get a large window, and all others get one block.
-
-    This limits memory, since each read holds two windows even while its client takes nothing.
-    """
-
-    def __init__(self) -> None:
-        self._large_count = 0
-
-    @contextmanager
-    def window_bytes(self) -> Iterator[int]:
-        """Yield the window size for one read, and keep its slot until the read ends."""
-        is_large = self._large_count < _LARGE_WINDOWS_MAX
-        self._large_count += is_large
-        try:
-            yield _LARGE_WINDOW_BYTES if is_large else MIB
-        finally:
-            self._large_count -= is_large
 
 
 class Reader:
@@ -349,12 +328,11 @@ class DagReading:
             raise UsageError(f"{self.name!r} is a {self.kind}, it has no bytes to read")
         if offset < 0 or (length is not None and length < 0):
             raise UsageError("offset and length must not be negative")
-        wanted = self.size_bytes if length is None else length
+        stop = self.size_bytes if length is None else min(self.size_bytes, offset + length)
         try:
-            with self._ahead.window_bytes() as window_bytes:
-                async with aclosing(read_file(self._found, offset, wanted, self._get, window_bytes)) as contents:
-                    async for content in contents:
-                        yield content
+            async with aclosing(self._ahead.read(self._found, offset, stop, self._get)) as contents:
+                async for content in contents:
+                    yield content
         except MissingBlockError as error:
             raise UnavailableError(f"the rest of {self.name!r} cannot be read: {error}") from error
         except DagError as error:

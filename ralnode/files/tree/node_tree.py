@@ -476,5 +476,6 @@ async def _prepend(first: bytes, pieces: AsyncGenerator[bytes, None]) -> AsyncGe
     async with aclosing(pieces):
         if first:
             yield first
+        del first  # a paused download would hold it
         async for piece in pieces:
             yield piece
