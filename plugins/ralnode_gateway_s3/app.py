@@ -24,6 +24,7 @@ from ralnode.api import (
     RalnodeError,
 )
 from ralnode.api.httpbody import Body, BrokenOffError
+from ralnode.internal.http_caching import DATE_CONDITIONS
 from ralnode.internal.small_reads import ReadsSmallFiles
 from ralnode_gateway_s3.body import SignedBody
 from ralnode_gateway_s3.buckets import SETTINGS, Buckets
@@ -47,8 +48,10 @@ async def _receive_nothing() -> Message:
 
 
 _NO_BODY: Final = Body(_receive_nothing, Headers())
-_EXCLUDING_HEADERS: Final = frozenset({"origin", "expect", "transfer-encoding", "upgrade"})
-"""The headers that rule out the short path. `origin` needs the CORS rules, and the others change the connection."""
+_EXCLUDING_HEADERS: Final = frozenset({"origin", "expect", "transfer-encoding", "upgrade", *DATE_CONDITIONS})
+"""The headers that rule out the short path. `origin` needs the CORS rules, a date needs the file's history, and the
+others change the connection.
+"""
 
 
 class App:

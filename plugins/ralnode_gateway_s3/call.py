@@ -15,6 +15,7 @@ from starlette.types import Receive, Scope, Send
 
 from ralnode.api import ProgramKey
 from ralnode.api._pauses import allow_pause
+from ralnode.internal.http_caching import NO_CACHE
 from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.body import SignedBody
 from ralnode_gateway_s3.errors import S3Error
@@ -89,7 +90,7 @@ async def _disconnected(receive: Receive) -> None:
 
 def answer(name: str, content: str | int | Sequence[xml.Node], status: int = 200) -> Response:
     """Return an XML response with the root element `name`."""
-    return Response(xml.write(name, content), status, media_type="application/xml")
+    return Response(xml.write(name, content), status, {"cache-control": NO_CACHE}, "application/xml")
 
 
 def refuse(error: S3Error, resource: str) -> Response:

@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from ralnode.api import Item
 from ralnode.api.httpconditions import status_of
 from ralnode.api.httprange import Span, UnsatisfiableError, wanted_spans
+from ralnode.internal.http_caching import NO_CACHE
 from ralnode_gateway_s3.checksums import PREFIX, with_type
 from ralnode_gateway_s3.errors import S3Error
 from ralnode_gateway_s3.facts import checksums_of, headers_of, modified_ms, to_latin1
@@ -18,6 +19,7 @@ from ralnode_gateway_s3.parts import part_checksums, part_spans
 from ralnode_gateway_s3.request import S3Request
 
 _TYPE: Final = f"{PREFIX}type"
+_NOT_MODIFIED_HEADERS: Final = ("etag", "last-modified", "x-amz-version-id", "cache-control", "expires")
 
 
 class Download(NamedTuple):
@@ -28,8 +30,11 @@ class Download(NamedTuple):
     span: Span
 
 
-def download_of(request: S3Request, item: Item) -> Download:
-    """Apply a request's conditions, range or part to an object. Raises S3Error if they cannot be met."""
+def download_of(request: S3Request, item: Item, *, is_known: bool) -> Download:
+    """Apply a request's range or part to an object. Raises S3Error if they cannot be met.
+
+    `is_known` says that the request's conditions have shown that the client has this content.
+    """
     headers, query = request.headers, request.query
     parts = part_spans(item) if "partNumber" in query else []
     is_whole = "range" not in headers and len(parts) < 2
@@ -37,10 +42,12 @@ def download_of(request: S3Request, item: Item) -> Download:
     about = headers_of(item, with_checksums=is_whole and wants_checksums)
     if parts:
         about["x-amz-mp-parts-count"] = str(len(parts))
-    if check_condition(headers, item) == 304:
-        validators = {name: about[name] for name in ("etag", "last-modified", "x-amz-version-id")}
-        return Download(304, validators, Span(0, 0))
     about |= {name.removeprefix("response-"): to_latin1(query[name]) for name in query if name.startswith("response-")}
+    # Programs read an object's stored headers with HEAD, and would store this default with their copies.
+    if request.method == "GET" and "expires" not in about:
+        about.setdefault("cache-control", NO_CACHE)
+    if is_known:
+        return Download(304, {name: about[name] for name in _NOT_MODIFIED_HEADERS if name in about}, Span(0, 0))
     status, span = 200, Span(0, item.size_bytes)
     spans = [_part(request, parts or [span])] if "partNumber" in query else _spans(headers, item)
     number = request.number("partNumber", 0, len(parts)) if parts else 0
@@ -55,7 +62,10 @@ def download_of(request: S3Request, item: Item) -> Download:
 
 
 def check_condition(headers: Mapping[str, str], item: Item | None, *, is_read: bool = True) -> int:
-    """Evaluate the conditional headers, and return 200 or 304. Raises S3Error instead of returning 412."""
+    """Evaluate the conditional headers, and return 200 or 304. Raises S3Error instead of returning 412.
+
+    Dates are taken at their word. `Objects.check_conditions` also asks the object's history.
+    """
     etag, mtime = (item.facts.etag, modified_ms(item) / 1000) if item else (None, None)
     status = status_of(headers, etag, mtime, is_read=is_read)
     if status == 412:

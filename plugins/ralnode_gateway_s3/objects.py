@@ -36,6 +36,7 @@ from ralnode.api import (
 )
 from ralnode.api.filenames import wants_exact_names
 from ralnode.api.httpconditions import condition_of
+from ralnode.internal.http_caching import status_of_file
 from ralnode.internal.known_damage import known_damage_of
 from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.buckets import Buckets, stat_or_none
@@ -90,7 +91,8 @@ class Objects:
     async def get(self, call: Call) -> Response:
         """Answer GetObject or HeadObject, for the whole object, a range or a part."""
         item = await self.find_requested(call)
-        status, about, span = download_of(call.request, item)
+        is_known = await self.check_conditions(call.request.headers, item) == 304
+        status, about, span = download_of(call.request, item, is_known=is_known)
         if call.request.method == "HEAD" and status != 304:
             await self._damage.check_readable(item.cid)
         if call.request.method == "HEAD" or span.start == span.stop:
@@ -101,6 +103,15 @@ class Objects:
             await pieces.aclose()
             return Response(first, status, about)
         return Streamed(status, about, first, pieces)
+
+    async def check_conditions(self, headers: Mapping[str, str], item: Item | None, *, is_read: bool = True) -> int:
+        """Evaluate the conditional headers, and return 200 or 304. Raises S3Error instead of returning 412."""
+        if item is None:
+            return check_condition(headers, None, is_read=is_read)
+        status = await status_of_file(self._tree, headers, item, modified_ms, is_read=is_read)
+        if status == 412:
+            raise precondition_failed()
+        return status
 
     async def attributes(self, call: Call) -> Response:
         """Answer GetObjectAttributes."""
@@ -225,7 +236,7 @@ class Objects:
         existing = None if existing and existing.is_vacant else existing
         if existing is None and "if-match" in headers:
             raise S3Error("NoSuchKey", f"There is no file {path} that If-Match could name. Nothing was changed")
-        check_condition(headers, existing, is_read=False)
+        await self.check_conditions(headers, existing, is_read=False)
         if "if-unmodified-since" not in headers and headers.get("if-none-match", "*") == "*":
             return condition_of(headers)
         return Condition(etags=frozenset({existing.facts.etag})) if existing else Condition(is_absent=True)
@@ -308,7 +319,7 @@ class Objects:
             raise S3Error("InvalidRequest" if error.code == "MethodNotAllowed" else error.code, str(error)) from None
         named = f"{_COPY_SOURCE}-if-"
         conditions = {"if-" + name.removeprefix(named): headers[name] for name in headers if name.startswith(named)}
-        if check_condition(conditions, item) == 304:
+        if await self.check_conditions(conditions, item) == 304:
             raise precondition_failed()
         return item
 
@@ -374,6 +385,7 @@ class Objects:
             elif marker := await self._tree.deletion(path):
                 _deletable(conditions, marker.item)
             elif not (item := await self._tree.stat(path)).is_folder:
+                await self.check_conditions(conditions, item, is_read=False)
                 return _as_delete_result(await self._tree.add_deletion(path, _deletable(conditions, item)))
         return {}
 

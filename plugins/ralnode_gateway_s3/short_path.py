@@ -15,7 +15,7 @@ from uvicorn.protocols.http.httptools_impl import STATUS_LINE, RequestResponseCy
 from ralnode.api import Item
 from ralnode.api.serve import BoundedBodyProtocol
 from ralnode_gateway_s3.app import App
-from ralnode_gateway_s3.download import download_of
+from ralnode_gateway_s3.download import check_condition, download_of
 from ralnode_gateway_s3.errors import S3Error
 from ralnode_gateway_s3.request import S3Request
 
@@ -54,7 +54,8 @@ class ShortPathProtocol(BoundedBodyProtocol):
     def _response(self, cycle: RequestResponseCycle, request: S3Request, item: Item, content: bytes) -> bytes | None:
         """Return the bytes of the whole response, or None if the request is to be refused."""
         try:
-            status, headers, span = download_of(request, item)
+            is_known = check_condition(request.headers, item) == 304
+            status, headers, span = download_of(request, item, is_known=is_known)
         except S3Error:
             return None
         common = [b"%b: %b\r\n" % header for header in cycle.default_headers]

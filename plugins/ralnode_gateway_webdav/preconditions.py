@@ -10,6 +10,7 @@ from typing import Final
 
 from ralnode.api import ANY, Condition, Item, Tree
 from ralnode.api.httpconditions import status_of
+from ralnode.internal.http_caching import status_of_file
 from ralnode_gateway_webdav.call import Call, StateList
 from ralnode_gateway_webdav.claims import Claims, claims_of
 from ralnode_gateway_webdav.documents import DavError
@@ -21,9 +22,28 @@ _CONDITIONS: Final = ("if", "if-match", "if-none-match", "if-unmodified-since")
 
 def status_for(call: Call, existing: Item | None) -> int:
     """Evaluate HTTP's conditional headers against the item `existing`. Return 200 to proceed, or else 304 or 412."""
-    headers = {name: ", ".join(call.headers.getlist(name)) for name in call.headers if name.startswith("if-")}
+    headers = _conditional_headers(call)
     etag, mtime_seconds = (existing.facts.etag, existing.facts.mtime_ms / 1000) if existing else (None, None)
     return status_of(headers, etag, mtime_seconds, is_read=call.method in ("GET", "HEAD"))
+
+
+async def status_with_history(tree: Tree, call: Call, existing: Item) -> int:
+    """Evaluate HTTP's conditional headers as `status_for` does, but distrust a date that other content may have had."""
+    headers, is_read = _conditional_headers(call), call.method in ("GET", "HEAD")
+    return await status_of_file(tree, headers, existing, lambda version: version.facts.mtime_ms, is_read=is_read)
+
+
+async def _check_date(tree: Tree, call: Call) -> None:
+    """Raise DavError if `If-Unmodified-Since` may mean another version than the current one."""
+    if "if-unmodified-since" not in call.headers or not call.grant.may_read(call.path):
+        return
+    existing = await find(tree, call.path)
+    if existing is not None and await status_with_history(tree, call, existing) == 412:
+        raise DavError(412, "the file has changed. Nothing was changed by this request")
+
+
+def _conditional_headers(call: Call) -> dict[str, str]:
+    return {name: ", ".join(call.headers.getlist(name)) for name in call.headers if name.startswith("if-")}
 
 
 def check_preconditions(call: Call, existing: Item | None) -> Condition:
@@ -38,10 +58,12 @@ def check_preconditions(call: Call, existing: Item | None) -> Condition:
 
 
 async def check_if(tree: Tree, locks: Locks, call: Call, *other_paths: str) -> Claims:
-    """Return the request's claims to locks. Raises DavError if it has an `If` header and none of its lists holds.
+    """Return the request's claims to locks. Raises DavError if it has an `If` header and none of its lists holds,
+    or if its date is outdated.
 
     `other_paths` are the paths that the request changes besides its own.
     """
+    await _check_date(tree, call)
     claims = await claims_of(tree, locks, call, *other_paths)
     lists = call.conditions
     if lists and not any([await _holds(tree, locks, call, claims, each) for each in lists]):

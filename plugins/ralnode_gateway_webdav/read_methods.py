@@ -17,12 +17,13 @@ from ralnode.api._pauses import allow_pause
 from ralnode.api.access import Right
 from ralnode.api.httpconditions import http_date
 from ralnode.api.httprange import Span, wanted_spans
+from ralnode.internal.http_caching import NO_CACHE
 from ralnode.internal.known_damage import known_damage_of
 from ralnode_gateway_webdav import documents
 from ralnode_gateway_webdav.call import Call
 from ralnode_gateway_webdav.documents import DavError, PropfindRequest
 from ralnode_gateway_webdav.locks import Locks
-from ralnode_gateway_webdav.preconditions import check_if, check_preconditions, status_for
+from ralnode_gateway_webdav.preconditions import check_if, check_preconditions, status_with_history
 from ralnode_gateway_webdav.properties import QUOTA, content_type, described
 from ralnode_gateway_webdav.spelling import find
 
@@ -69,17 +70,17 @@ class ReadMethods:
         """Send a file or one range of it. For a folder, send a note that explains how to mount the drive."""
         item = await self._stat(call, call.path)
         await check_if(self._node.tree, self._locks, call)
-        status = status_for(call, item)
+        status = await status_with_history(self._node.tree, call, item)
         if item.is_folder:
             if status == 412:
                 return Response(status_code=status)
-            return PlainTextResponse(_BROWSER_HINT)
+            return PlainTextResponse(_BROWSER_HINT, headers={"cache-control": NO_CACHE})
         if _TO_END in call.headers:
             item = await self._as_listed(call, item)
         size, etag = item.size_bytes, f'"{item.facts.etag}"'
         headers = {
             "etag": etag, "last-modified": http_date(item.facts.mtime_ms // 1000), "accept-ranges": "bytes", "content-type": content_type(item),
-            "x-content-type-options": "nosniff",
+            "cache-control": NO_CACHE, "x-content-type-options": "nosniff",
             "content-security-policy": "sandbox",  # a page in the pool must not use the password that the browser knows
         }  # fmt: skip
         if status != 200:

@@ -16,7 +16,6 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse, RedirectResponse, Response
 from starlette.routing import Mount, Route
-from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp
 
 from ralnode.api import Metric, NodeApi, RalnodeError
@@ -40,6 +39,7 @@ from ralnode_ui_web.notification_views import NotificationViews
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.pages import make_templates
 from ralnode_ui_web.replies import NO_STORE, ErrorReply, Replies, error_reply_of, redacted
+from ralnode_ui_web.static_files import OwnFiles
 from ralnode_ui_web.status_views import StatusViews
 from ralnode_ui_web.upload_views import UploadViews
 from ralnode_ui_web.user_views import UserViews
@@ -89,7 +89,7 @@ class Site:
             Route("/safez", self.safez),
             Route("/metrics", self.metrics),
             *(route for part in parts for route in part.routes()),
-            Mount("/static", StaticFiles(directory=Path(__file__).parent / "static")),
+            Mount("/static", OwnFiles(directory=Path(__file__).parent / "static")),
         ]
         handlers: Mapping[Any, Any] = {
             RalnodeError: self._refused,

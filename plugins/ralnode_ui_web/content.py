@@ -26,6 +26,7 @@ from ralnode.api.httprange import UnsatisfiableError, wanted_spans
 from ralnode.dag import cid
 from ralnode.dag.errors import DagError
 from ralnode.dag.tar import write_tar
+from ralnode.internal.http_caching import NO_CACHE
 from ralnode.internal.known_damage import known_damage_of
 from ralnode_ui_web.bounds import SMALL_PICTURE_BYTES_MAX, TEXT_BYTES_MAX
 from ralnode_ui_web.damaged import readable_part
@@ -37,7 +38,7 @@ from ralnode_ui_web.zip_archive import Member, write_zip
 _COMMON_HEADERS: Final = {
     "Content-Security-Policy": "default-src 'none'; sandbox; frame-ancestors 'none'",
     "X-Content-Type-Options": "nosniff",
-    "Cache-Control": "private, no-cache",
+    "Cache-Control": f"private, {NO_CACHE}",
     "Cross-Origin-Resource-Policy": "same-origin",
 }
 _FOR_PDF: Final = "default-src 'none'; object-src 'self'; style-src 'unsafe-inline'; frame-ancestors 'none'"
@@ -113,10 +114,13 @@ class Contents:
         """Return the thumbnail of a picture, or redirect to an icon."""
         return await self.thumbnail(request, await node_of(request).open(request.path_params["path"]))
 
-    async def thumbnail(self, request: Request, found: Reading) -> Response:
+    async def thumbnail(self, request: Request, found: Reading, tag: str = "") -> Response:
         """Return the thumbnail of an open file, or redirect to an icon. SVG and AVIF are not decoded; a small file is
-        sent as it is.
+        sent as it is. `tag` replaces the CID in the ETag.
         """
+        headers = {**_COMMON_HEADERS, "ETag": f'"{tag or found.cid.hex()}-small"'}
+        if status_of(request.headers, headers["ETag"]) == 304:
+            return Response(None, 304, headers)
         kind = type_of(found.name) if found.kind == "file" else ""
         data = b""
         with suppress(UnavailableError):
@@ -126,7 +130,6 @@ class Contents:
                 data = b"".join([piece async for piece in found.read(0, found.size_bytes)])
         if not data:
             return RedirectResponse("/static/picture.svg", 302, {**_COMMON_HEADERS, **NO_STORE})
-        headers = {**_COMMON_HEADERS, "Cache-Control": "private, max-age=604800"}  # its address changes with the file
         return Response(data, 200, headers, kind)
 
 
@@ -140,8 +143,9 @@ async def send_file(request: Request, found: Reading, tag: str = "") -> Response
     headers = {**_COMMON_HEADERS, "ETag": etag, "Accept-Ranges": "bytes", "Content-Disposition": how}
     if shown == PDF:
         headers["Content-Security-Policy"] = _FOR_PDF
-    if status_of(request.headers, etag) == 304:
-        return Response(None, 304, headers)
+    verdict = status_of(request.headers, etag)
+    if verdict != 200:  # Firefox resumes a download with If-Match
+        return Response(None, verdict, headers)
     try:
         spans = wanted_spans(request.headers, found.size_bytes, etag)
     except UnsatisfiableError:

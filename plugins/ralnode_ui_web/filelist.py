@@ -146,10 +146,13 @@ class Query:
         return self.elsewhere(row.path)
 
     def picture(self, row: Row) -> str:
-        """Return the URL of a picture's thumbnail, which changes whenever the file does, or "" for any other row."""
+        """Return the URL of a picture's thumbnail, or "" for any other row.
+
+        The URL has the file's date and size, so that a page that is open loads the new picture.
+        """
         if row.icon != "image":
             return ""
-        mark = f"{row.changed_unix_ms}-{row.size_bytes}"
+        mark = f"{row.changed_unix_ms}.{row.size_bytes}"
         return (
             self.url(row.path, small=mark) if self.secret else f"{address('small', self.reference(row.path))}?v={mark}"
         )

@@ -24,6 +24,7 @@ from starlette.types import Message, Receive, Scope, Send
 
 from ralnode.api import NodeApi, RalnodeError, RefusedError, UsageError
 from ralnode.api.access import Right
+from ralnode.internal.http_caching import NO_CACHE
 from ralnode_ui_web.bounds import BODY_BYTES_MAX, BODY_SECONDS_MAX, FIELDS_MAX
 from ralnode_ui_web.confined_node import ConfinedNode
 from ralnode_ui_web.hosts import Hosts
@@ -301,6 +302,7 @@ class _GuardedConnection:
             headers = MutableHeaders(scope=message)
             for name, value in self._headers.items():
                 headers.setdefault(name, value)
+            headers.setdefault("Cache-Control", NO_CACHE)
         if self._ended.is_set():
             return
         if self._is_stream and self.who is not None and (self._is_revoked() or not self._auth.is_live(self.who)):

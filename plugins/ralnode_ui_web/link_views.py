@@ -75,8 +75,10 @@ class LinkViews:
 
     async def _answer(self, request: Request, query: Query) -> Response:
         params, found = request.query_params, await _open(request, query, query.path)
+        # The tag hides the CID: an IPFS gateway would serve it after the link has ended.
+        tag = hashing.digest(query.secret + found.cid.hex())
         if "small" in params:
-            return await self._contents.thumbnail(request, found)
+            return await self._contents.thumbnail(request, found, tag)
         if found.kind == "directory":
             if params.keys() & {"pick", "item", "all"}:
                 return await self._send_selection(request, query, found)
@@ -84,8 +86,8 @@ class LinkViews:
                 return await send_folder(request, found)
             page = page_of(await self._listings.recent(found, query), query, self._files_shown)
             return await self._page(request, query, found, listed=page)
-        if "download" in params:  # hide the CID: an IPFS gateway would serve it after the link has ended
-            return await self._contents.file(request, found, hashing.digest(query.secret + found.cid.hex()))
+        if "download" in params:
+            return await self._contents.file(request, found, tag)
         neighbours = Neighbours()
         if query.path:
             around = replace(query, path=query.path.rpartition("/")[0])

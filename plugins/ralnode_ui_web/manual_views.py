@@ -10,7 +10,7 @@ import ipaddress
 from contextlib import suppress
 
 from starlette.requests import Request
-from starlette.responses import FileResponse, Response
+from starlette.responses import Response
 from starlette.routing import Route
 
 from ralnode.access.smb_passwords import KEYS_OWNER
@@ -20,6 +20,7 @@ from ralnode.manual.search import QUERY_CHARS_MAX, search
 from ralnode.manual.topics import INDEX, page_files, picture_files
 from ralnode_ui_web.manual_html import render_page
 from ralnode_ui_web.replies import ErrorReply, Replies, Views
+from ralnode_ui_web.static_files import send_own_file
 
 
 class ManualViews(Views):
@@ -36,7 +37,7 @@ class ManualViews(Views):
     async def show(self, request: Request) -> Response:
         topic = request.path_params.get("topic", INDEX).removesuffix("/")
         if topic in picture_files():
-            return FileResponse(picture_files()[topic])
+            return send_own_file(picture_files()[topic], request.headers)
         if topic not in page_files():
             links = (("/manual", "All pages of the manual"),)
             missing = ErrorReply(404, "The manual has no such page.", None, "NotFoundError", 66, links)

@@ -18,6 +18,7 @@ from ralnode_ui_web.history import History
 from ralnode_ui_web.nodecards import cards, online_summary
 from ralnode_ui_web.repairs import repairs
 from ralnode_ui_web.room import room
+from ralnode_ui_web.static_files import static_url
 from ralnode_ui_web.templating import Templates
 from ralnode_ui_web.text_format import address, clock, counted, day, iso, marked, quoted, version
 
@@ -71,7 +72,9 @@ def make_templates(**functions: Callable[..., object]) -> Templates:
         "size": format_size, "counted": counted, "clock": clock, "day": day, "iso": iso, "moved": moved, "marked": marked,
         "quoted": quoted, "keep": format_keep, "quota_use": format_quota_use, "change": format_change,
     }  # fmt: skip
-    return Templates(filters, {"address": address, "version": version, "help_link": help_link, **functions})
+    return Templates(
+        filters, {"address": address, "version": version, "help_link": help_link, "static": static_url, **functions}
+    )
 
 
 def moved(change: PlanChange) -> str:

@@ -20,6 +20,7 @@ def status_of(
 
     `etag` is the resource's current ETag, quoted or not, or None if it does not exist. Header names are in lower case.
     A writer must check again at the moment of the change, with `condition_of`, because others write too.
+    A date in the request is compared with `mtime_seconds` alone, so pass a time that every change moves forward.
     """
     match, none_match = headers.get("if-match"), headers.get("if-none-match")
     if match is not None:

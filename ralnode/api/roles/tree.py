@@ -59,6 +59,8 @@ class Item:
     """
     written_ms: int = field(default=0, compare=False)
     """The time when this version of a file got this path; 0 if the tree does not know."""
+    restored_ms: int = field(default=0, compare=False)
+    """The time when this version became current again because the later ones were withdrawn; otherwise 0."""
 
     @property
     def name(self) -> str:

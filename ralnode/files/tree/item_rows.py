@@ -114,7 +114,9 @@ def item_of(path: str, row: Row | None) -> Item:
     first, born = original_of(row)
     if not (facts.mtime_ms and facts.etag):
         facts = replace(facts, mtime_ms=facts.mtime_ms or born, etag=facts.etag or f"{row.content.root[-16:].hex()}-0")
-    return Item(path, False, row.content.size_bytes, facts, row.content.root, version_of(first), written_ms=born)
+    restored_ms = 0 if first == row.id else row.born
+    size_bytes, root = row.content.size_bytes, row.content.root
+    return Item(path, False, size_bytes, facts, root, version_of(first), written_ms=born, restored_ms=restored_ms)
 
 
 def version_rows(txn: ReadTransaction, path: str) -> dict[str, Row]:

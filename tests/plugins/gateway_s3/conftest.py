@@ -21,6 +21,7 @@ from waits import NEVER_SECONDS, free_port
 from ralnode.api import Item, ProgramKey
 from ralnode.blocks.small_blocks import SMALL_BYTES_MAX
 from ralnode.core import shuttle
+from ralnode.internal.http_caching import DATE_CONDITIONS
 from ralnode.internal.small_reads import ReadsSmallFiles
 from ralnode.testing.memory_tree import MemoryTree
 from ralnode_gateway_s3.call import Call
@@ -76,6 +77,7 @@ def node(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Ite
     async def watched_get(objects: Objects, call: Call) -> Response:
         response, asked = await get(objects, call), call.request
         is_plain = asked.method == "GET" and "versionId" not in asked.query and "origin" not in asked.headers
+        is_plain = is_plain and DATE_CONDITIONS.isdisjoint(asked.headers)
         if is_plain and isinstance(made.tree, ReadsSmallFiles) and await made.tree.resolve(asked.path) == asked.path:
             item = await made.tree.stat(asked.path)
             if not item.is_folder and item.size_bytes <= SMALL_BYTES_MAX:
