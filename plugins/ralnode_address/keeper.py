@@ -27,6 +27,8 @@ POLL_SECONDS: Final = 1.0
 VACANCY_POLL_SECONDS: Final = 15.0
 VACANCY_SECONDS: Final = 45.0
 """A name that nobody holds for this long raises an alarm. A takeover needs less than 30 seconds."""
+DOUBT_SECONDS_MAX: Final = 300.0
+"""The time for which a machine that may lack recent changes leaves the name alone, in the hope that a peer returns."""
 _EXPIRY_NOTICE: Final = timedelta(days=60)
 
 
@@ -116,7 +118,8 @@ class AddressKeeper:
         if fault := self._conflict() or self.record.fault or self._key_fault:
             return fault
         if self.record.name and self._is_vacant and not self.election.knows_holder:
-            return f"no machine answers for {self.record.name}"
+            doubt = self._doubt()
+            return f"no machine answers for {self.record.name}" + (f"; {doubt}" if doubt else "")
         root = self.record.root
         if root and self.election.is_holder and root.not_valid_after_utc - wall_time() < _EXPIRY_NOTICE:
             return f"the root certificate ends on {root.not_valid_after_utc:%Y-%m-%d}; disable and enable HTTPS"
@@ -130,7 +133,15 @@ class AddressKeeper:
         if not self.record.name:
             return "it has not heard of the name yet"
         lacks_certificate = self.record.root and not self.address.tls
-        return self.machine_obstacle(self.record.port) or ((self._key_fault or NO_KEY) if lacks_certificate else "")
+        key_obstacle = (self._key_fault or NO_KEY) if lacks_certificate else ""
+        return self.machine_obstacle(self.record.port) or key_obstacle or self._doubt()
+
+    def _doubt(self) -> str:
+        """Say that this machine leaves the name alone because it may lack recent changes, or return ""."""
+        seconds = self.node.catch_up.seconds_in_doubt()
+        if seconds is None or seconds >= DOUBT_SECONDS_MAX:
+            return ""
+        return f"this machine may be missing recent changes, and leaves the name alone for up to {DOUBT_SECONDS_MAX / 60:.0f} minutes"
 
     def _offer(self) -> Offer | None:
         return None if self._obstacle() else Offer(self.record.name, self.record.port, self._addresses)

@@ -13,6 +13,7 @@ from typing import Final
 from starlette.types import Receive, Scope, Send
 
 from ralnode.api import Context, GatewayStatus, NotFoundError, RalnodeError, UnavailableError
+from ralnode.api._catching_up import wait_until_caught_up
 from ralnode.api.httprange import UnsatisfiableError
 from ralnode.api.serve import client_of
 from ralnode.dag.errors import DagError
@@ -77,6 +78,7 @@ class App:
 
     async def _route(self, scope: Scope) -> Answer:
         path = scope["raw_path"]
+        await wait_until_caught_up(self._node)
         if path.startswith(b"/ipfs/"):
             return await self._content(read_content_request(scope))
         if scope["path"].startswith(PREFIX):

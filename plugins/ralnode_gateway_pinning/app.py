@@ -22,7 +22,8 @@ from starlette.responses import JSONResponse, Response
 from starlette.routing import Route
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from ralnode.api import ConfigError, NodeApi, NotFoundError, RalnodeError
+from ralnode.api import ConfigError, NodeApi, NotFoundError, RalnodeError, UnavailableError
+from ralnode.api._catching_up import wait_until_caught_up
 from ralnode.api.database import remedy_for
 from ralnode.api.files import atomic_write
 from ralnode.dag import cid as cids
@@ -97,9 +98,12 @@ class PinningApp:
             try:
                 if not is_authorized(request.headers.get("authorization", ""), self._token):
                     raise RefusedRequestError(401, "UNAUTHORIZED", "the access token is missing or wrong")
+                await wait_until_caught_up(self._node)
                 return await work(request)
             except RefusedRequestError as refused:
                 return _error(refused.status, refused.reason, str(refused))
+            except UnavailableError as error:
+                return _error(503, "SERVICE_UNAVAILABLE", str(error))
             except RalnodeError as error:
                 return _error(500, "INTERNAL_SERVER_ERROR", str(error))
             except sqlite3.Error as error:

@@ -23,6 +23,7 @@ from ralnode.api import (
     ProgramKey,
     RalnodeError,
 )
+from ralnode.api._catching_up import is_behind, wait_until_caught_up
 from ralnode.api.httpbody import Body, BrokenOffError
 from ralnode.internal.http_caching import DATE_CONDITIONS
 from ralnode.internal.small_reads import ReadsSmallFiles
@@ -110,6 +111,7 @@ class App:
         body = Body(receive, Headers(scope=scope))
         cors_headers: Mapping[str, str] = {}
         try:
+            await self._wait_until_caught_up()
             signed, request = read_request(scope)
             if request.method == "OPTIONS":
                 response = await self._cors.preflight(request)
@@ -132,6 +134,12 @@ class App:
         except RalnodeError as error:
             self._log.warning("a download by S3 was cut off: %s", error)  # returning early closes the connection
 
+    async def _wait_until_caught_up(self) -> None:
+        try:
+            await wait_until_caught_up(self._node)
+        except RalnodeError as error:
+            raise translated(error) from error
+
     async def _answer(self, signed: Signed, request: S3Request, sent: Body) -> Response:
         """Authenticate and validate a request, and run its operation. Raises S3Error if any step fails."""
         call, operation = self._admit(signed, request, sent)
@@ -153,7 +161,7 @@ class App:
 
         That needs a valid GET of a file's current version, by a key that may read it.
         """
-        if scope["method"] != "GET" or self._small_files is None:
+        if scope["method"] != "GET" or self._small_files is None or is_behind(self._node):
             return False
         try:
             signed, request = read_request(scope)

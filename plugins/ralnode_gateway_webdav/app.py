@@ -28,6 +28,7 @@ from ralnode.api import (
     UnavailableError,
     UsageError,
 )
+from ralnode.api._catching_up import wait_until_caught_up
 from ralnode.api.access import Grant
 from ralnode.api.httpbody import Body, BrokenOffError
 from ralnode.api.httprange import UnsatisfiableError
@@ -90,6 +91,7 @@ class WebdavApp:
             return Response(headers={"dav": "1, 2", "allow": self._allow, "ms-author-via": "DAV"})
         client = None
         try:
+            await wait_until_caught_up(self._node)
             address = unmapped((scope.get("client") or ("", 0))[0])
             client = await self._credentials.identify(headers.get("authorization", ""), address)
             if client is None:

@@ -7,10 +7,26 @@ from __future__ import annotations
 from typing import Final
 
 from ralnode.api import ClusterStatus, Health, NodeStatus
-from ralnode.api.problems import NAMES_DAMAGED, NAMES_MISSING, NAMES_STUCK, NAMES_TOO_LARGE, UNREACHABLE
+from ralnode.api.problems import (
+    NAMES_BEHIND,
+    NAMES_DAMAGED,
+    NAMES_IN_DOUBT,
+    NAMES_MISSING,
+    NAMES_STUCK,
+    NAMES_TOO_LARGE,
+    UNREACHABLE,
+)
 from ralnode.cli.text import count
 
-_LACKS_NAMES: Final = (NAMES_DAMAGED, NAMES_MISSING, NAMES_STUCK, NAMES_TOO_LARGE, UNREACHABLE)
+_LACKS_NAMES: Final = (
+    NAMES_BEHIND,
+    NAMES_DAMAGED,
+    NAMES_IN_DOUBT,
+    NAMES_MISSING,
+    NAMES_STUCK,
+    NAMES_TOO_LARGE,
+    UNREACHABLE,
+)
 
 
 def reason_not_to_start(status: ClusterStatus) -> str:

@@ -23,6 +23,7 @@ from starlette.routing import Mount, Route
 from starlette.types import Message, Receive, Scope, Send
 
 from ralnode.api import NodeApi, RalnodeError, RefusedError, UsageError
+from ralnode.api._catching_up import wait_until_caught_up
 from ralnode.api.access import Right
 from ralnode.internal.http_caching import NO_CACHE
 from ralnode_ui_web.bounds import BODY_BYTES_MAX, BODY_SECONDS_MAX, FIELDS_MAX
@@ -195,6 +196,9 @@ class Guard:
         if method not in (*_SAFE, "POST", "PUT"):
             return ErrorReply(405, "Only GET, HEAD, POST and PUT.", {"Allow": "GET, HEAD, POST, PUT"})
         need = need_of_request(self._routes, request.scope)
+        is_link = request.scope["path"].startswith(SHARED)
+        if is_link or need.concerns_files:
+            await wait_until_caught_up(self._node)
         try:
             await self._auth.resume(request.scope)
         except RalnodeError:
@@ -203,7 +207,6 @@ class Guard:
         who = self._auth.recognise(request.scope)
         if who is None:
             return ErrorReply(401, "This key does not exist or has expired.", {"WWW-Authenticate": "Bearer"})
-        is_link = request.scope["path"].startswith(SHARED)
         if is_link:  # only the link's own secret counts, so neither a session nor a forged request can add to it
             who = Visitor(f"a visitor at {who.address}", who.address)
         request.state.who = connection.who = who

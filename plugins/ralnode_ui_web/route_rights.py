@@ -31,6 +31,11 @@ class Need(StrEnum):
     ADMIN = "admin"
     CLOSED = "closed"
 
+    @property
+    def concerns_files(self) -> bool:
+        """Whether the routes with this need read or change files, and so wait while the node is behind."""
+        return self in (Need.READ, Need.WRITE, Need.UPLOAD)
+
     def is_met_by(self, grant: Grant) -> bool:
         match self:
             case Need.NOTHING | Need.CLOSED:

@@ -32,6 +32,8 @@ NAMES_DAMAGED: Final = "names damaged"
 NAMES_MISSING: Final = "names missing"
 NAMES_DIFFERED: Final = "names differed"
 NAMES_TOO_LARGE: Final = "names too large"
+NAMES_BEHIND: Final = "catching up"
+NAMES_IN_DOUBT: Final = "changes may be missing"
 CLOCK_WRONG: Final = "clock wrong"
 MOUNT_DOWN: Final = "mount down"
 ADDRESS_FAILING: Final = "address failing"
@@ -57,6 +59,8 @@ RUNNING_KINDS: Final = (
     COPIES_LOST,
     NAMES_DAMAGED,
     NAMES_TOO_LARGE,
+    NAMES_BEHIND,
+    NAMES_IN_DOUBT,
     CLOCK_WRONG,
     MOUNT_DOWN,
     SMB_CLOSED,
@@ -86,6 +90,8 @@ _TEXTS: Final = {
     NAMES_DAMAGED: ("list of files is being repaired", "lists of files are being repaired", "keep that machine on until it is done"),
     NAMES_MISSING: ("list of files is incomplete", "lists of files are incomplete", f"switch on the other machines, or restore a backup; if the missing names are gone for good, run {_ACCEPT}"),
     NAMES_TOO_LARGE: ("list of files does not fit the capacity", "lists of files do not fit the capacity", "share more of that machine's disk with `ralnode capacity`"),
+    NAMES_BEHIND: ("list of files is behind and catching up", "lists of files are behind and catching up", "keep the machines on until it is done; requests for files wait meanwhile"),
+    NAMES_IN_DOUBT: ("list of files may be missing recent changes", "lists of files may be missing recent changes", "switch on another machine before a two-way sync program runs; if the others are gone for good, `ralnode forget` them"),
     NAMES_DIFFERED: ("file differed from another machine's list", "files differed from another machine's list", f"bring back what you miss from `ralnode ls --deleted`, then run {_ACCEPT}"),
     CLOCK_WRONG: ("clock is wrong", "clocks are wrong", "set it right on that machine: timedatectl set-ntp true"),
     MOUNT_DOWN: ("mount is down", "mounts are down", "on that machine, see `journalctl -u UNIT` and run `sudo systemctl restart UNIT`; disable the unit if you no longer need it"),

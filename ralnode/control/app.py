@@ -26,6 +26,7 @@ from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import JSONResponse, Response
 from starlette.routing import Route as StarletteRoute
+from starlette.types import ASGIApp, Receive, Scope, Send
 
 from ralnode.api import NotFoundError, RalnodeError, RefusedError, UsageError
 from ralnode.control.access import ControlAccess
@@ -80,8 +81,21 @@ def control_app(node: ControlAccess, log: logging.Logger, take: Take) -> Starlet
         StarletteRoute("/v1/add-path", refuse_add_path, methods=["POST"]),
         *(route for extension in node.extensions for route in extension.routes()),
     ]
+    for route in routes:
+        if isinstance(route.app, Route) and route.path != "/v1/watch":  # every other stream concerns files
+            route.app = _when_caught_up(node, route.app)
     handlers: Mapping[Any, Any] = {RalnodeError: failed, HTTPException: unknown, Exception: broken}
     return Starlette(routes=routes, exception_handlers=handlers)
+
+
+def _when_caught_up(node: ControlAccess, app: ASGIApp) -> ASGIApp:
+    """Return an app that holds each request while the node is behind, and then passes it to `app`."""
+
+    async def waiting_app(scope: Scope, receive: Receive, send: Send) -> None:
+        await node.catch_up.wait_or_go_on()
+        await app(scope, receive, send)
+
+    return waiting_app
 
 
 async def refuse_add_path(_request: object) -> NoReturn:

@@ -69,7 +69,7 @@ class Downloads:
     async def read(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:
         """Send a file, folder or symlink as frames. Only a file can be read in a range."""
         params = parse_query(ReadQuery, query, "read")
-        top = await self._node.api.open(params.ref)
+        top = await self._node.namespace.reader.open(params.ref)
         if (params.offset or params.length is not None) and top.kind != "file":
             raise UsageError(f"{params.ref!r} is a {top.kind}; only files have ranges. Leave --offset and --length out")
         await answer.begin(MEDIA_TYPE)
@@ -83,7 +83,7 @@ class Downloads:
         """Send one JSON line for the path itself, then one for each entry of a folder, in the order of the DAG."""
         params = parse_query(ListQuery, query, "list")
         try:
-            top = await self._node.api.open(params.ref)
+            top = await self._node.namespace.reader.open(params.ref)
         except UnavailableError:  # opening a small file reads its block, but its row is enough for a listing
             if (line := await self._lost_file(params.ref)) is None:
                 raise

@@ -42,6 +42,7 @@ class PoolView:
         # These queries are methods of the engine's parts, and are documented there.
         self.nodes = state.nodes
         self.node = state.node
+        self.is_member = state.is_member
         self.machines = state.machines
         self.damage = state.damage
         self.liveness = state.membership.liveness

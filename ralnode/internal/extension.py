@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from ralnode.api.problems import Problem
     from ralnode.blocks.dag_index import DagIndex
     from ralnode.blocks.staging_grace import StagingGrace
+    from ralnode.catch_up.gate import CatchUp
     from ralnode.core.config.effective import Config
     from ralnode.core.plugins.construction import Named
     from ralnode.engine.pool_view import PoolView
@@ -56,6 +57,7 @@ class NodeAccess(Protocol):
     staging_grace: StagingGrace
     namespace_db: NamespaceDb
     namespace: NamespaceAccess
+    catch_up: CatchUp
     folders: FolderDags
     tree: NodeTree
     writes: WritePath

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import replace
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 from urllib.parse import quote
 
 from ralnode.access.shared_links import SharedLinks
@@ -45,6 +45,7 @@ from ralnode.blocks.bandwidth import BandwidthLimit
 from ralnode.blocks.derived import DerivedCache
 from ralnode.blocks.finder import WantedBlocks
 from ralnode.blocks.read_groups import find_blocks
+from ralnode.catch_up.gate import CatchUp
 from ralnode.control.commands.links import links_of
 from ralnode.control.commands.registry import Origin, answer, dispatch
 from ralnode.core.limits import CHANGES_SECONDS_MIN
@@ -63,6 +64,7 @@ from ralnode.namespace.service import peer_sync
 from ralnode.namespace.write.add_rules import AddTarget, NewFile, add
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.node.download import download
+from ralnode.node.waiting_tree import WaitingTree
 
 if TYPE_CHECKING:
     from ralnode.node.node import Node
@@ -76,6 +78,8 @@ _NUMBER_DIGITS_MAX: Final = 19
 class Api:
     """The `NodeApi` of a node. Plugins receive it before the node is open, and calls raise UnavailableError
     until then. For the page it is also a `ralnode.internal.repeated_uploads.FollowsUploads`.
+
+    The calls that take a path wait while the node is behind, and raise UnavailableError if that takes too long.
     """
 
     def __init__(self, node: Node) -> None:
@@ -91,9 +95,14 @@ class Api:
     def _derived(self) -> DerivedCache:
         return DerivedCache(self._node.storage)
 
-    @property
+    @cached_property
     def tree(self) -> PoolTree:
-        return self._node.tree
+        return cast("PoolTree", WaitingTree(self._node.tree, self._node.catch_up))
+
+    @property
+    def catch_up(self) -> CatchUp:
+        """The gate that `ralnode.api._catching_up` uses."""
+        return self._node.catch_up
 
     @cached_property
     def access(self) -> Access:
@@ -139,6 +148,7 @@ class Api:
         return [*files.roots.at(numbers[files.are_named(numbers)]), *await self._node.folders.roots()]
 
     async def contents(self, folder: str) -> Mapping[str, Root]:
+        await self._node.catch_up.wait_or_refuse()
         return {row.path: row.content.root for row in await self._node.namespace.below(folder)}
 
     def nodes(self) -> Sequence[NodeInfo]:
@@ -161,9 +171,11 @@ class Api:
     # --- content ----------------------------------------------------------------------------------------------------
 
     async def open(self, reference: str) -> Reading:
+        await self._node.catch_up.wait_or_refuse()
         return await self._node.namespace.reader.open(reference)
 
     async def open_link(self, secret: str, path: str = "") -> Reading:
+        await self._node.catch_up.wait_or_refuse()
         return await links_of(self._node).open(secret, path)
 
     async def block(self, key: BlockKey, *, local_only: bool = False) -> bytes | None:
@@ -252,6 +264,7 @@ class Api:
         return offset
 
     async def name(self, root: Root, path: str, *, replace: bool = False) -> bool:
+        await self._node.catch_up.wait_or_refuse()
         target = AddTarget(path, replaces=replace, is_explicit=True)
 
         def rows_with_root(table: Table) -> list[Row]:
@@ -285,6 +298,7 @@ class Api:
         replace: bool = False,
         size_bytes: int | None = None,
     ) -> Mapping[str, Any]:
+        await self._node.catch_up.wait_or_refuse()
         folder, name = split(path)
         options, pull = AddOptions(name, to=folder, replaces=replace), self._node.extensions.importer().pull
         added = await pull(cid, places, options, lambda _progress: None, dialled=address, size_bytes=size_bytes)
@@ -301,6 +315,7 @@ class Api:
         }
 
     async def _options(self, content: Content) -> AddOptions:
+        await self._node.catch_up.wait_or_refuse()
         copies = content.copies
         if copies is not None and not 1 <= copies <= COPIES_MAX:
             raise UsageError(f"copies = {copies}: from 1 to {COPIES_MAX} copies can be kept. Nothing was stored")

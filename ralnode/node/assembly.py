@@ -37,6 +37,8 @@ from ralnode.blocks.recoveries import Recoveries, missed_blocks
 from ralnode.blocks.scrub import VerifyJob
 from ralnode.blocks.small_blocks import SmallBlocks
 from ralnode.blocks.staging_grace import StagingGrace
+from ralnode.catch_up import last_contact
+from ralnode.catch_up.gate import CatchUp
 from ralnode.compat.format1.readd import make_way
 from ralnode.compat.format1.upgrade import Format1Upgrade
 from ralnode.compat.node.adapter import ControlAdapter
@@ -318,6 +320,9 @@ def open_cluster(node: Node, names: NamespaceStore) -> None:
     node.namespace_sync = NamespaceSync(
         node.namespace_db, node.transport, node.inbox, node.tasks, lambda: engine.active_features, engine.is_outdated
     )
+    contact = last_contact.LastContact(engine, node.saver.save)
+    node.catch_up = CatchUp(engine, node.namespace_sync, contact, node.tasks)
+    node.problems.sources.append(node.catch_up.problems)
     node.effects = Dispatcher(
         saver=node.saver,
         exchanges=node.exchanges,
@@ -421,6 +426,10 @@ async def _start_engine(node: Node, names: NamespaceStore, repairs: Sequence[str
         return names.outline(), True
 
     stored = await node.storage.load_state(b"catalogue/")
+    try:
+        node.catch_up.contact.load(await node.storage.load_state(last_contact.DOCUMENT))
+    except ValueError as error:
+        node.log_event("warning", f"ignored the damaged record of the last contact with other machines: {error}")
     initial, is_loading = await asyncio.to_thread(read_initial_names)
     saved = await founding.leave_former_pool(node, stored, has_files=bool(initial.entries))
     effects = node.engine.start(saved, initial, node.storage.usage(), clock(), is_loading=is_loading)
@@ -432,6 +441,7 @@ async def _start_engine(node: Node, names: NamespaceStore, repairs: Sequence[str
         node.core_loop.turn([ev.FeatureActivated(PATH_POLICY)])  # the saved activation was lost with the block index
     if USERS not in node.engine.active_features and node.users.all():
         node.core_loop.turn([ev.FeatureActivated(USERS)])
+    node.catch_up.start()
     node.is_open = True
     node.engine.events.appendleft(EventLine(clock().unix_ms, "info", f"{node.settings.name} has started"))
     node.extensions.load(node)
@@ -453,6 +463,7 @@ async def _start_engine(node: Node, names: NamespaceStore, repairs: Sequence[str
 
 async def _stop_engine(node: Node) -> None:
     """Carry out the engine's last effects and make its state durable. A drained node leaves the cluster for good."""
+    node.catch_up.renew_contact(is_stopping=True)
     node.effects.carry_out(node.engine.handle(ev.Stopping(for_good=node.engine.is_drained), clock()))
     await asyncio.shield(node.saver.flush())
 
@@ -479,6 +490,7 @@ def _start_tasks(node: Node, *, is_loading: bool) -> None:
         "parts of adds": node.writes.spiller.run(),
         "abandoned writes": node.writes.run(lambda size: node.inbox.put(ev.NodeChanged(upload_bytes=size))),
         "names": node.namespace_db.run(),
+        "catching up": node.catch_up.run(),
         "block lists": _load_and_save_lists(node, is_loading=is_loading),
         "repair of names": node.names_guard.repair_when_damaged(),
         "comparison of names": node.names_guard.compare_after_starts(),

@@ -46,6 +46,7 @@ from ralnode.blocks.peer_calls import PeerCalls
 from ralnode.blocks.recoveries import Recoveries
 from ralnode.blocks.scrub import VerifyJob
 from ralnode.blocks.staging_grace import StagingGrace
+from ralnode.catch_up.gate import CatchUp
 from ralnode.control.access import RequestAdapter
 from ralnode.control.commands.registry import COMMANDS
 from ralnode.core.clock import clock
@@ -149,6 +150,7 @@ class Node:
     saver: StateSaver
     history: HistoryRecorder
     namespace_sync: NamespaceSync
+    catch_up: CatchUp
     effects: Dispatcher
     inventory: Inventory
     list_cache: ListCache

@@ -245,7 +245,7 @@ class FakeControl:
 
     def __init__(self, node: ControlNode) -> None:
         self._node = node
-        self._reader = node.namespace.reader
+        self._open_stored = node.namespace.reader.open
         self.tree: dict[str, FakeReading] = {}
         self.change_count = 2
         self.open_count = 0
@@ -282,7 +282,7 @@ class FakeControl:
         first, _, rest = reference.partition("/")
         found = self.tree.get(first) or next((r for r in self.tree.values() if cid.to_text(r.cid) == first), None)
         if found is None:
-            return await self._reader.open(reference)
+            return await self._open_stored(reference)
         for part in filter(None, rest.split("/")):
             found = found.children.get(part) if found else None
         if found is None:
@@ -379,6 +379,8 @@ class ControlNode:
         self.data = SimpleNamespace(path=Path("/nowhere"))
         self.gateways = getattr(self, "gateways", [])
         self.api = FakeControl(self)
+        self.namespace.reader.open = self.api.open
+        self.catch_up = AsyncMock()
         self.extensions = Extensions()
         self.extensions.load(self)
         self.page = FakePage()

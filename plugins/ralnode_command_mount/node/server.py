@@ -203,6 +203,8 @@ class MountConnection(FrameProtocol):
             raise OSError(errno.EROFS, "this mount is read-only")
         if (feature := messages.feature_of(request)) and feature not in self._hello.features:
             raise OSError(errno.EPROTO, f"this connection has not agreed on the feature {feature!r}")
+        if _needs_names(request):
+            await self._server.node.catch_up.wait_or_go_on()
         folder = self._hello.folder
         if paths := {name: getattr(request, name) for name in ("path", "new_path") if hasattr(request, name)}:
             if isinstance(request, messages.CHANGES) and not all(paths.values()):
@@ -269,6 +271,14 @@ def parse_request(value: Any) -> Any:
     if not (isinstance(value, list) and len(value) == 2 and isinstance(value[0], str) and value[0] in _REQUESTS):
         raise PeerError("a mount has sent an unknown request")
     return from_jsonable(_REQUESTS[value[0]], value[1])
+
+
+def _needs_names(request: Any) -> bool:
+    """Tell whether a request waits while the node is behind. Mounting does not, nor does anything that an open file needs."""
+    if isinstance(request, messages.Stat):
+        return bool(request.path)
+    reads_folder = isinstance(request, messages.List | messages.FindSpellings | messages.SnapshotTimes)
+    return reads_folder or isinstance(request, messages.Make | messages.Remove | messages.Rename)
 
 
 def _within(folder: str, path: str) -> str:

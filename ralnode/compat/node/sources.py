@@ -38,7 +38,7 @@ def old_health(health: Health) -> str:
     return (Health.HEALTHY if health is Health.MOVING else Health.REPAIRING).value
 
 
-@command("sources", from_page=True)
+@command("sources", from_page=True, needs_names=True)
 async def list_sources(node: CompatAccess, _params: Nothing) -> Json:
     return {"sources": await describe_sources(node, node.status().entries)}
 

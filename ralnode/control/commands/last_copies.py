@@ -35,7 +35,7 @@ _ROOTS_PER_QUERY: Final = 500
 """The most roots in one query, so that other reads of the namespace are served in between."""
 
 
-@command("last_copies", from_peer=False)
+@command("last_copies", from_peer=False, needs_names=True)
 async def last_copies(node: ControlAccess, params: LastCopiesParams) -> LastCopiesAnswer:
     """Count the files that would be lost if this node and those in `params.nodes` were erased.
 

@@ -40,7 +40,7 @@ def links_of(node: ControlAccess) -> SharedLinks:
     return SharedLinks(node.identity, node.namespace, clock, node.admin.require_feature)
 
 
-@command("link_add", from_page=True)
+@command("link_add", from_page=True, needs_names=True)
 async def add(node: ControlAccess, params: AddLinkParams) -> NewLinkAnswer:
     page = page_of(node)
     page_url: str = getattr(page, "public_url", "") or getattr(page, "url", "")
@@ -58,7 +58,7 @@ async def add(node: ControlAccess, params: AddLinkParams) -> NewLinkAnswer:
     return NewLinkAnswer(link.id, link.path, link.expires_unix_ms, f"{page_url.rstrip('/')}/s/{secret}", warning, notes)
 
 
-@command("link_list", from_page=True)
+@command("link_list", from_page=True, needs_names=True)
 async def list_links(node: ControlAccess, params: ListLinksParams) -> LinksAnswer:
     owner_id, names = _required_owner_id(node, params.user), {user.id: user.name for user in node.users.all().values()}
     return LinksAnswer(
@@ -78,7 +78,7 @@ async def list_links(node: ControlAccess, params: ListLinksParams) -> LinksAnswe
     )
 
 
-@command("link_remove", from_page=True)
+@command("link_remove", from_page=True, needs_names=True)
 async def remove(node: ControlAccess, params: RemoveLinkParams) -> RemovedLinkAnswer:
     owner_id = _required_owner_id(node, params.user)
     link = await links_of(node).remove(params.link, owner_id)

@@ -31,7 +31,7 @@ _ANSWER_SECONDS: Final = 2.0
 """The longest wait for a machine's list of watched folders. A hung machine must not hold up a rename."""
 
 
-@command("mv", from_page=True)
+@command("mv", from_page=True, needs_names=True)
 async def move(node: ControlAccess, params: MoveParams) -> MovedAnswer:
     old, new = await _resolve(node, params.old, params.new, into_folder=params.into_folder)
     links, machines, effect = await _open_links(node), _machine_names(node), MoveEffect(old, new)
@@ -52,7 +52,7 @@ async def move(node: ControlAccess, params: MoveParams) -> MovedAnswer:
     return replace(moved, notes=notes)
 
 
-@command("preview_mv", from_page=True)
+@command("preview_mv", from_page=True, needs_names=True)
 async def preview_move(node: ControlAccess, params: PreviewMoveParams) -> MovePreview:
     """Say who would gain or lose access by some moves, and which links would end."""
     user, machines = node.users.named(params.user) if params.user else None, _machine_names(node)
@@ -74,7 +74,7 @@ async def preview_move(node: ControlAccess, params: PreviewMoveParams) -> MovePr
     return MovePreview(notes, any(each.changes for each in effects), exposed)
 
 
-@command("renamed_path", from_page=True)
+@command("renamed_path", from_page=True, needs_names=True)
 async def renamed_path(node: ControlAccess, params: RenamedPathParams) -> RenamedPath:
     """Return what a path is called after an admin's recent renames of folders."""
     try:

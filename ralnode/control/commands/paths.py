@@ -36,7 +36,7 @@ def tree_command(name: str) -> Callable[[Callable[[NodeTree, Any], Awaitable[Any
     """Declare a command whose handler takes only the node's tree. Peers and the status page may send it too."""
 
     def declare(handler: Callable[[NodeTree, Any], Awaitable[Any]]) -> object:
-        @command(name, from_page=True)
+        @command(name, from_page=True, needs_names=True)
         @wraps(handler)
         async def run(node: ControlAccess, params: Any) -> Any:
             return await handler(node.tree, params)
@@ -46,12 +46,12 @@ def tree_command(name: str) -> Callable[[Callable[[NodeTree, Any], Awaitable[Any
     return declare
 
 
-@command("entries", from_page=True)
+@command("entries", from_page=True, needs_names=True)
 async def entries(node: ControlAccess, _params: parameters.Nothing) -> listings.EntriesAnswer:
     return listings.EntriesAnswer(node.status().entries)
 
 
-@command("copies", from_page=True)
+@command("copies", from_page=True, needs_names=True)
 async def copies(node: ControlAccess, params: parameters.PathParams) -> adds.CopiesAnswer:
     """Ask all machines whether each file at a path has the copies that its own policy wants."""
     path = (await node.namespace.stat(params.path)).path
@@ -64,7 +64,7 @@ async def copies(node: ControlAccess, params: parameters.PathParams) -> adds.Cop
     return adds.CopiesAnswer(path, least, max(wanted.values(), default=0), is_complete)
 
 
-@command("cid", from_page=True)
+@command("cid", from_page=True, needs_names=True)
 async def cid_of(node: ControlAccess, params: parameters.PathParams) -> listings.CidAnswer:
     """Return the CID of a path. A folder's CID is computed on demand, and equals the one that `ipfs add` gives."""
     path = await node.namespace.reader.resolve(params.path.strip("/"))
@@ -87,7 +87,7 @@ async def walk(tree: NodeTree, params: parameters.WalkParams) -> FoundPage:
     return await tree.find(params.path, params, params.start)
 
 
-@command("usage", from_page=True)
+@command("usage", from_page=True, needs_names=True)
 async def usage(node: ControlAccess, params: parameters.UsageParams) -> UsagePage:
     page = await node.tree.usage(params.path, params.depth, params.start)
     if params.start or page.time_unix_ms is not None:
@@ -105,7 +105,7 @@ async def show(tree: NodeTree, params: parameters.PathParams) -> tree_answers.Fi
     return await tree.describe(params.path.strip("/"))
 
 
-@command("rm", from_page=True)
+@command("rm", from_page=True, needs_names=True)
 async def remove(node: ControlAccess, params: parameters.RemoveParams) -> tree_answers.RemovedAnswer:
     removed = await node.tree.remove(params.path.strip("/"), for_good=params.now)
     if params.now:

@@ -91,6 +91,10 @@ async def run(
         raise RefusedError(f"the command {name!r} is not allowed from {where}; run it on {node.engine.me.name} itself")
     if not isinstance(params, Mapping):
         raise UsageError(f"command {name!r}: the parameters must be an object")
+    if command.needs_names and origin is Origin.SOCKET:
+        await node.catch_up.wait_or_go_on()
+    elif command.needs_names and origin is Origin.PAGE:
+        await node.catch_up.wait_or_refuse()
     await node.namespace_db.gate.try_flushing()  # many commands combine the table's rows with what the engine knows
     name, params = await node.compat.translate_request(node, name, params)
     command = commands[name]

@@ -46,7 +46,7 @@ _FORMER_ADMIN: Final = (
 )
 
 
-@command("user_add", from_peer=False, from_page=True)
+@command("user_add", from_peer=False, from_page=True, needs_names=True)
 async def add(node: ControlAccess, params: AddUserParams) -> UserAnswer:
     notes = [] if node.users.have_ever_existed() else [_FIRST_USER]
     change = RightsChange(params.read, params.write, is_admin=params.admin)
@@ -61,12 +61,12 @@ async def add(node: ControlAccess, params: AddUserParams) -> UserAnswer:
     return UserAnswer(await _line_of(node, user), notes=tuple(notes))
 
 
-@command("user_list", from_peer=False, from_page=True)
+@command("user_list", from_peer=False, from_page=True, needs_names=True)
 async def list_users(node: ControlAccess, _params: parameters.Nothing) -> UsersAnswer:
     return UsersAnswer(tuple([await _line_of(node, user) for user in node.users.all().values()]))
 
 
-@command("user_set", from_peer=False, from_page=True)
+@command("user_set", from_peer=False, from_page=True, needs_names=True)
 async def set_user(node: ControlAccess, params: SetUserParams) -> UserAnswer:
     before = node.users.named(params.name)
     if params == SetUserParams(params.name):
@@ -85,7 +85,7 @@ async def set_user(node: ControlAccess, params: SetUserParams) -> UserAnswer:
     return UserAnswer(await _line_of(node, user), *ended, tuple(notes))
 
 
-@command("user_remove", from_peer=False, from_page=True)
+@command("user_remove", from_peer=False, from_page=True, needs_names=True)
 async def remove(node: ControlAccess, params: RemoveUserParams) -> UserAnswer:
     user, ended = await node.users.remove(params.name)
     node.log_event("info", f"the user {user.name} was removed")
@@ -96,7 +96,7 @@ async def remove(node: ControlAccess, params: RemoveUserParams) -> UserAnswer:
     return UserAnswer(await _line_of(node, user), *ended, tuple(notes))
 
 
-@command("user_reset_link", from_peer=False, from_page=True)
+@command("user_reset_link", from_peer=False, from_page=True, needs_names=True)
 async def add_reset_link(node: ControlAccess, params: ResetLinkParams) -> ResetLinkAnswer:
     user, page_url = node.users.named(params.name), _page_url(node)
     if not page_url:
@@ -111,7 +111,7 @@ async def add_reset_link(node: ControlAccess, params: ResetLinkParams) -> ResetL
     return ResetLinkAnswer(user.name, url, expires_ms, (advice, *_clear_text_notes(node)))
 
 
-@command("user_reset", from_peer=False, from_page=True)
+@command("user_reset", from_peer=False, from_page=True, needs_names=True)
 async def reset_password(node: ControlAccess, params: ResetParams) -> ResetAnswer:
     find_user = partial(
         reset_links.user_of_link, identity=node.identity, code=params.code[:200], now_ms=clock().unix_ms

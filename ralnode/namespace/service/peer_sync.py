@@ -5,7 +5,7 @@ in pieces. The requester collects the pieces in its own spool and merges them. I
 version vectors, it pulls all rows.
 
 A request ends with `True` if the requester can poll, and an answer does if the delta is not ready yet. Release 636bb0d
-sends neither flag, and ignores the first.
+sends neither flag, and ignores the first. Such an answer has the length of the delta so far, or 0 up to release 0.4.0.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import asyncio
 import itertools
 import struct
 import time
+from collections import defaultdict
 from collections.abc import Callable, Mapping, Set
 from contextlib import closing
 from dataclasses import dataclass
@@ -119,6 +120,10 @@ class NamespaceSync:
         """
         self._full_pull_at: dict[NodeId, float] = {}
         self._pull_count = 0
+        self._one_pull: defaultdict[NodeId, asyncio.Lock] = defaultdict(asyncio.Lock)
+        """A lock for each peer that was ever pulled from. A peer keeps one delta for each requester, and drops it for the next."""
+        self._stalled_since: dict[NodeId, float] = {}
+        """For each peer that owes an answer, the monotonic time since which it has made no progress."""
         self._too_large: dict[NodeId | None, tuple[NamesTooLargeError, float]] = {}
         """The error and the monotonic time of the next try, for each peer whose last delta did not fit."""
 
@@ -136,6 +141,14 @@ class NamespaceSync:
     def is_busy(self) -> bool:
         """Tell whether a pull is in progress."""
         return self._pull_count > 0
+
+    def stalled_seconds(self, peer: NodeId, not_before: float) -> float:
+        """Return for how long pulls have waited in vain for a peer, counted from the monotonic time `not_before` at the
+        earliest. The time that this node needs for merging does not count.
+        """
+        if peer not in self._stalled_since:
+            return 0.0
+        return time.monotonic() - max(not_before, self._stalled_since[peer])
 
     @property
     def _version(self) -> int:
@@ -164,13 +177,14 @@ class NamespaceSync:
         assert peer.id is not None
         self._pull_count += 1
         try:
-            agrees = await self._merge_delta(peer)
-            if agrees is False:
-                if time.monotonic() < self._full_pull_at.get(peer.id, 0.0):
-                    return False
-                agrees = await self._merge_from(peer, {})
-                self._full_pull_at[peer.id] = time.monotonic() + _FULL_PULL_SECONDS
-            return agrees is not None
+            async with self._one_pull[peer.id]:
+                agrees = await self._merge_delta(peer)
+                if agrees is False:
+                    if time.monotonic() < self._full_pull_at.get(peer.id, 0.0):
+                        return False
+                    agrees = await self._merge_from(peer, {})
+                    self._full_pull_at[peer.id] = time.monotonic() + _FULL_PULL_SECONDS
+                return agrees is not None
         finally:
             self._pull_count -= 1
 
@@ -195,7 +209,10 @@ class NamespaceSync:
             return await self._namespace_db.agrees_with(spool)
 
     async def _fetch(self, peer: Peer, vector: Mapping[bytes, int], spool: DeltaSpool) -> None:
+        assert peer.id is not None
         number, deadline = 0, time.monotonic() + _READY_SECONDS_MAX
+        prepared_bytes = 0
+        self._stalled_since.setdefault(peer.id, time.monotonic())
         while True:
             async with asyncio.timeout(SYNC_SECONDS_MAX):
                 request = encode_request({} if number else vector, number, len(spool), self._version)
@@ -203,13 +220,17 @@ class NamespaceSync:
             number, total, piece = _read_answer(body, len(spool))
             if 0 < (capacity_bytes := self._namespace_db.store.capacity_bytes()) < total:
                 raise NamesTooLargeError(PEAK_PER_DELTA_BYTE * total, capacity_bytes)
+            if piece is not None or total > prepared_bytes:
+                self._stalled_since[peer.id] = time.monotonic()
             if piece is None:
+                prepared_bytes = max(prepared_bytes, total)
                 if time.monotonic() > deadline:
                     raise PeerError("it does not get its list of files ready")
                 await asyncio.sleep(_PAUSE_SECONDS)
                 continue
             await asyncio.to_thread(spool.append, piece)
             if len(spool) == total:
+                del self._stalled_since[peer.id]
                 return
             del body, piece  # not to hold two pieces while the next comes
 
@@ -239,7 +260,7 @@ class NamespaceSync:
                 )
             if not is_ready:
                 is_over = False
-                return dagcbor.encode([VERSION, TYPE_NAMES, offer.number, 0, b"", True])
+                return dagcbor.encode([VERSION, TYPE_NAMES, offer.number, len(offer.spool), b"", True])
             piece = await asyncio.to_thread(offer.spool.__getitem__, slice(offset, offset + PIECE_BYTES))
             is_over = offset + len(piece) >= len(offer.spool)
             return dagcbor.encode([VERSION, TYPE_NAMES, offer.number, len(offer.spool), piece])
@@ -275,15 +296,15 @@ class NamespaceSync:
 
 
 def _read_answer(body: bytes, offset: int) -> tuple[int, int, bytes | None]:
-    """Return a delta's number, its total length, and its piece at `offset` or None if it is not ready. Raises
-    PeerError.
+    """Return a delta's number, its length, and its piece at `offset`. While the delta is not ready, the piece is None and
+    the length still grows. Raises PeerError.
     """
     try:
         version, kind, number, total, piece, *more = fields.array(dagcbor.decode(body), "the answer", 5)
         if (version, kind) != (VERSION, TYPE_NAMES):
             raise ValueError("that is no answer to a request for names")
         if more and more[0] is True and not offset:
-            return fields.integer(number, "the number", low=1), 0, None
+            return fields.integer(number, "the number", low=1), fields.integer(total, "the length"), None
         left_bytes = fields.integer(total, "the length") - offset
         if len(fields.binary(piece, "the piece", PIECE_BYTES)) != min(PIECE_BYTES, left_bytes):  # ensures progress
             raise ValueError("a piece has a wrong length")

@@ -213,3 +213,20 @@ def test_only_an_address_that_keeps_answering_without_a_members_claim_is_a_confl
         assert (heard.holders(now), heard.stranger(now)) == ([b"attic"], "10.0.0.9")
     assert (heard.holders(21), heard.stranger(21), heard.lasting_stranger(21)) == ([], "", "10.0.0.9")
     assert not heard.lasting_stranger(33)
+
+
+async def test_a_machine_that_may_lack_changes_leaves_the_name_alone_for_a_while(start, monkeypatch):
+    attic = await start("attic")
+    await run(attic, "user_add", {"name": "ann", "password": PASSWORD, "admin": True})
+    monkeypatch.setattr(attic.catch_up, "seconds_in_doubt", lambda: doubt_seconds)
+    monkeypatch.setattr(keeper, "VACANCY_SECONDS", 0.0)
+    doubt_seconds = None
+    await change(attic, "set", name=NAME)
+    await until(lambda: holders(attic))
+
+    doubt_seconds = keeper.DOUBT_SECONDS_MAX - 1
+    assert not holders(attic)
+    assert "leaves the name alone for up to 5 minutes" in (await obstacles(attic))["attic"]
+    await until(lambda: "leaves the name alone" in attic.status().sentence)
+    doubt_seconds = keeper.DOUBT_SECONDS_MAX
+    await until(lambda: holders(attic))
