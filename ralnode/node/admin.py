@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -224,16 +225,18 @@ class Admin:
         readers = self._node.readers()
         networks: tuple[str, ...] = ()
         while True:
-            if (current := await asyncio.to_thread(lan_networks)) != networks:
-                networks = current
-                await self._node.inbox.put(LanChanged(networks))
+            with suppress(OSError):  # the last values stay while the process has no free file descriptor
+                if (current := await asyncio.to_thread(lan_networks)) != networks:
+                    networks = current
+                    await self._node.inbox.put(LanChanged(networks))
             await asyncio.sleep(every_seconds)
             if self._node.readers() != readers:
                 readers = self._node.readers()
                 self._node.log_event("info", READERS_SENTENCES[readers])
-            found = await asyncio.to_thread(self._node.addresses)
-            if found != self._node.engine.me.addresses:
-                self._node.log_event("info", f"this node's address is now {found[0]}")
-                await self._node.inbox.put(NodeChanged(addresses=found))
+            with suppress(OSError):
+                found = await asyncio.to_thread(self._node.addresses)
+                if found != self._node.engine.me.addresses:
+                    self._node.log_event("info", f"this node's address is now {found[0]}")
+                    await self._node.inbox.put(NodeChanged(addresses=found))
             await self.announce_gateway_port()
             await self.announce_page_url()
