@@ -42,7 +42,7 @@ class _LazyApp:
             try:
                 self._app = self._build()
             except Exception as error:  # the server answers 500, but logs nothing
-                self._log.error("cannot load the gateway's code: %s. After an upgrade, restart the node", error)
+                self._log.error("cannot load the gateway's code: %s. If this lasts, restart the node", error)
                 raise
         await self._app(scope, receive, send)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import encodings.unicode_escape  # noqa: F401 - Jinja needs it, and it cannot be loaded once an upgrade has replaced the program
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING

@@ -7,6 +7,7 @@ connections to an `AsgiServer`. `ralnode.api` does not import this module, so th
 from __future__ import annotations
 
 import asyncio
+import importlib
 import logging
 import ssl
 from collections.abc import Callable
@@ -146,8 +147,9 @@ class LanServer:
             try:
                 self._server = self._server()
             except (ImportError, OSError) as error:
+                importlib.invalidate_caches()  # or the next attempt would not look for a missing file again
                 raise LocalError(
-                    f"cannot load the code of the {self._name} gateway: {error}. After an upgrade, restart the node"
+                    f"cannot load the code of the {self._name} gateway: {error}. If this lasts, restart the node"
                 ) from error
         return self._server
 

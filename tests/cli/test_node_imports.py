@@ -47,8 +47,9 @@ def test_a_node_imports_no_unused_feature_and_nothing_late_for_its_own_work(tmp_
         node.wait_for((tmp_path / "at-start").exists)
         cli = Cli([*SOURCE], tmp_path, node.socket)
         (tmp_path / "note").write_text("hello\n")
-        cli.ok("add", "note")
-        assert cli.ok("cat", "note").out == "hello\n"
+        cli.ok("add", "note", "--to", "drafts")
+        assert cli.ok("cat", "drafts/note").out == "hello\n"
+        cli.ok("rm", "drafts/note")
         node.ask("status")
         node.terminate()
         assert node.wait() == 0

@@ -63,11 +63,11 @@ async def find_roots(node: CompatAccess, names: Iterable[str], files_max: float 
 
 
 async def resolve_source(node: CompatAccess, reference: str) -> str:
-    """Return the top-level name whose CID is `reference`. Return `reference` unchanged if it is a name itself or matches nothing.
+    """Return the top-level name whose CID is `reference`. Return `reference` unchanged if it is a path itself or matches nothing.
     Raise UsageError if several names have that CID.
     """
     entries = node.engine.content_set.entries
-    if reference in entries:
+    if reference.partition("/")[0] in entries:
         return reference
     try:
         key = cid.to_key(cid.parse(reference))
