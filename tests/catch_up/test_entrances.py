@@ -87,7 +87,7 @@ async def test_every_http_entrance_waits_and_then_says_to_try_again(pool, monkey
     waiting = asyncio.gather(*(asyncio.to_thread(fetch, *request) for request in requests))
     may_answer.set()
     for status, body in await waiting:
-        assert status in (200, 207) and b"two" in body
+        assert status in (200, 207) and b"two" in body, body
 
 
 @pytest.fixture
