@@ -8,6 +8,8 @@ Beside the audit's checks, the test requires the following:
   switched off. A refused write never appears, except for the part that a mount had accepted.
 - One sign-in holds on every machine and through every restart. A guest's rights follow a rename and end with the guest,
   on the page, WebDAV and SMB.
+- A machine that was off never answers with its old listing. The holder of a WebDAV lock can save after a restart of its
+  machine, and on another one.
 - Every byte that `write` has accepted is in the nodes' data folders, or `ralnode unstored` names its file. The database
   is intact and has every committed row.
 - The log, the database and the random writer's image keep no more versions than the rule in mount.md allows.

@@ -144,6 +144,19 @@ class WebDav:
         return _exchange(node.gateway_ports["webdav"], method, f"/{path}", self._headers | headers, body)[1]
 
 
+class OpenDocument(WebDav):
+    """An office program that holds the lock of one file, and sends its token with every save."""
+
+    def lock(self, node, path):
+        request = b"<lockinfo xmlns='DAV:'><lockscope><exclusive/></lockscope><locktype><write/></locktype></lockinfo>"
+        answer, _ = _exchange(node.gateway_ports["webdav"], "LOCK", f"/{path}", self._headers | {"depth": "0"}, request)
+        self._token = answer["lock-token"]
+        self._headers = self._headers | {"if": f"({self._token})"}
+
+    def unlock(self, node, path):
+        self._ask(node, "UNLOCK", path, **{"lock-token": self._token})
+
+
 class S3:
     """`keys` has the name and the secret of a key for each of some folders. Any other path gets the first key."""
 

@@ -4,10 +4,11 @@ A phase is a function of the `Household`. It waits for what it is meant to bring
 happen, so no phase can pass without having occurred. Members act in `house.act`, so that the audit goes on meanwhile.
 """
 
+import time
 from contextlib import suppress
 
 from chaos.auditor import Complaint
-from chaos.household.doors import Page, Reason, Refusal, Smb, WebDav
+from chaos.household.doors import OpenDocument, Page, Reason, Refusal, Smb, WebDav
 from chaos.household.members import PASSWORD, Member
 from chaos.household.programs import Logger, Recorder
 from chaos.household.referee import OVERHEAD_BYTES
@@ -59,6 +60,48 @@ def a_node_is_killed_under_an_open_log(house):
     house.act("logger", log)
     house.restart(house.laptop)
     house.act("logger", Logger.append)
+
+
+def a_machine_returns_under_an_open_document(house):
+    """Its very first listing has the note that it missed. The document is then saved there, and on another machine."""
+    if not house.programs:
+        return
+    attic, nas = house.attic, house.nas
+    folder = f"papers/notes{house.round_number}"
+    document, note = f"{folder}/document", f"{folder}/written-meanwhile"
+    office, sync_program = OpenDocument("owner", PASSWORD), WebDav("owner", PASSWORD)
+
+    def await_document_on(node):
+        digest = house.ledger.latest(document).after
+        house.until(lambda: house.auditor.shown(node.name, document) == digest, f"{node.name} lacks the document")
+
+    def save_on(node):
+        await_document_on(node)
+        before = house.ledger.latest(document).after
+        house.act("owner", lambda owner: owner.write(office, node, document, 5_000, before))
+
+    def first_listing(_owner):
+        while True:
+            try:
+                return sync_program.list(nas, folder)
+            except Refusal as refusal:
+                if refusal.reason not in (Reason.NO_ANSWER, Reason.MACHINE_OFF):
+                    raise
+            time.sleep(0.02)
+
+    house.until(house.are_all_on, "the machines do not come back")
+    house.act("owner", lambda owner: owner.write(sync_program, attic, document, 5_000))
+    await_document_on(nas)
+    house.act("owner", lambda _: office.lock(nas, document))
+    house.switch_off(nas)
+    house.act("owner", lambda owner: owner.write(sync_program, attic, note, 300))
+    house.switch_on(nas)
+    listing = house.act("owner", first_listing)
+    if note.encode() not in listing:
+        raise Complaint(f"nas has answered with its old listing, which lacks {note}: {listing!r}")
+    save_on(nas)
+    save_on(attic)
+    house.act("owner", lambda _: office.unlock(attic, document))
 
 
 def the_recorder_meets_its_quota(house):
@@ -217,6 +260,7 @@ def the_pool_is_emptied(house):
 PHASES = (
     a_machine_is_killed_during_uploads,
     a_node_is_killed_under_an_open_log,
+    a_machine_returns_under_an_open_document,
     the_recorder_meets_its_quota,
     a_guests_rights_follow_a_rename_and_end_with_the_guest,
     a_quota_refuses_and_moves_with_its_folder,
