@@ -6,6 +6,7 @@ import os
 import signal
 import sys
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 
@@ -84,9 +85,11 @@ async def test_every_http_entrance_waits_and_then_says_to_try_again(pool, monkey
             status, body = await asyncio.to_thread(fetch, *request)
             assert status == 503 and b"catching up" in body, request
 
-    waiting = asyncio.gather(*(asyncio.to_thread(fetch, *request) for request in requests))
-    may_answer.set()
-    for status, body in await waiting:
+    with ThreadPoolExecutor(len(requests)) as clients:  # the nodes need the threads of `asyncio.to_thread`
+        waiting = [asyncio.wrap_future(clients.submit(fetch, *request)) for request in requests]
+        may_answer.set()
+        answers = await asyncio.gather(*waiting)
+    for status, body in answers:
         assert status in (200, 207) and b"two" in body, body
 
 
