@@ -7,8 +7,9 @@ import pytest
 from home_nodes import Home, know_each_other, whole
 from household import PASSWORD, household
 from page_nodes import page_of
-from waits import until
+from waits import NEVER_SECONDS, until
 
+from ralnode.access.attempt_limit import AttemptLimit
 from ralnode.api import NotFoundError, RalnodeError
 
 pytestmark = pytest.mark.slow
@@ -208,7 +209,10 @@ async def test_a_link_with_a_password_shows_nothing_until_it_is_given(house):
         await house.node.api.open_link(link[3:])
 
 
-async def test_guesses_are_limited_but_a_device_with_an_old_password_locks_nobody_out(tmp_path):
+async def test_guesses_are_limited_but_a_device_with_an_old_password_locks_nobody_out(tmp_path, monkeypatch):
+    take = AttemptLimit.take  # The limit's time stands still, since a busy machine needs seconds for ten guesses.
+    monkeypatch.setattr(AttemptLimit, "take", lambda limit, address, _now: take(limit, address, 0.0))
+    monkeypatch.setattr("ralnode_gateway_webdav.credentials._BLOCK_SECONDS", NEVER_SECONDS)
     async with household(Home(tmp_path)) as house:
         await house.add_user("teen", write=["own"])
 
