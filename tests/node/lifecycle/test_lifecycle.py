@@ -53,6 +53,7 @@ class Lab:
         }
         # Who runs the tests under nohup must not hand that on.
         node = SpawnedNode(["env", "--default-signal=HUP", *SOURCE], self.path, "run", env=given)
+        node.may_die = True  # `until` notices its end
         node.configure(node_table + config + "".join(tables))
         self.processes.append(node.launch(stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True).process)
         return self.processes[-1]
