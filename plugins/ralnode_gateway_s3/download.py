@@ -30,10 +30,10 @@ class Download(NamedTuple):
     span: Span
 
 
-def download_of(request: S3Request, item: Item, *, is_known: bool) -> Download:
+def download_of(request: S3Request, item: Item, *, is_not_modified: bool) -> Download:
     """Apply a request's range or part to an object. Raises S3Error if they cannot be met.
 
-    `is_known` says that the request's conditions have shown that the client has this content.
+    `is_not_modified` says that the request's conditions have shown that the client has this content.
     """
     headers, query = request.headers, request.query
     parts = part_spans(item) if "partNumber" in query else []
@@ -46,7 +46,7 @@ def download_of(request: S3Request, item: Item, *, is_known: bool) -> Download:
     # Programs read an object's stored headers with HEAD, and would store this default with their copies.
     if request.method == "GET" and "expires" not in about:
         about.setdefault("cache-control", NO_CACHE)
-    if is_known:
+    if is_not_modified:
         return Download(304, {name: about[name] for name in _NOT_MODIFIED_HEADERS if name in about}, Span(0, 0))
     status, span = 200, Span(0, item.size_bytes)
     spans = [_part(request, parts or [span])] if "partNumber" in query else _spans(headers, item)

@@ -91,8 +91,8 @@ class Objects:
     async def get(self, call: Call) -> Response:
         """Answer GetObject or HeadObject, for the whole object, a range or a part."""
         item = await self.find_requested(call)
-        is_known = await self.check_conditions(call.request.headers, item) == 304
-        status, about, span = download_of(call.request, item, is_known=is_known)
+        is_not_modified = await self.check_conditions(call.request.headers, item) == 304
+        status, about, span = download_of(call.request, item, is_not_modified=is_not_modified)
         if call.request.method == "HEAD" and status != 304:
             await self._damage.check_readable(item.cid)
         if call.request.method == "HEAD" or span.start == span.stop:

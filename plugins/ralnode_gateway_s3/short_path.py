@@ -54,8 +54,8 @@ class ShortPathProtocol(BoundedBodyProtocol):
     def _response(self, cycle: RequestResponseCycle, request: S3Request, item: Item, content: bytes) -> bytes | None:
         """Return the bytes of the whole response, or None if the request is to be refused."""
         try:
-            is_known = check_condition(request.headers, item) == 304
-            status, headers, span = download_of(request, item, is_known=is_known)
+            is_not_modified = check_condition(request.headers, item) == 304
+            status, headers, span = download_of(request, item, is_not_modified=is_not_modified)
         except S3Error:
             return None
         common = [b"%b: %b\r\n" % header for header in cycle.default_headers]

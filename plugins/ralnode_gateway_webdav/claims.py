@@ -74,7 +74,7 @@ class Claims:
         """Return the condition for a commit: `base`, and that nobody else has saved a file that the commit touches."""
         return _GuardedCondition(base.is_absent, base.etags, claims=self) if self.all else base
 
-    def concern(self, path: str) -> bool:
+    def any_concerns(self, path: str) -> bool:
         return any(claim.concerns(path) for claim in self.all)
 
     def marked(self, facts: Facts, cid: bytes, *paths: str) -> Facts:
@@ -86,7 +86,7 @@ class Claims:
 @dataclass(frozen=True, slots=True)
 class _GuardedCondition(Condition):
     """A condition that also needs the consent of a request's claims. Every tree asks `allows` about the target of a change.
-    A node's tree asks `may_change` about the other files too; see `Guard` in ralnode/files/tree/item_rows.py.
+    A node's tree asks `may_change` about the other files too; see `ChangeGuard` in ralnode/files/tree/item_rows.py.
     """
 
     claims: Claims = field(kw_only=True)

@@ -71,7 +71,7 @@ class WriteMethods:
     async def _store(self, path: str, staged: Staged, facts: Facts, only_if: Condition, claims: Claims) -> Item:
         """Commit a file with the marks of the request's tokens, or without them if its other attributes leave no room."""
         only_if = claims.condition(only_if)
-        if claims.concern(path):
+        if claims.any_concerns(path):
             with suppress(UsageError):
                 return await self._node.tree.put(path, [staged], claims.marked(facts, staged.cid, path), only_if)
         return await self._node.tree.put(path, [staged], facts, only_if)
@@ -174,7 +174,7 @@ class WriteMethods:
 
         A move carries the marks along. They also hold for the file's present path, in case the move fails.
         """
-        if file.is_folder or not claims.concern(destination):
+        if file.is_folder or not claims.any_concerns(destination):
             return
 
         def new_facts(current: Item) -> Facts | None:

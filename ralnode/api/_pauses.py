@@ -90,7 +90,7 @@ class PauseWatch:
             return None
         return self._stalled_since
 
-    def is_waiting(self) -> bool:
+    def awaits_reader(self) -> bool:
         """Tell whether a reader that may pause has yet to take bytes that were written."""
         return self.is_allowed and self._unsent_bytes() > 0
 
@@ -101,7 +101,7 @@ class PauseWatch:
         been sent, so this checks at growing intervals.
         """
         self.is_closing = True
-        if self.is_waiting():
+        if self.awaits_reader():
             self._loop.call_later(check_seconds, self.close_when_taken, min(check_seconds * 1.5, STALL_SECONDS))
         elif not self._transport.is_closing():
             self._transport.close()

@@ -188,7 +188,7 @@ class BoundedProtocol(_HeadLimitedProtocol):
         self._watch: TakingWatch = _PausableTakingWatch(transport, self.taking_seconds, self._pause)
         self.peer = peer_of(transport)
         is_trusted_proxy = getattr(self.config.app, "is_trusted_proxy", lambda _address: False)
-        if not self._is_within_client_limit() and not is_trusted_proxy(self.peer) and not self._make_room_in_client():
+        if not self._is_within_client_limit() and not is_trusted_proxy(self.peer) and not self._make_room_for_client():
             transport.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -218,7 +218,7 @@ class BoundedProtocol(_HeadLimitedProtocol):
 
     def timeout_keep_alive_handler(self) -> None:
         """Close an idle connection. It is not idle while its reader has paused before the end of the last response."""
-        if self._pause.is_waiting():
+        if self._pause.awaits_reader():
             self.timeout_keep_alive_task = self.loop.call_later(
                 self.timeout_keep_alive, self.timeout_keep_alive_handler
             )
@@ -235,7 +235,7 @@ class BoundedProtocol(_HeadLimitedProtocol):
     def _is_within_client_limit(self) -> bool:
         return may_connect(self.peer, [each.peer for each in self._others()])
 
-    def _make_room_in_client(self) -> bool:
+    def _make_room_for_client(self) -> bool:
         """Drop a stalled reader that counts towards the limit that this client has reached. Return whether there was
         one.
         """

@@ -34,27 +34,27 @@ async def status_of_file(
     if unmodified_since is not None:
         # A client must be able to save with the date that it was given, even if that date was set by a program.
         is_own_date = unmodified_since == date_ms_of(file) // 1000
-        if not is_own_date and _has_come_after(file, unmodified_since):
+        if not is_own_date and _has_arrived_after(file, unmodified_since):
             return 412
-        if await _has_other_content_had(tree, file, date_ms_of, unmodified_since):
+        if await _is_date_of_other_content(tree, file, date_ms_of, unmodified_since):
             return 412
     modified_since = None if "if-none-match" in headers else _seconds_of(headers.get("if-modified-since"))
     if status == 304 and modified_since is not None:
-        if _has_come_after(file, modified_since):
+        if _has_arrived_after(file, modified_since):
             return 200
-        if await _has_other_content_had(tree, file, date_ms_of, modified_since):
+        if await _is_date_of_other_content(tree, file, date_ms_of, modified_since):
             return 200
     return status
 
 
-def _has_come_after(file: Item, seconds: int) -> bool:
+def _has_arrived_after(file: Item, seconds: int) -> bool:
     """Tell whether this version came to its path after a date."""
     if file.restored_ms:  # the version that it has replaced is hidden, and may be of the same second
         return file.restored_ms // 1000 >= seconds
     return file.written_ms // 1000 > seconds
 
 
-async def _has_other_content_had(tree: Tree, file: Item, date_ms_of: Callable[[Item], int], seconds: int) -> bool:
+async def _is_date_of_other_content(tree: Tree, file: Item, date_ms_of: Callable[[Item], int], seconds: int) -> bool:
     """Tell whether a kept version of the file has this date and other content."""
     versions = await tree.versions(file.path)
     return any(each.cid != file.cid and date_ms_of(each) // 1000 == seconds for each in versions)

@@ -23,7 +23,7 @@ from ralnode.namespace.write.batch import WriteBatch
 
 
 @runtime_checkable
-class Guard(Protocol):
+class ChangeGuard(Protocol):
     """An optional extension of `Condition`, which the WebDAV gateway uses for the holders of locks.
 
     A plain condition looks only at the target of a change. A guard is also asked about the source of a move, and about the
@@ -63,8 +63,8 @@ def check_condition(existing: Item | None, path: str, only_if: Condition) -> Non
 
 
 def check_guard(batch: WriteBatch, path: str, only_if: Condition) -> None:
-    """Raise ChangedError if a condition is a `Guard` that forbids changing the item at a path, or any file below it."""
-    if not isinstance(only_if, Guard):
+    """Raise ChangedError if a condition is a `ChangeGuard` that forbids changing the item at a path, or any file below it."""
+    if not isinstance(only_if, ChangeGuard):
         return
     txn = ReadTransaction(batch.table)
     top = item_at(txn, path)

@@ -120,7 +120,7 @@ class NamespaceSync:
         """
         self._full_pull_at: dict[NodeId, float] = {}
         self._pull_count = 0
-        self._one_pull: defaultdict[NodeId, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._pull_locks: defaultdict[NodeId, asyncio.Lock] = defaultdict(asyncio.Lock)
         """A lock for each peer that was ever pulled from. A peer keeps one delta for each requester, and drops it for the next."""
         self._stalled_since: dict[NodeId, float] = {}
         """For each peer that owes an answer, the monotonic time since which it has made no progress."""
@@ -177,7 +177,7 @@ class NamespaceSync:
         assert peer.id is not None
         self._pull_count += 1
         try:
-            async with self._one_pull[peer.id]:
+            async with self._pull_locks[peer.id]:
                 agrees = await self._merge_delta(peer)
                 if agrees is False:
                     if time.monotonic() < self._full_pull_at.get(peer.id, 0.0):
