@@ -33,7 +33,7 @@ class Download(NamedTuple):
 def download_of(request: S3Request, item: Item, *, is_not_modified: bool) -> Download:
     """Apply a request's range or part to an object. Raises S3Error if they cannot be met.
 
-    `is_not_modified` says that the request's conditions have shown that the client has this content.
+    `is_not_modified` says that the client already has this content, so that the answer is 304.
     """
     headers, query = request.headers, request.query
     parts = part_spans(item) if "partNumber" in query else []

@@ -22,7 +22,9 @@ from ralnode_gateway_webdav.spelling import find, path_of_list
 
 _PAGE: Final = 500
 _WALKED_MAX: Final = 10_000
-"""The most entries that the lock of a folder looks at. A newer file beyond them counts as saved by somebody else."""
+"""The most entries that are read when a folder is locked. Once the lock is lost, an unread file that is newer than all of
+them counts as saved by somebody else.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +33,7 @@ class Claim:
 
     lock: Lock
     is_valid: bool
-    """Whether the token counts. One that does not count still limits what its request may overwrite."""
+    """Whether the token stands for its lock. An invalid token still limits what its request may overwrite."""
     locked_contents: frozenset[tuple[str, bytes]] = frozenset()
     """For a folder's lock, the paths that the request names, each with the CID that it had when the lock was granted."""
 
@@ -42,7 +44,8 @@ class Claim:
         """Tell whether an item at or below the lock's path is as it was locked, or as the holder has written it."""
         lock, terms = self.lock, self.lock.terms
         if lock.is_unbroken and (terms.is_folder or not terms.is_exclusive):
-            return True  # the holders of shared locks expect each other's saves, and a folder's token knows too little
+            # The holders of shared locks expect each other's saves, and a folder's token does not name its files' contents.
+            return True
         if item.is_folder:
             return terms.is_folder
         if is_written_with(lock.token, item):
@@ -78,7 +81,7 @@ class Claims:
         return any(claim.concerns(path) for claim in self.all)
 
     def marked(self, facts: Facts, cid: bytes, *paths: str) -> Facts:
-        """Return the facts with the marks which say that this request's tokens have put the content at these paths."""
+        """Return the facts with a mark for each token and path, by which the token later recognises this content."""
         marks = {mark_for(claim.lock.token, path, cid) for path in paths for claim in self.all if claim.concerns(path)}
         return replace(facts, meta={**facts.meta, MARKS: " ".join(sorted(marks))}) if marks else facts
 
@@ -116,7 +119,10 @@ async def claims_of(tree: Tree, locks: Locks, call: Call, *other_paths: str) -> 
 
 
 def own_lock(locks: Locks, call: Call, token: str, paths: Iterable[str]) -> Lock | None:
-    """Return the client's lock with this token: from the table, or else if it was granted at or above one of the paths."""
+    """Return the client's lock with this token, or None.
+
+    A lock that the table has lost is rebuilt from its token, if it was granted at or above one of the paths.
+    """
     held = locks.held(token)
     if held is not None:
         return held if held.terms.user == call.lock_holder else None

@@ -38,8 +38,8 @@ class Terms:
     content: str = ""
     """The `content_digest` of the file when it was locked. It is empty for a folder."""
     newest_ms: int = 0
-    """For a folder, the time of the latest write below it when it was locked. A later write has a later time on every
-    machine that knew of that one, whatever its clock says.
+    """For a folder, the time of the latest write below it when it was locked. A machine that knows of that write
+    gives all its own writes a later time, whatever its clock says.
     """
 
     @property

@@ -59,7 +59,7 @@ def check_preconditions(call: Call, existing: Item | None) -> Condition:
 
 async def check_if(tree: Tree, locks: Locks, call: Call, *other_paths: str) -> Claims:
     """Return the request's claims to locks. Raises DavError if it has an `If` header and none of its lists holds,
-    or if its date is outdated.
+    or if its `If-Unmodified-Since` fails.
 
     `other_paths` are the paths that the request changes besides its own.
     """

@@ -170,7 +170,7 @@ class WriteMethods:
         return Response(status_code=204 if existing else 201)
 
     async def _mark(self, file: Item, destination: str, claims: Claims) -> None:
-        """Mark a file as written with the request's tokens, if it goes to a locked destination and has room for that.
+        """Mark a file as written with the request's tokens, if its destination is locked and its attributes leave room.
 
         A move carries the marks along. They also hold for the file's present path, in case the move fails.
         """

@@ -1,7 +1,7 @@
 """Lets the bundled HTTP entrances hold a request while their node is behind. It is not a promised interface.
 
-An entrance calls this before it checks the client, because the keys and users may be out of date too. The rules are in
-`ralnode/catch_up/`.
+An entrance calls `wait_until_caught_up` before it authenticates a request for files, because the keys and users may be out
+of date too. The rules are in `ralnode/catch_up/`.
 """
 
 from __future__ import annotations

@@ -20,7 +20,7 @@ from typing import Any, Final
 SCOPE_KEY: Final = "ralnode.pause"
 """The key under which a request's ASGI scope holds the `PauseWatch` of its connection."""
 STALL_SECONDS: Final = 5.0
-"""A reader that has taken nothing for one to two times this long is stalled."""
+"""The time between two checks of a reader's progress. A reader that takes nothing between two checks is stalled."""
 _KERNEL_BYTES_MAX: Final = 512 * 1024
 """The most unsent bytes of a download that the kernel holds. Without a limit it holds up to 4 MiB."""
 _CLOSE_CHECK_SECONDS_MIN: Final = 0.002
@@ -81,7 +81,7 @@ class PauseWatch:
         self.end()
 
     def note_full_buffer(self) -> None:
-        """Record that the write buffer has filled, so that one that drained and refilled to the same size is no stall."""
+        """Record that the write buffer has filled. A buffer that drains and refills to the same size then counts as progress."""
         self._fill_count += 1
 
     def stalled_since(self) -> float | None:

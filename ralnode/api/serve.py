@@ -236,8 +236,8 @@ class BoundedProtocol(_HeadLimitedProtocol):
         return may_connect(self.peer, [each.peer for each in self._others()])
 
     def _make_room_for_client(self) -> bool:
-        """Drop a stalled reader that counts towards the limit that this client has reached. Return whether there was
-        one.
+        """Make room for a client that has reached its limit on connections, by dropping a stalled reader that counts
+        towards that limit. Return False if there is no such reader.
         """
         rivals = [each for each in self._others() if each.peer == self.peer]
         if len(rivals) < CONNECTIONS_PER_CLIENT_MAX:

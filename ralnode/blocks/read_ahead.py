@@ -1,4 +1,4 @@
-"""Decides how far each read of a file fetches ahead, and takes the fetched blocks from a read whose client has paused.
+"""Decides how far each read of a file fetches ahead, and frees the fetched blocks when its client pauses.
 
 `reader.py` reads every file of several blocks through `ReadAhead`.
 """

@@ -77,9 +77,10 @@ class CatchUp:
     # --- for the status and the pool's name ---------------------------------------------------------------------------
 
     def seconds_in_doubt(self) -> float | None:
-        """Return for how long the node has run without knowing whether changes are missing, or None if it knows.
+        """Return for how long the running node has been in doubt, or None if it is not.
 
-        A node that resumes is not in doubt before its round has ended. A short hang thus does not cost it the pool's name.
+        After a suspension, the doubt counts only once the round of pulls has ended. A short hang thus does not cost the node
+        the pool's name.
         """
         if (self.is_behind() and self._is_resuming) or not self.contact.is_in_doubt:
             return None
@@ -96,6 +97,7 @@ class CatchUp:
     # --- falling behind -----------------------------------------------------------------------------------------------
 
     def start(self) -> None:
+        """Begin to catch up after the node's start."""
         self._reviewed_at = seconds_since_boot()
         self._note_absence()
 
@@ -106,6 +108,7 @@ class CatchUp:
             self.renew_contact()
 
     def renew_contact(self, *, is_stopping: bool = False) -> None:
+        """Record which storing peers are online now, unless the node is behind or in doubt."""
         if not self.is_behind():
             self.contact.renew(max(0, clock().unix_ms), is_stopping=is_stopping)
 

@@ -52,8 +52,9 @@ class LastContact:
         self._end_pointless_doubt()
 
     def note_caught_up(self, peer: NodeId) -> None:
-        """End the doubt if this peer stores copies. A node of this machine has been off too, so it counts only if the doubt
-        concerns no other machine.
+        """Note that a peer's names have been merged. That ends the doubt, unless the peer is a laptop.
+
+        A peer on this machine was off together with this node, so it cannot end a doubt about another machine.
         """
         info = self._engine.node(peer)
         if info is not None and info.laptop:

@@ -24,7 +24,7 @@ _LATE_RETRY_SECONDS: Final = 5.0
 
 
 class PullRound:
-    """One attempt to catch up. Only the pulls that it has begun count, so each brings what its peer had at that time or later.
+    """One attempt to catch up. It begins pulls of its own, because a pull that began earlier may lack the latest changes.
 
     `on_caught_up` is called for each peer whose names have been merged, also after the round has ended.
     """

@@ -2,7 +2,7 @@
 
 Every response that can change carries `NO_CACHE`, so that a client asks before it uses its copy. An ETag then settles
 the matter. A date alone does not, because a file's date can stay or move backwards while its content changes, so
-`status_of_file` also asks when the content came and which dates the other versions had. A date in `If-Range` never
+`status_of_file` also asks when the content arrived and which dates the other versions had. A date in `If-Range` never
 matches; see `ralnode.api.httprange`.
 """
 
@@ -48,14 +48,14 @@ async def status_of_file(
 
 
 def _has_arrived_after(file: Item, seconds: int) -> bool:
-    """Tell whether this version came to its path after a date."""
+    """Tell whether a version became the current one after a Unix time."""
     if file.restored_ms:  # the version that it has replaced is hidden, and may be of the same second
         return file.restored_ms // 1000 >= seconds
     return file.written_ms // 1000 > seconds
 
 
 async def _is_date_of_other_content(tree: Tree, file: Item, date_ms_of: Callable[[Item], int], seconds: int) -> bool:
-    """Tell whether a kept version of the file has this date and other content."""
+    """Tell whether a kept version of the file has other content, and this Unix time as its date."""
     versions = await tree.versions(file.path)
     return any(each.cid != file.cid and date_ms_of(each) // 1000 == seconds for each in versions)
 

@@ -5,7 +5,8 @@ in pieces. The requester collects the pieces in its own spool and merges them. I
 version vectors, it pulls all rows.
 
 A request ends with `True` if the requester can poll, and an answer does if the delta is not ready yet. Release 636bb0d
-sends neither flag, and ignores the first. Such an answer has the length of the delta so far, or 0 up to release 0.4.0.
+sends neither flag, and ignores the first. An answer that is not ready has the delta's length so far; releases up to 0.4.0
+send 0 instead.
 """
 
 from __future__ import annotations
@@ -121,7 +122,7 @@ class NamespaceSync:
         self._full_pull_at: dict[NodeId, float] = {}
         self._pull_count = 0
         self._pull_locks: defaultdict[NodeId, asyncio.Lock] = defaultdict(asyncio.Lock)
-        """A lock for each peer that was ever pulled from. A peer keeps one delta for each requester, and drops it for the next."""
+        """A lock for each peer that was ever pulled from. A second pull would make the peer drop the delta of the first."""
         self._stalled_since: dict[NodeId, float] = {}
         """For each peer that owes an answer, the monotonic time since which it has made no progress."""
         self._too_large: dict[NodeId | None, tuple[NamesTooLargeError, float]] = {}
