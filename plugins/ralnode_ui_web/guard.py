@@ -30,7 +30,7 @@ from ralnode_ui_web.bounds import BODY_BYTES_MAX, BODY_SECONDS_MAX, FIELDS_MAX
 from ralnode_ui_web.confined_node import ConfinedNode
 from ralnode_ui_web.hosts import Hosts
 from ralnode_ui_web.replies import ErrorReply, Replies, error_reply_of
-from ralnode_ui_web.route_rights import Need, need_of_request
+from ralnode_ui_web.route_rights import Need, must_wait, need_of_request
 from ralnode_ui_web.visitors import Authenticator, Visitor
 
 HEADERS: Final = {
@@ -196,8 +196,7 @@ class Guard:
         if method not in (*_SAFE, "POST", "PUT"):
             return ErrorReply(405, "Only GET, HEAD, POST and PUT.", {"Allow": "GET, HEAD, POST, PUT"})
         need = need_of_request(self._routes, request.scope)
-        is_link = request.scope["path"].startswith(SHARED)
-        if is_link or need.concerns_files:
+        if must_wait(need, request.scope["path"]):
             await wait_until_caught_up(self._node)
         try:
             await self._auth.resume(request.scope)
@@ -207,6 +206,7 @@ class Guard:
         who = self._auth.recognise(request.scope)
         if who is None:
             return ErrorReply(401, "This key does not exist or has expired.", {"WWW-Authenticate": "Bearer"})
+        is_link = request.scope["path"].startswith(SHARED)
         if is_link:  # only the link's own secret counts, so neither a session nor a forged request can add to it
             who = Visitor(f"a visitor at {who.address}", who.address)
         request.state.who = connection.who = who

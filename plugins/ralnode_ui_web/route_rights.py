@@ -31,11 +31,6 @@ class Need(StrEnum):
     ADMIN = "admin"
     CLOSED = "closed"
 
-    @property
-    def concerns_files(self) -> bool:
-        """Whether the routes with this need read or change files, and so wait while the node is behind."""
-        return self in (Need.READ, Need.WRITE, Need.UPLOAD)
-
     def is_met_by(self, grant: Grant) -> bool:
         match self:
             case Need.NOTHING | Need.CLOSED:
@@ -113,6 +108,16 @@ _FILE_ACTIONS: Final = frozenset({"remove", "undelete", "move"})
 def need_of_route(method: str, pattern: str) -> Need:
     """Return what the table requires for a method and a route's pattern, such as `/files/{path}`."""
     return _NEEDS.get(("GET" if method == "HEAD" else method, pattern), Need.CLOSED)
+
+
+def must_wait(need: Need, path: str) -> bool:
+    """Tell whether a request waits while the node is behind, because it uses files or rights that may have changed.
+
+    The status never waits, and neither does signing in, which a visitor may need in order to see the status.
+    """
+    if need is Need.NOTHING:
+        return path.startswith(("/s/", "/sign-in/reset"))
+    return need not in (Need.STATUS, Need.METRICS)
 
 
 def need_of_request(routes: Iterable[Route | Mount], scope: Scope) -> Need:

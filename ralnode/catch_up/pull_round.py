@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections import Counter
 from collections.abc import Callable
 from typing import Final
 
@@ -17,6 +18,8 @@ SEARCH_SECONDS: Final = 3.0
 """The time for which the node looks for a member that is not known to be online."""
 STALL_SECONDS: Final = 8.0
 """The time for which a peer that is online may make no progress. A peer that prepares a large delta answers every 5 s."""
+_FAILURES_MIN: Final = 3
+"""The failed pulls after which a peer is given up although it answers. A single long pull may break off by chance."""
 _POLL_SECONDS: Final = 0.1
 _RETRY_SECONDS: Final = 0.25
 _LATE_RETRY_SECONDS: Final = 5.0
@@ -42,6 +45,7 @@ class PullRound:
         self._is_abandoned = False
         self._pulls: dict[NodeId, asyncio.Task[None]] = {}
         self._failed_at: dict[NodeId, float] = {}
+        self._failure_counts: Counter[NodeId] = Counter()
 
     def abandon(self) -> None:
         """End the round because another one replaces it. Pulls in progress finish, but no longer count."""
@@ -71,7 +75,8 @@ class PullRound:
         if peer in self._failed_at:
             if not is_online and is_on_this_machine(self._engine, peer):  # no other address is left to find
                 return False
-            if self._failed_at[peer] - self.began_at > limit_seconds:
+            keeps_failing = self._failure_counts[peer] >= _FAILURES_MIN
+            if keeps_failing and self._failed_at[peer] - self.began_at > limit_seconds:
                 return False
         return self._sync.stalled_seconds(peer, self.began_at) <= limit_seconds
 
@@ -84,6 +89,7 @@ class PullRound:
                 await self._sync.pull(self._engine.peer(peer))
             except (RalnodeError, OSError, TimeoutError):  # the engine's own pulls report a peer that fails
                 self._failed_at[peer] = time.monotonic()
+                self._failure_counts[peer] += 1
                 await asyncio.sleep(_LATE_RETRY_SECONDS if self.has_ended.is_set() else _RETRY_SECONDS)
             else:
                 if not self._is_abandoned:

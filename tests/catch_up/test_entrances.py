@@ -81,7 +81,8 @@ async def test_every_http_entrance_waits_and_then_says_to_try_again(pool, monkey
     assert status == 200 and b"behind and catching up" in body
     with monkeypatch.context() as patch:
         patch.setattr(gate, "HTTP_WAIT_SECONDS", 0.01)
-        for request in (*requests, known_file, (page, "GET", "/s/secret", {})):
+        by_old_rights = [(page, "GET", path, bearer) for path in ("/s/secret", "/machines/add", "/sign-in/reset")]
+        for request in (*requests, known_file, *by_old_rights):
             status, body = await asyncio.to_thread(fetch, *request)
             assert status == 503 and b"catching up" in body, request
 

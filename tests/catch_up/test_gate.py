@@ -6,7 +6,7 @@ import time
 import pytest
 from waits import NEVER_SECONDS, until
 
-from ralnode.api import UnavailableError
+from ralnode.api import PeerError, UnavailableError
 from ralnode.api.problems import NAMES_BEHIND, NAMES_IN_DOUBT
 from ralnode.catch_up import gate, last_contact, pull_round
 from ralnode.control.commands.registry import Origin, run
@@ -212,3 +212,24 @@ async def test_a_damaged_record_is_named_and_ignored(pool, document, caplog):
     await pool.stop("a")
     assert kinds(await pool.start("a")) == []
     assert "damaged record of the last contact" in caplog.text
+
+
+@pytest.mark.parametrize(("failure_count", "has_given_up"), [(1, False), (1000, True)])
+async def test_one_late_failure_does_not_end_the_wait_but_repeated_ones_do(
+    pool, monkeypatch, failure_count, has_given_up
+):
+    await leave_b_behind(pool)
+    pull, failures = peer_sync.NamespaceSync.pull, [PeerError("its delta is malformed")] * failure_count
+
+    async def failing_pull(sync, peer):
+        if asyncio.current_task().get_name() == "catching up" and failures:
+            raise failures.pop()
+        return await pull(sync, peer)
+
+    monkeypatch.setattr(peer_sync.NamespaceSync, "pull", failing_pull)
+    monkeypatch.setattr(peer_sync.NamespaceSync, "stalled_seconds", lambda *_: 0.0)
+    monkeypatch.setattr(pull_round, "STALL_SECONDS", 0.0)
+    monkeypatch.setattr(pull_round, "SEARCH_SECONDS", 0.0)
+    b = await pool.start("b")
+    await until(lambda: not b.catch_up.is_behind())
+    assert b.catch_up.contact.is_in_doubt == has_given_up
