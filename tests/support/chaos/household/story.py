@@ -62,23 +62,23 @@ def a_node_is_killed_under_an_open_log(house):
     house.act("logger", Logger.append)
 
 
-def a_machine_returns_under_an_open_document(house):
-    """Its very first listing has the note that it missed. The document is then saved there, and on another machine."""
+def a_machine_returns_under_open_documents(house):
+    """Its very first listing has the note that it missed. Of two documents that were locked there before, one is then saved
+    on that machine, and one on another.
+    """
     if not house.programs:
         return
     attic, nas = house.attic, house.nas
     folder = f"papers/notes{house.round_number}"
-    document, note = f"{folder}/document", f"{folder}/written-meanwhile"
-    office, sync_program = OpenDocument("owner", PASSWORD), WebDav("owner", PASSWORD)
+    note = f"{folder}/written-meanwhile"
+    sync_program = WebDav("owner", PASSWORD)
+    documents = {node: f"{folder}/saved-on-{node.name}" for node in (nas, attic)}
+    editors = {node: OpenDocument("owner", PASSWORD) for node in documents}
 
-    def await_document_on(node):
-        digest = house.ledger.latest(document).after
-        house.until(lambda: house.auditor.shown(node.name, document) == digest, f"{node.name} lacks the document")
-
-    def save_on(node):
-        await_document_on(node)
-        before = house.ledger.latest(document).after
-        house.act("owner", lambda owner: owner.write(office, node, document, 5_000, before))
+    def create_documents(owner):
+        for node, path in documents.items():
+            owner.write(sync_program, nas, path, 5_000)
+            editors[node].lock(nas, path)
 
     def first_listing(_owner):
         while True:
@@ -89,19 +89,27 @@ def a_machine_returns_under_an_open_document(house):
                     raise
             time.sleep(0.02)
 
+    def save_documents(owner):
+        for node, path in documents.items():
+            owner.write(editors[node], node, path, 5_000, house.ledger.latest(path).after)
+            editors[node].unlock(node, path)
+
+    def attic_knows_documents():
+        return all(
+            house.auditor.shown(attic.name, path) == house.ledger.latest(path).after for path in documents.values()
+        )
+
     house.until(house.are_all_on, "the machines do not come back")
-    house.act("owner", lambda owner: owner.write(sync_program, attic, document, 5_000))
-    await_document_on(nas)
-    house.act("owner", lambda _: office.lock(nas, document))
+    house.act("owner", create_documents)
+    house.until(attic_knows_documents, "attic does not hear of the documents")
     house.switch_off(nas)
     house.act("owner", lambda owner: owner.write(sync_program, attic, note, 300))
     house.switch_on(nas)
     listing = house.act("owner", first_listing)
     if note.encode() not in listing:
         raise Complaint(f"nas has answered with its old listing, which lacks {note}: {listing!r}")
-    save_on(nas)
-    save_on(attic)
-    house.act("owner", lambda _: office.unlock(attic, document))
+    house.settle()
+    house.act("owner", save_documents)
 
 
 def the_recorder_meets_its_quota(house):
@@ -260,7 +268,7 @@ def the_pool_is_emptied(house):
 PHASES = (
     a_machine_is_killed_during_uploads,
     a_node_is_killed_under_an_open_log,
-    a_machine_returns_under_an_open_document,
+    a_machine_returns_under_open_documents,
     the_recorder_meets_its_quota,
     a_guests_rights_follow_a_rename_and_end_with_the_guest,
     a_quota_refuses_and_moves_with_its_folder,
