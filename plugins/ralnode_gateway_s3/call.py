@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
-from ralnode.api import ProgramKey
-from ralnode.api._pauses import allow_pause
+from ralnode.api import ProgramKey, RefusedError
+from ralnode.api._pauses import allow_pause, rechecking
 from ralnode.internal.http_caching import NO_CACHE
 from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.body import SignedBody
@@ -56,18 +56,20 @@ class Call:
 
 class Streamed(Response):
     """A streaming response that stops when the client disconnects. The caller reads the first piece in advance, so that
-    an unreadable file yields an error response instead of a truncated body. The reader may pause.
+    an unreadable file yields an error response instead of a truncated body. The reader may pause while its key is valid.
     """
 
     def __init__(
-        self, status: int, headers: Mapping[str, str], first: bytes, rest: AsyncGenerator[bytes, None]
+        self, call: Call, status: int, headers: Mapping[str, str], first: bytes, rest: AsyncGenerator[bytes, None]
     ) -> None:
         super().__init__(None, status, headers)
+        self._call = call
         self._first = first
         self._rest = rest
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         allow_pause(scope)
+        send = rechecking(send, self._check_access)
         disconnect = asyncio.ensure_future(_disconnected(receive))
         try:
             async with aclosing(self._rest) as rest:
@@ -81,6 +83,12 @@ class Streamed(Response):
                 await send({"type": "http.response.body", "body": b""})
         finally:
             disconnect.cancel()
+
+    async def _check_access(self) -> None:
+        try:
+            self._call.check_key()
+        except S3Error:
+            raise RefusedError(f"the key {self._call.program.name} is no longer valid") from None
 
 
 async def _disconnected(receive: Receive) -> None:

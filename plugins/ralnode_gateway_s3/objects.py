@@ -102,7 +102,7 @@ class Objects:
         if len(first) == span.stop - span.start <= _AT_ONCE_BYTES_MAX:
             await pieces.aclose()
             return Response(first, status, about)
-        return Streamed(status, about, first, pieces)
+        return Streamed(call, status, about, first, pieces)
 
     async def check_conditions(self, headers: Mapping[str, str], item: Item | None, *, is_read: bool = True) -> int:
         """Evaluate the conditional headers, and return 200 or 304. Raises S3Error instead of returning 412."""

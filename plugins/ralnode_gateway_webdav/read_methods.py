@@ -5,15 +5,16 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Container, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Container, Mapping, Sequence
 from contextlib import aclosing
+from functools import partial
 from typing import Final
 
 from starlette.responses import PlainTextResponse, Response, StreamingResponse
 from starlette.types import Receive, Scope, Send
 
-from ralnode.api import Item, NodeApi, NotFoundError, Room, Root
-from ralnode.api._pauses import allow_pause
+from ralnode.api import Item, NodeApi, NotFoundError, RefusedError, Room, Root
+from ralnode.api._pauses import allow_pause, rechecking
 from ralnode.api.access import Right
 from ralnode.api.httpconditions import http_date
 from ralnode.api.httprange import Span, wanted_spans
@@ -21,6 +22,7 @@ from ralnode.internal.http_caching import NO_CACHE
 from ralnode.internal.known_damage import known_damage_of
 from ralnode_gateway_webdav import documents
 from ralnode_gateway_webdav.call import Call
+from ralnode_gateway_webdav.credentials import is_still_valid
 from ralnode_gateway_webdav.documents import DavError, PropfindRequest
 from ralnode_gateway_webdav.locks import Locks
 from ralnode_gateway_webdav.preconditions import check_if, check_preconditions, status_with_history
@@ -52,11 +54,21 @@ class Streamed(StreamingResponse):
 
 
 class _Download(Streamed):
-    """The content of a file. Its reader has signed in, and so may pause."""
+    """The content of a file. Its reader has signed in, and so may pause. `check_access` is as for `rechecking`."""
+
+    def __init__(
+        self,
+        pieces: AsyncIterator[bytes],
+        status: int,
+        headers: Mapping[str, str],
+        check_access: Callable[[], Awaitable[None]],
+    ) -> None:
+        super().__init__(pieces, status, headers)
+        self._check_access = check_access
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         allow_pause(scope)
-        await super().__call__(scope, receive, send)
+        await super().__call__(scope, receive, rechecking(send, self._check_access))
 
 
 class ReadMethods:
@@ -94,7 +106,12 @@ class ReadMethods:
         if call.method == "HEAD":
             await known_damage_of(self._node.tree).check_readable(item.cid)
             return Response(status_code=206 if is_part else 200, headers=headers)
-        return _Download(await self._node.tree.open(item, span.start, span.stop), 206 if is_part else 200, headers)
+        pieces = await self._node.tree.open(item, span.start, span.stop)
+        return _Download(pieces, 206 if is_part else 200, headers, partial(self._check_access, call))
+
+    async def _check_access(self, call: Call) -> None:
+        if not is_still_valid(self._node, call.client):
+            raise RefusedError(f"{call.client.name} has lost the right to this download")
 
     async def _as_listed(self, call: Call, current: Item) -> Item:
         """Return the newest version whose size equals the end of the range, or else `current`. Raises DavError if the

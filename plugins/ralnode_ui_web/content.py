@@ -20,7 +20,7 @@ from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
 from ralnode.api import NodeApi, Reading, RefusedError, UnavailableError, UsageError
-from ralnode.api._pauses import allow_pause
+from ralnode.api._pauses import allow_pause, rechecking
 from ralnode.api.httpconditions import status_of
 from ralnode.api.httprange import UnsatisfiableError, wanted_spans
 from ralnode.dag import cid
@@ -51,10 +51,16 @@ _NOT_IN_NAMES: Final = re.compile(r'[\x00-\x1f\x7f/\\:*?"<>|\u200e\u200f\u202a-\
 
 
 class _Download(StreamingResponse):
-    """A file or an archive. Its reader has been admitted to the content, and so may pause."""
+    """A file or an archive. Its reader has been admitted to the content, and so may pause.
+
+    The guard ends the download of a user who loses a right. For a shared link, `request.state.check_link` does.
+    """
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         allow_pause(scope)
+        check_link = scope.get("state", {}).get("check_link")
+        if check_link is not None:
+            send = rechecking(send, check_link)
         await super().__call__(scope, receive, send)
 
 

@@ -10,6 +10,7 @@ import logging
 import time
 from collections.abc import AsyncIterator
 from dataclasses import replace
+from functools import partial
 from typing import Any, Final
 
 from starlette.requests import Request
@@ -75,6 +76,7 @@ class LinkViews:
 
     async def _answer(self, request: Request, query: Query) -> Response:
         params, found = request.query_params, await _open(request, query, query.path)
+        request.state.check_link = partial(_open, request, query, "")
         # The tag hides the CID: an IPFS gateway would serve it after the link has ended.
         tag = hashing.digest(query.secret + found.cid.hex())
         if "small" in params:

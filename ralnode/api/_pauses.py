@@ -13,14 +13,19 @@ import asyncio
 import fcntl
 import socket
 import sys
-from collections.abc import Mapping
+import time
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from typing import Any, Final
+
+from starlette.types import Message, Send
 
 SCOPE_KEY: Final = "ralnode.pause"
 """The key under which a request's ASGI scope holds the `PauseWatch` of its connection."""
 STALL_SECONDS: Final = 5.0
 """The time between two checks of a reader's progress. A reader that takes nothing between two checks is stalled."""
+RECHECK_SECONDS: Final = 1.0
+"""The least time between two checks of a reader's right to a download."""
 _KERNEL_BYTES_MAX: Final = 512 * 1024
 """The most unsent bytes of a download that the kernel holds. Without a limit it holds up to 4 MiB."""
 _CLOSE_CHECK_SECONDS_MIN: Final = 0.002
@@ -36,6 +41,23 @@ def allow_pause(scope: Mapping[str, Any]) -> None:
     watch = scope.get(SCOPE_KEY)
     if watch is not None:
         watch.allow()
+
+
+def rechecking(send: Send, check_access: Callable[[], Awaitable[object]]) -> Send:
+    """Return a `send` that calls `check_access` again now and then, so that no download outlasts its key or link.
+
+    `check_access` raises a RalnodeError if the reader has lost the right to the file. That cuts the download off.
+    """
+    checked_at = time.monotonic()
+
+    async def checked_send(message: Message) -> None:
+        nonlocal checked_at
+        if message.get("body") and time.monotonic() - checked_at >= RECHECK_SECONDS:
+            await check_access()
+            checked_at = time.monotonic()
+        await send(message)
+
+    return checked_send
 
 
 class PauseWatch:

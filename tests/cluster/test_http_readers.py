@@ -17,10 +17,11 @@ from waits import LIMIT_SECONDS, free_port, until
 from webdav_drive import sign_in
 
 from ralnode import __version__
-from ralnode.api import Facts
+from ralnode.api import Facts, _pauses
 from ralnode.api.httpconditions import http_date
 from ralnode.api.serve import BoundedBodyProtocol, _PausableTakingWatch
 from ralnode.blocks import read_ahead
+from ralnode.control.commands.registry import run
 
 pytestmark = pytest.mark.slow
 
@@ -156,3 +157,23 @@ async def test_paused_films_go_on_after_the_machine_with_their_blocks_has_restar
             for answer in answers:
                 with answer:
                     assert await asyncio.to_thread(answer.read) == film
+
+
+async def test_a_paused_download_ends_with_its_key_or_link(attic, monkeypatch):
+    monkeypatch.setattr(_pauses, "RECHECK_SECONDS", 0.0)
+    await put(attic.node, PATH, random.Random(1).randbytes(24 << 20))
+
+    def begin(port, url, headers):
+        connection = http.client.HTTPConnection("127.0.0.1", port, timeout=LIMIT_SECONDS)
+        connection.request("GET", url, headers={**headers, "Connection": "close"})
+        return connection.getresponse()
+
+    targets = [await attic.target(each) for each in ("webdav", "s3", "link download")]
+    answers = [await asyncio.to_thread(begin, *each) for each in targets]
+    await attic.node.program_keys.add("another", "read", "")  # the gateways close with their last key
+    await attic.node.program_keys.remove("ann")
+    (link,) = (await run(attic.node, "link_list", {}))["links"]
+    await run(attic.node, "link_remove", {"link": link["id"]})
+    for answer in answers:
+        with answer, pytest.raises((http.client.IncompleteRead, ConnectionError)):
+            await asyncio.to_thread(answer.read)
