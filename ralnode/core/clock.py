@@ -13,3 +13,8 @@ from ralnode.api import Instant
 def clock() -> Instant:
     """Return the monotonic time in seconds together with the wall-clock time in Unix milliseconds."""
     return Instant(time.monotonic(), time.time_ns() // 1_000_000)
+
+
+def seconds_since_boot() -> float:
+    """Return a monotonic time that also advances while the machine sleeps."""
+    return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))

@@ -3,22 +3,30 @@
 The node writes a notice before each change can be seen, and another before it is answered; see `messages.Watch`. All
 waiting notices are read at the start of each lookup, so no lookup can overtake one. The mount's own changes are noticed
 like any other.
+
+After a suspension, the node may lack changes of which it has sent no notice yet. So the memory counts only shortly after a
+lookup that the node has answered, since the node holds lookups back while it is behind.
 """
 
 from __future__ import annotations
 
 import socket
 from contextlib import suppress
+from typing import Final
 
 from ralnode.api import PeerError
 from ralnode.api.limits import RESERVED_PREFIX
 from ralnode.api.paths import check_path
 from ralnode.control.protocol.jsonable import to_jsonable
+from ralnode.core.clock import seconds_since_boot
 from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeConnection
 from ralnode_command_mount.client.known_paths import KnownPaths
 from ralnode_command_mount.frames import FrameParser, encode_frame
 from ralnode_command_mount.messages import Entry
+
+TRUST_SECONDS: Final = 3.0
+"""The time after an answer for which the memory counts. It is the shortest suspension that a node notices."""
 
 
 class Lookups:
@@ -32,17 +40,21 @@ class Lookups:
         self._watched_folder = ""
         self._is_current = False
         """Whether notices arrive and no change is in progress, so that `_known` may be used."""
+        self._answered_at = float("-inf")
         self._change_count = 0
         """The number of notices that have named a change. An answer that such a notice has overtaken may be outdated."""
 
     async def stat(self, path: str, time_ms: int = 0) -> Entry | None:
         """Return the entry at a path, or None. Raise OSError."""
         self._read_notices()
-        if self._is_current and not time_ms and self._is_possible(path):
+        is_node_awake = seconds_since_boot() - self._answered_at < TRUST_SECONDS
+        if self._is_current and is_node_awake and not time_ms and self._is_possible(path):
             with suppress(KeyError):
                 return self._known[path]
         change_count = self._change_count
         found = (await self._node.ask(messages.Stat(path, time_ms))).value
+        if path:  # the node answers for the mounted folder itself even while it is behind
+            self._answered_at = seconds_since_boot()
         entry = None if found is None else Entry.from_wire(found)
         if self._may_remember(change_count, time_ms):
             self._known.note_entry(path, entry)
@@ -53,6 +65,7 @@ class Lookups:
         self._read_notices()
         change_count = self._change_count
         page, next_start = (await self._node.ask(messages.List(folder, start, time_ms))).value
+        self._answered_at = seconds_since_boot()
         entries = [Entry.from_wire(each) for each in page]
         if self._may_remember(change_count, time_ms):
             self._known.note_page(folder, entries, is_whole=not start and next_start is None)

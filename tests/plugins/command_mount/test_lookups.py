@@ -11,12 +11,13 @@ import pytest
 from home_nodes import Home
 from mount_clients import fails_with
 from releases import Pool
-from waits import LIMIT_SECONDS
+from waits import LIMIT_SECONDS, NEVER_SECONDS
 
 from ralnode.api import Facts, RalnodeError
 from ralnode.namespace.model.rows import Content, Kind, encode_facts
 from ralnode.namespace.store import NamespaceStore
 from ralnode_command_mount import messages
+from ralnode_command_mount.client import lookups
 from ralnode_command_mount.client.connection import NodeConnection
 from ralnode_command_mount.client.lookups import Lookups
 from ralnode_command_mount.node.server import MountServer
@@ -51,7 +52,8 @@ class Scene:
 
 
 @pytest.fixture
-async def scene():
+async def scene(monkeypatch):
+    monkeypatch.setattr(lookups, "TRUST_SECONDS", NEVER_SECONDS)
     with Pool() as pool:
         folder = pool.machine("attic").folder
         async with Home(folder).node("data", "400 MB") as node:
@@ -156,3 +158,12 @@ async def test_nothing_is_remembered_from_a_node_without_notices(scene, monkeypa
     await scene.server.listen()
     assert await scene.stat("new")
     assert not any([await scene.is_remembered("new") for _ in range(5)])
+
+
+async def test_the_first_lookup_after_a_suspension_asks_the_node(scene, monkeypatch):
+    await scene.learn("missing")
+    read_clock = lookups.seconds_since_boot
+    monkeypatch.setattr(lookups, "seconds_since_boot", lambda: read_clock() + 2 * NEVER_SECONDS)
+    await scene.stat("")
+    assert not await scene.is_remembered("missing")
+    assert await scene.is_remembered("missing")
