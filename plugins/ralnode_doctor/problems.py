@@ -9,7 +9,7 @@ from typing import Final
 
 from ralnode.api import ClusterStatus, Health, Liveness
 from ralnode.api.checks import Finding
-from ralnode.api.problems import DISK_KINDS
+from ralnode.api.problems import DISK_KINDS, NAMES_BEHIND
 from ralnode_doctor.finding import Target, bad, ok, warning
 
 _REMEDIES: Final = {
@@ -31,7 +31,7 @@ def check(target: Target) -> Iterator[Finding]:
                 yield warning(
                     problem.kind, found, f"switch on {node.name}, or `ralnode forget` it if it is gone for good"
                 )
-            elif problem.is_transient:
+            elif problem.is_transient and problem.kind != NAMES_BEHIND:
                 yield ok(problem.kind, found)
             elif node.is_me and problem.kind in DISK_KINDS:
                 yield bad(problem.kind, found, problem.advice)

@@ -14,7 +14,7 @@ from ralnode.api.problems import NAMES_BEHIND, NAMES_IN_DOUBT, Problem
 from ralnode.catch_up.last_contact import LastContact
 from ralnode.catch_up.members import storing_members
 from ralnode.catch_up.pull_round import PullRound
-from ralnode.core.clock import clock
+from ralnode.core.clock import clock, seconds_since_boot
 from ralnode.core.loop.tasks import Tasks
 from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.service.peer_sync import NamespaceSync
@@ -26,11 +26,6 @@ LOCAL_WAIT_SECONDS: Final = 45.0
 SUSPENSION_SECONDS: Final = 3.0
 """A pause of this length between two reviews counts as a suspension."""
 _REVIEW_SECONDS: Final = 1.0
-
-
-def seconds_since_boot() -> float:
-    """Return a monotonic time that also advances while the machine sleeps."""
-    return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 
 
 class CatchUp:
@@ -91,8 +86,24 @@ class CatchUp:
         if self.is_behind():
             yield Problem(NAMES_BEHIND, is_transient=True)
         elif self.contact.is_in_doubt:
-            since = datetime.fromtimestamp(self.contact.unix_ms / 1000).astimezone()
-            yield Problem(NAMES_IN_DOUBT, text=f"those made on other machines since {since:%Y-%m-%d %H:%M %Z}")
+            yield Problem(NAMES_IN_DOUBT, text=f"those made on other machines since {self._format_last_contact()}")
+
+    def warning(self) -> str:
+        """Name the absent machines whose changes may be missing although the node has caught up with others, or return "".
+
+        This is no problem of the pool's health, because it is also the state after a power cut that has broken one machine.
+        """
+        if self.is_behind() or self.contact.is_in_doubt:
+            return ""
+        unheard = self.contact.unheard_peers()
+        if not unheard:
+            return ""
+        names = ", ".join(info.name for info in self._engine.nodes() if info.id in unheard)
+        return f"recent changes may be missing: those made on {names} since {self._format_last_contact()}"
+
+    def _format_last_contact(self) -> str:
+        moment = datetime.fromtimestamp(self.contact.unix_ms / 1000).astimezone()
+        return f"{moment:%Y-%m-%d %H:%M %Z}"
 
     # --- falling behind -----------------------------------------------------------------------------------------------
 
@@ -117,7 +128,7 @@ class CatchUp:
         return self._round is not None and not self._round.has_ended.is_set()
 
     def _review(self) -> None:
-        """Fall behind after a suspension, and when a node that is new or in doubt meets a storing peer."""
+        """Fall behind after a suspension, and when a node that is new or may lack changes meets a storing peer."""
         now = seconds_since_boot()
         was_suspended = now - self._reviewed_at > SUSPENSION_SECONDS
         self._reviewed_at = now
@@ -129,7 +140,7 @@ class CatchUp:
             self._note_absence()
         elif has_met_peer and not self._is_in_round:
             is_new_node = not self._engine.version_vector()
-            if is_new_node or self.contact.is_in_doubt:
+            if is_new_node or self.contact.is_in_doubt or self.contact.unheard_peers():
                 self._is_resuming = False
                 self._begin_round()
 

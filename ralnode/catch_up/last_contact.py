@@ -1,12 +1,16 @@
 """`LastContact` remembers which storing peers were running when this node was last current, and when that was.
 
-The record is a document in the block store's index, so it survives a power cut. It stays unchanged while the node is in
-doubt, so the doubt survives further restarts.
+The record is a document in the block store's index, so it survives a power cut. It stays unchanged until the node
+knows that it lacks nothing, so a doubt survives further restarts.
+
+The node knows that once it has caught up with all those peers, or with a *witness*: a peer that has run since before that
+time. Machines that were off together may all lack the changes of a third one that is still off.
 """
 
 from __future__ import annotations
 
 import json
+import time
 from collections.abc import Callable, Mapping
 from typing import Final
 
@@ -18,6 +22,8 @@ from ralnode.engine.pool_view import PoolView
 DOCUMENT: Final = b"node/last contact"
 _SAVE_INTERVAL_MS: Final = 60_000
 """The least time between two saves that only renew the time."""
+_RECORD_SECONDS: Final = 15.0
+"""The time after a pull within which the peer's present record arrives. Its older record may show an earlier start."""
 _UNIX_MS_MAX: Final = 10**14
 """A later time has a year that cannot be printed."""
 
@@ -28,10 +34,12 @@ class LastContact:
     def __init__(self, engine: PoolView, save: Callable[[SaveState], None]) -> None:
         self.unix_ms = 0
         self.is_in_doubt = False
-        """Whether a storing peer may have taken changes after `unix_ms` that this node lacks."""
+        """Whether a storing peer was running at `unix_ms`, and the node has caught up with none since."""
         self._engine = engine
         self._save = save
         self._peers: frozenset[NodeId] = frozenset()
+        self._caught_up_at: dict[NodeId, float] | None = None
+        """The monotonic time of the first pull from each peer since the absence. It is None once nothing can be missing."""
         self._saved_unix_ms = 0
         self._saved_latest_ms = 0
 
@@ -49,6 +57,7 @@ class LastContact:
     def note_absence(self) -> None:
         """Note that the node has been stopped or suspended. It is then in doubt if a storing peer was running before."""
         self.is_in_doubt = bool(self._peers)
+        self._caught_up_at = {}
         self._end_pointless_doubt()
 
     def note_caught_up(self, peer: NodeId) -> None:
@@ -59,15 +68,24 @@ class LastContact:
         info = self._engine.node(peer)
         if info is not None and info.laptop:
             return
+        if self._caught_up_at is not None:
+            self._caught_up_at.setdefault(peer, time.monotonic())
         concerns_other_machines = not all(is_on_this_machine(self._engine, each) for each in self._remaining_peers())
         if not (concerns_other_machines and is_on_this_machine(self._engine, peer)):
             self.is_in_doubt = False
 
+    def unheard_peers(self) -> frozenset[NodeId]:
+        """Return the peers that ran at `unix_ms`, and whose later changes may be missing here."""
+        if self._caught_up_at is None or self._engine.me.laptop or any(map(self._is_witness, self._caught_up_at)):
+            return frozenset()
+        return self._remaining_peers().difference(self._caught_up_at)
+
     def renew(self, unix_ms: int, *, is_stopping: bool = False) -> None:
-        """Note the peers that run now, unless the node is in doubt. An idle node saves nothing, so that its disk may sleep."""
+        """Note the peers that run now, unless changes may be missing. An idle node saves nothing, so that its disk may sleep."""
         self._end_pointless_doubt()
-        if self.is_in_doubt:
+        if self.is_in_doubt or not self._is_sure():
             return
+        self._caught_up_at = None
         peers = frozenset() if self._engine.me.laptop else frozenset(self._engine.live_storing())
         latest_ms = self._engine.content_set.latest_ms
         is_busy = latest_ms != self._saved_latest_ms and abs(unix_ms - self._saved_unix_ms) >= _SAVE_INTERVAL_MS
@@ -79,6 +97,17 @@ class LastContact:
             self._saved_latest_ms = latest_ms
             record = {"unix_ms": unix_ms, "peers": sorted(peer.hex() for peer in peers)}
             self._save(SaveState({DOCUMENT: json.dumps(record).encode() if peers else None}))
+
+    def _is_witness(self, peer: NodeId) -> bool:
+        info = self._engine.node(peer)
+        return info is not None and info.started_unix_ms <= self.unix_ms
+
+    def _is_sure(self) -> bool:
+        """Tell whether nothing can be missing. A witness counts only once its present record must have arrived."""
+        if self._caught_up_at is None or self._engine.me.laptop or self._remaining_peers().issubset(self._caught_up_at):
+            return True
+        settled_before = time.monotonic() - _RECORD_SECONDS
+        return any(self._is_witness(peer) and at <= settled_before for peer, at in self._caught_up_at.items())
 
     def _end_pointless_doubt(self) -> None:
         """End the doubt of a laptop, and a doubt whose peers have all left the pool."""

@@ -233,3 +233,31 @@ async def test_one_late_failure_does_not_end_the_wait_but_repeated_ones_do(
     b = await pool.start("b")
     await until(lambda: not b.catch_up.is_behind())
     assert b.catch_up.contact.is_in_doubt == has_given_up
+
+
+async def test_machines_that_were_off_together_name_the_one_that_ran_last(pool, monkeypatch):
+    a, _, _ = await pool.start_together("a", "b", "c")
+    await pool.stop("b", "c")
+    await pool.write(a, "one")
+    await pool.stop("a")
+    monkeypatch.setattr(pull_round, "SEARCH_SECONDS", 0.1)
+    b, _ = await pool.start_together("b", "c")
+
+    def own_warning():
+        return next(node.warning for node in b.status().nodes if node.is_me)
+
+    await until(lambda: "recent changes may be missing: those made on a since" in own_warning())
+    assert kinds(b) == []
+    await pool.start("a")
+    await until(lambda: len(b.engine.live_storing()) == 2)
+    assert await notes(b) == ["notes/one"]
+    assert "may be missing" not in own_warning()
+
+
+async def test_a_peer_that_has_run_all_the_time_vouches_for_an_absent_one(pool, monkeypatch):
+    await pool.start_together("a", "b", "c")
+    await pool.stop("b", "a")
+    monkeypatch.setattr(pull_round, "SEARCH_SECONDS", 0.1)
+    b = await pool.start("b")
+    await until(lambda: kinds(b), equals=[])
+    assert b.catch_up.warning() == ""
