@@ -133,6 +133,9 @@ class App:
             pass
         except RalnodeError as error:
             self._log.warning("a download by S3 was cut off: %s", error)  # returning early closes the connection
+        except Exception:  # the server would log nothing
+            self._log.exception("the answer to a request for %s failed", scope["path"][:200])
+            raise
 
     async def _wait_until_caught_up(self) -> None:
         try:

@@ -84,6 +84,9 @@ class WebdavApp:
             self._log.info("%s %s: %s. Nothing was changed", scope["method"], scope["path"][:200], gone)
         except RalnodeError as failed:  # returning before the end closes the connection, so that the client notices
             self._log.warning("%s %s was cut off: %s", scope["method"], scope["path"][:200], failed)
+        except Exception:  # the server would log nothing
+            self._log.exception("the answer to %s %s failed", scope["method"], scope["path"][:200])
+            raise
 
     async def _answer(self, scope: Scope, headers: Headers, body: Body) -> Response:
         method = scope["method"]

@@ -29,6 +29,8 @@ RECHECK_SECONDS: Final = 1.0
 _KERNEL_BYTES_MAX: Final = 512 * 1024
 """The most unsent bytes of a download that the kernel holds. Without a limit it holds up to 4 MiB."""
 _CLOSE_CHECK_SECONDS_MIN: Final = 0.002
+_TCP_NOTSENT_LOWAT: Final = 25
+"""Linux's socket option for that limit. The executable's Python has no name for it."""
 _SIOCOUTQNSD: Final = 0x894B
 """Linux's ioctl for the number of bytes that a socket has not sent yet."""
 
@@ -85,7 +87,7 @@ class PauseWatch:
         connection = self._transport.get_extra_info("socket")
         if connection is not None:
             with suppress(OSError):  # a Unix socket has no such option
-                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _KERNEL_BYTES_MAX)
+                connection.setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, _KERNEL_BYTES_MAX)
         self._check_timer = self._loop.call_later(STALL_SECONDS, self._check_progress)
 
     def end(self) -> None:

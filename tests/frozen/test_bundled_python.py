@@ -1,5 +1,6 @@
 """The executable's Python takes nothing from the place where it was built, and stays within the promised limits."""
 
+import ast
 import json
 import os
 import re
@@ -11,7 +12,7 @@ import pytest
 SIZE_BYTES_MAX = 47_000_000
 SYSTEM_FOLDERS = ("/etc/", "/lib/", "/usr/")
 PROBE = """
-import ctypes, curses, json, ssl, subprocess, zoneinfo
+import ctypes, curses, importlib, json, ssl, subprocess, zoneinfo
 from xml.etree import ElementTree
 from ralnode.api import hookimpl
 from ralnode.cli.system import environment
@@ -31,6 +32,7 @@ found = {
         certificates.openssl_cafile, certificates.openssl_capath, *zoneinfo.TZPATH,
     ],
     "zones": zoneinfo.TZPATH,
+    "names": {name: dir(importlib.import_module(name)) for name in ("errno", "fcntl", "os", "select", "signal", "socket", "time")},
     "authorities": ssl.create_default_context().cert_store_stats()["x509_ca"],
     "colours": curses.tigetnum("colors"),
     "xml": ElementTree.fromstring("<a>text</a>").text,
@@ -64,6 +66,20 @@ def test_openssl_time_zones_and_terminals_use_the_hosts_files(found):
     assert "/usr/share/zoneinfo" in found["zones"]
     assert found["authorities"] > 0
     assert (found["colours"], found["xml"]) == (8, "text")
+
+
+def test_the_product_uses_no_system_name_that_this_python_lacks(found):
+    """The bundled Python is built against old headers, so it lacks some constants and calls of the tests' Python."""
+    root = Path(__file__).parents[2]
+    missing = set()
+    for file in (*root.glob("ralnode/**/*.py"), *root.glob("plugins/**/*.py")):
+        tree = ast.parse(file.read_bytes())
+        modules = {alias.name for node in tree.body if isinstance(node, ast.Import) for alias in node.names}
+        for node in ast.walk(tree):
+            module = getattr(node.value, "id", "") if isinstance(node, ast.Attribute) else ""
+            if module in modules and module in found["names"] and node.attr not in found["names"][module]:
+                missing.add(f"{module}.{node.attr}")
+    assert missing <= {"os.pidfd_open"}  # `ralnode stop` does without it
 
 
 def test_child_programs_inherit_no_redirected_paths(found, frozen):
