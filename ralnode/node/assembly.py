@@ -320,7 +320,7 @@ def open_cluster(node: Node, names: NamespaceStore) -> None:
     node.namespace_sync = NamespaceSync(
         node.namespace_db, node.transport, node.inbox, node.tasks, lambda: engine.active_features, engine.is_outdated
     )
-    contact = last_contact.LastContact(engine, node.saver.save)
+    contact = last_contact.LastContact(engine, lambda effect: node.effects.carry_out([effect]))
     node.catch_up = CatchUp(engine, node.namespace_sync, contact, node.tasks)
     node.problems.sources.append(node.catch_up.problems)
     node.effects = Dispatcher(

@@ -86,7 +86,7 @@ async def test_the_history_writes_nothing_while_a_member_comes_and_goes_and_days
         client = await page_of(node)
         for _ in range(2):
             await node.history.tick()
-        # The engine saves how long a member with replicas has been away. That write is not under test.
+        # The node saves which members with replicas are away, and for how long. Those writes are not under test.
         monkeypatch.setitem(node.effects._handlers, SaveState, lambda _effect: None)
         await node.saver.flush()
         before, event_count = files_of(node), len(texts(node))

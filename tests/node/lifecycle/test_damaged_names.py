@@ -11,7 +11,7 @@ from home_nodes import Home, add, know_each_other, whole
 from waits import until
 
 from ralnode.api import Health, LocalError, RefusedError
-from ralnode.api.problems import NAMES_DIFFERED, NAMES_MISSING
+from ralnode.api.problems import NAMES_BEHIND, NAMES_DIFFERED, NAMES_IN_DOUBT, NAMES_MISSING
 from ralnode.core.clock import clock
 from ralnode.engine import engine
 from ralnode.namespace.model.rows import DAY_MS
@@ -46,7 +46,9 @@ def photos(node: Node) -> int:
 
 
 def problems(node: Node) -> set[str]:
-    return {problem.kind for each in node.status().nodes for problem in each.problems}
+    """Return the kinds of problems in a status, apart from those that any restart may bring."""
+    kinds = {problem.kind for each in node.status().nodes for problem in each.problems}
+    return kinds - {NAMES_BEHIND, NAMES_IN_DOUBT}
 
 
 def with_peer(node: Node) -> dict[str, str]:
