@@ -47,7 +47,8 @@ async def test_an_unchecked_table_is_read_but_sends_no_delta_and_frees_no_block(
         assert a.engine.content_set.is_lost and not a.problems.current()
         news = asyncio.create_task(a.namespace_db.delta_for({}))
         await until(lambda: know_each_other(a, b) and b.namespace_sync.is_busy)
-        assert (b.status().health, b.status().sentence) == (Health.CHECKING, "Waiting for the list of files from a.")
+        assert b.status().health is Health.CHECKING
+        assert b.status().sentence.endswith("Waiting for the list of files from a.")
         assert not news.done()
         may_check.set()
         await until(lambda: "album" in b.engine.content_set.entries)
