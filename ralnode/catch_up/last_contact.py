@@ -3,7 +3,7 @@
 The record is a document in the block store's index, so it survives a power cut. It stays unchanged until the node
 knows that it lacks nothing, so a doubt survives further restarts.
 
-The node knows that once it has caught up with all those peers, or with a *witness*: a peer that has run since before that
+The node knows that once it has caught up with all those peers, or with any peer that has run ever since that
 time. Machines that were off together may all lack the changes of a third one that is still off.
 """
 
@@ -76,7 +76,11 @@ class LastContact:
 
     def unheard_peers(self) -> frozenset[NodeId]:
         """Return the peers that ran at `unix_ms`, and whose later changes may be missing here."""
-        if self._caught_up_at is None or self._engine.me.laptop or any(map(self._is_witness, self._caught_up_at)):
+        if (
+            self._caught_up_at is None
+            or self._engine.me.laptop
+            or any(map(self._has_run_throughout, self._caught_up_at))
+        ):
             return frozenset()
         return self._remaining_peers().difference(self._caught_up_at)
 
@@ -98,16 +102,16 @@ class LastContact:
             record = {"unix_ms": unix_ms, "peers": sorted(peer.hex() for peer in peers)}
             self._save(SaveState({DOCUMENT: json.dumps(record).encode() if peers else None}))
 
-    def _is_witness(self, peer: NodeId) -> bool:
+    def _has_run_throughout(self, peer: NodeId) -> bool:
         info = self._engine.node(peer)
         return info is not None and info.started_unix_ms <= self.unix_ms
 
     def _is_sure(self) -> bool:
-        """Tell whether nothing can be missing. A witness counts only once its present record must have arrived."""
+        """Tell whether nothing can be missing. A peer's start counts only once its present record must have arrived."""
         if self._caught_up_at is None or self._engine.me.laptop or self._remaining_peers().issubset(self._caught_up_at):
             return True
         settled_before = time.monotonic() - _RECORD_SECONDS
-        return any(self._is_witness(peer) and at <= settled_before for peer, at in self._caught_up_at.items())
+        return any(self._has_run_throughout(peer) and at <= settled_before for peer, at in self._caught_up_at.items())
 
     def _end_pointless_doubt(self) -> None:
         """End the doubt of a laptop, and a doubt whose peers have all left the pool."""
