@@ -32,7 +32,8 @@ from ralnode.localfs.hashing import JOB_BYTES, FileChangedError, Hasher, Span
 from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, IngestedFile, Item
 from ralnode.localfs.walk import ENTRY_BYTES, text_of
 from ralnode.namespace.model.policy import Policies
-from ralnode.namespace.model.rows import NEVER, Content, Dot, Kind, folders_above, split
+from ralnode.namespace.model.rows import Content, Dot, Kind, folders_above, split
+from ralnode.namespace.query.published import live_row_with
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.add_rules import is_other_machine, origin_prefix
 from ralnode.namespace.write.batch import WriteBatch
@@ -259,8 +260,8 @@ class Publisher:
 
 def live_paths(roots: Iterable[Root], names: ReadTransaction) -> dict[Root, str]:
     """Return those of the contents that a file of the pool has now, each with the path of such a file."""
-    where = f"r.root = :root AND r.root != x'' AND r.ended = {NEVER} LIMIT 1"
-    return {root: names.table.shown_path(row) for root in roots for row in list(names.table.rows(where, root=root))}
+    rows = (live_row_with(names.table, root) for root in roots)
+    return {row.content.root: names.table.shown_path(row) for row in rows if row is not None}
 
 
 def _displaced(local: LocalFile) -> Iterator[IndexEntry]:

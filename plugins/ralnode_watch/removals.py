@@ -18,15 +18,15 @@ from ralnode.api.filenames import escape_target, unescape_name
 from ralnode.files.ingest.file_index import NO_VERSION, IndexEntry, Presence, split_local
 from ralnode.internal.folder_list import WatchedFolder
 from ralnode.localfs.model import DIRECTORY, SYMLINK
-from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, Writer, decode_facts, folders_above, is_within
+from ralnode.namespace.model.rows import Kind, Row, Writer, decode_facts, folders_above, is_within
 from ralnode.namespace.model.table import Table
+from ralnode.namespace.query.published import live_row_with, live_versions, newest_links, paths_after_moves
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode_watch.model import SavedState, accepted_key
 from ralnode_watch.publisher import Publisher
 from ralnode_watch.scanner import is_within_any
 
 _PAGE_ENTRIES: Final = 2048
-_WITH_ROOT: Final = "r.root = :root AND r.root != x''"
 _ACCEPTANCE_SECONDS: Final = 600.0
 """The time for which an acceptance waits for its deletion, which may be one of a thousand on another machine."""
 
@@ -132,7 +132,7 @@ class _Comparison:
 
     def find_absent(self, entries: Sequence[IndexEntry], names: ReadTransaction) -> list[IndexEntry]:
         """Return the index entries that have no counterpart in the pool."""
-        live = _live_versions(names.table, entries)
+        live = live_versions(names.table, (each.version for each in entries))
         return [each for each in entries if each.version not in live and not any(self._places(each, names.table))]
 
     def find_within(
@@ -160,46 +160,17 @@ class _Comparison:
             if (link := self._newest_link(table, escape_target(entry.digest))) and link.born >= ended:
                 yield link.path
         elif row is not None and row.content.root == entry.digest:
-            yield from _moved_to(table, row)
-        else:  # the row has expired or was erased, so any later file with its content may be its successor
-            where = f"{_WITH_ROOT} AND +r.ended = {NEVER} AND +r.born >= :ended LIMIT 1"
-            yield from [each.path for each in table.rows(where, root=entry.digest, ended=ended)]
+            yield from paths_after_moves(table, row)
+        # The row has expired or was erased, so any later file with its content may be its successor.
+        elif successor := live_row_with(table, entry.digest, ended):
+            yield successor.path
 
     def _newest_link(self, table: Table, target: str) -> Row | None:
         if self._newest_links is None:
-            links = table.rows(f"r.kind = {Kind.LINK:d} AND r.ended = {NEVER} ORDER BY r.born")
-            self._newest_links = {decode_facts(row.facts).target: row for row in links}
+            self._newest_links = newest_links(table)
         return self._newest_links.get(target)
 
 
 def _digest_of(row: Row) -> bytes:
     """Return the digest that the index has for a row's file or link."""
     return unescape_name(decode_facts(row.facts).target) if row.content.kind is Kind.LINK else row.content.root
-
-
-def _live_versions(table: Table, entries: Sequence[IndexEntry]) -> set[Dot]:
-    """Return the entries' published versions whose rows are still live."""
-    numbers: dict[Writer, list[int]] = {}
-    for version in (each.version for each in entries if each.version != NO_VERSION):
-        numbers.setdefault(version.writer, []).append(version.number)
-    query = (
-        "SELECT r.number FROM writers w CROSS JOIN rows r ON r.writer = w.id "  # noqa: S608 - constants
-        f"WHERE w.writer = ? AND r.ended = {NEVER} AND r.number IN "
-    )
-    return {
-        Dot(writer, number)
-        for writer, of_writer in numbers.items()
-        for (number,) in table.db.execute(f"{query}({','.join('?' * len(of_writer))})", (writer, *of_writer))
-    }
-
-
-def _moved_to(table: Table, row: Row) -> Iterator[str]:
-    """Yield the names under which an ended row goes on. A move ends one row in the instant that it writes the next."""
-    instants, followed = [row.ended], {row.ended}
-    while instants:
-        for each in table.rows(f"{_WITH_ROOT} AND +r.born = :born", root=row.content.root, born=instants.pop()):
-            if each.ended == NEVER or table.exists(each.path):
-                yield each.path
-            elif each.ended not in followed:
-                followed.add(each.ended)
-                instants.append(each.ended)

@@ -32,6 +32,7 @@ from ralnode.localfs.file_identity import is_coarse
 from ralnode.localfs.model import DIRECTORY, FILE, IngestedFile, Item
 from ralnode.namespace.model.add_target import AddOutcome, AddTarget
 from ralnode.namespace.model.rows import NEVER, Content
+from ralnode.namespace.query.published import live_row_with
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
 
@@ -295,5 +296,5 @@ def _root_of(file: IngestedFile) -> Root:
 
 
 def _live_contents(txn: ReadTransaction, roots: Iterable[Root]) -> dict[Root, Content]:
-    where = f"r.root = :root AND r.root != x'' AND r.ended = {NEVER} LIMIT 1"
-    return {root: row.content for root in roots for row in txn.table.rows(where, root=root)}
+    rows = (live_row_with(txn.table, root) for root in roots)
+    return {row.content.root: row.content for row in rows if row is not None}

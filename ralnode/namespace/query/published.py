@@ -1,0 +1,58 @@
+"""These queries tell what has become of the files that a machine has published from its own disk.
+
+The index of local files (files/ingest/file_index.py) remembers each file's content and the dot of its row. Watched
+folders and repeated adds look them up here.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from ralnode.api import Root
+from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, Writer, decode_facts
+from ralnode.namespace.model.table import Table
+
+_WITH_ROOT: Final = "r.root = :root AND r.root != x''"
+"""Selects the rows of one content. The second condition lets SQLite use the partial index `by_root`."""
+
+
+def live_row_with(table: Table, root: Root, born_since: int = 0) -> Row | None:
+    """Return any live row that has this content and was written at or after a time, or None."""
+    where = f"{_WITH_ROOT} AND +r.ended = {NEVER} AND +r.born >= :since LIMIT 1"
+    rows = list(table.rows(where, root=root, since=born_since))
+    return rows[0] if rows else None
+
+
+def live_versions(table: Table, versions: Iterable[Dot]) -> set[Dot]:
+    """Return those of the versions whose rows are live. Pass at most a few thousand."""
+    numbers: dict[Writer, list[int]] = {}
+    for version in versions:
+        numbers.setdefault(version.writer, []).append(version.number)
+    query = (
+        "SELECT r.number FROM writers w CROSS JOIN rows r ON r.writer = w.id "
+        f"WHERE w.writer = ? AND r.ended = {NEVER} AND r.number IN "
+    )
+    return {
+        Dot(writer, number)
+        for writer, of_writer in numbers.items()
+        for (number,) in table.db.execute(f"{query}({','.join('?' * len(of_writer))})", (writer, *of_writer))
+    }
+
+
+def paths_after_moves(table: Table, row: Row) -> Iterator[str]:
+    """Yield the names under which an ended row goes on. A move ends one row in the instant that it writes the next."""
+    instants, followed = [row.ended], {row.ended}
+    while instants:
+        for each in table.rows(f"{_WITH_ROOT} AND +r.born = :born", root=row.content.root, born=instants.pop()):
+            if each.ended == NEVER or table.exists(each.path):
+                yield each.path
+            elif each.ended not in followed:
+                followed.add(each.ended)
+                instants.append(each.ended)
+
+
+def newest_links(table: Table) -> dict[str, Row]:
+    """Return the newest live symbolic link to each target. This reads the whole table, since links have no index."""
+    links = table.rows(f"r.kind = {Kind.LINK:d} AND r.ended = {NEVER} ORDER BY r.born")
+    return {decode_facts(row.facts).target: row for row in links}
