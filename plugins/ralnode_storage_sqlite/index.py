@@ -186,11 +186,13 @@ class Index:
 
     def few_entries(self, keys: Sequence[BlockKey]) -> dict[BlockKey, Entry]:
         """Return the entries of the held blocks among at most `FEW_KEYS` keys. This blocks."""
-        return entries_of(self._query(self._shared, entries_sql(len(keys)), keys))
+        values = padded(keys)
+        return entries_of(self._query(self._shared, entries_sql(len(values)), values))
 
     def find_few(self, ranges: Sequence[bytes]) -> dict[BlockKey, int]:
         """Return the keys and sizes in at most `RANGES_PER_QUERY` ranges, given as for `find`. This blocks."""
-        return dict(self._query(self._shared, _find_sql(len(ranges) // 2), ranges))
+        values = padded(ranges)
+        return dict(self._query(self._shared, _find_sql(len(values) // 2), values))
 
     def first_from(self, key: BlockKey) -> BlockKey | None:
         """Return the smallest key that is not below `key`, or None. This blocks."""
@@ -206,14 +208,15 @@ class Index:
     async def entries(self, keys: Sequence[BlockKey]) -> dict[BlockKey, Entry]:
         """Return the entries of those blocks that are held."""
         found: dict[BlockKey, Entry] = {}
-        for piece in pieces(keys, KEYS_PER_QUERY):
+        for piece in map(padded, pieces(keys, KEYS_PER_QUERY)):
             found |= entries_of(await self._rows(self._lookups, entries_sql(len(piece)), piece))
         return found
 
     async def kinds(self, keys: Sequence[BlockKey]) -> list[int]:
         """Return for up to KEYS_PER_QUERY keys 0 if the block is not held, and else its `Entry.kind`."""
         kinds = [0] * len(keys)
-        (row,) = await self._rows(self._scans, _kinds_sql(len(keys)), keys)
+        values = padded(keys)
+        (row,) = await self._rows(self._scans, _kinds_sql(len(values)), values)
         for kind, positions in enumerate(row, 1):
             for position in json.loads(f"[{positions or ''}]"):
                 kinds[position] = kind
@@ -222,7 +225,7 @@ class Index:
     async def find(self, ranges: Sequence[bytes]) -> dict[BlockKey, int]:
         """Return the keys and sizes in some ranges. `ranges` alternates between inclusive starts and exclusive ends."""
         found: dict[BlockKey, int] = {}
-        for piece in pieces(ranges, 2 * RANGES_PER_QUERY):
+        for piece in map(padded, pieces(ranges, 2 * RANGES_PER_QUERY)):
             found.update(await self._rows(self._scans, _find_sql(len(piece) // 2), piece))
         return found
 
@@ -274,7 +277,7 @@ class Index:
 
     async def linked_files(self, ids: Iterable[int]) -> dict[int, LinkedFile]:
         found: dict[int, LinkedFile] = {}
-        for piece in pieces(list(ids), KEYS_PER_QUERY):
+        for piece in map(padded, pieces(list(ids), KEYS_PER_QUERY)):
             files = await self._linked_files(self._lookups, f"id IN ({placeholders(len(piece))})", piece)
             found.update((file.id, file) for file in files)
         return found
@@ -353,6 +356,16 @@ def pieces(items: Sequence[Any], size: int) -> Iterable[Sequence[Any]]:
     return (items[start : start + size] for start in range(0, len(items), size))
 
 
+def padded(values: Sequence[Any]) -> list[Any]:
+    """Fill a statement's values up with NULL, which matches no row, until their number is a power of two.
+
+    A connection keeps a prepared statement for each SQL text, and one with a thousand values takes over 100 KiB. With
+    padding, a query has about ten texts whatever the lengths of the batches.
+    """
+    count = 1 << (len(values) - 1).bit_length()
+    return [*values, *[None] * (count - len(values))]
+
+
 def placeholders(count: int) -> str:
     return ",".join("?" * count)
 
@@ -366,7 +379,7 @@ def entries_of(rows: Iterable[Row]) -> dict[BlockKey, Entry]:
     return {row[0]: Entry(Place(*row[1:4]), row[4]) for row in rows}
 
 
-@lru_cache(maxsize=8)
+@lru_cache(maxsize=16)
 def _kinds_sql(count: int) -> str:
     """Build a query whose single row lists the positions of the keys of each kind. Each further row would have to wait
     for the GIL.

@@ -201,7 +201,7 @@ def connect(path: Path, *, read_only: bool = False) -> sqlite3.Connection:
     """
     make_file(path)
     connection = sqlite3.connect(
-        database_uri(path), uri=True, isolation_level=None, timeout=5, check_same_thread=False, cached_statements=64
+        database_uri(path), uri=True, isolation_level=None, timeout=5, check_same_thread=False, cached_statements=128
     )
     try:
         connection.execute("PRAGMA wal_autocheckpoint = 0")  # the writer does it itself, after it has answered

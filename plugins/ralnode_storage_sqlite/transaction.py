@@ -12,7 +12,16 @@ from typing import Any, Final
 from ralnode.api import BlockKey
 from ralnode_storage_sqlite import carfile
 from ralnode_storage_sqlite.disk import Stamp
-from ralnode_storage_sqlite.index import KEYS_PER_QUERY, Entry, Place, entries_of, entries_sql, pieces, placeholders
+from ralnode_storage_sqlite.index import (
+    KEYS_PER_QUERY,
+    Entry,
+    Place,
+    entries_of,
+    entries_sql,
+    padded,
+    pieces,
+    placeholders,
+)
 from ralnode_storage_sqlite.table import CountDelta
 
 PUNCH_BYTES_MIN: Final = 8192
@@ -76,7 +85,7 @@ class Transaction:
 
     def entries(self, keys: Sequence[BlockKey]) -> dict[BlockKey, Entry]:
         found: dict[BlockKey, Entry] = {}
-        for piece in pieces(keys, KEYS_PER_QUERY):
+        for piece in map(padded, pieces(keys, KEYS_PER_QUERY)):
             found |= entries_of(self.rows(entries_sql(len(piece)), piece))
         return found
 
@@ -93,9 +102,13 @@ class Transaction:
         self._count_all(rows, 1)
         self._count_cache(until, sum(place.length for _, place in rows))
         for piece in pieces(rows, _ROWS_PER_INSERT):
-            values = ",".join([f"(?,?,?,?,{until:d})"] * len(piece))
-            sql = f"INSERT OR REPLACE INTO blocks(key, file, offset, length, until) VALUES {values}"  # noqa: S608
-            self.rows(sql, [value for key, place in piece for value in (key, *place)])
+            values = padded([value for key, place in piece for value in (key, *place)])
+            marks = ",".join(["(?,?,?,?)"] * (len(values) // 4))
+            sql = (
+                "INSERT OR REPLACE INTO blocks(until, key, file, offset, length)"  # noqa: S608
+                f" SELECT ?, * FROM (VALUES {marks}) LIMIT ?"
+            )
+            self.rows(sql, [until, *values, len(piece)])
 
     def update_until(self, keys: Sequence[BlockKey], until_of: Callable[[int], int]) -> set[BlockKey]:
         """Replace each block's `until` by `until_of(until)`, which turns cache into replicas or the reverse. Only
@@ -103,21 +116,34 @@ class Transaction:
         """
         in_segments: set[BlockKey] = set()
         for piece in pieces(keys, KEYS_PER_QUERY):
-            where = f"key IN ({placeholders(len(piece))}) AND +file > 0"
-            groups = self.rows(f"SELECT until, count(*), sum(length) FROM blocks WHERE {where} GROUP BY +until", piece)  # noqa: S608
-            if sum(count for _, count, _ in groups) == len(piece):
-                in_segments.update(piece)
-            elif groups:
-                in_segments.update(key for (key,) in self.rows(f"SELECT key FROM blocks WHERE {where}", piece))  # noqa: S608
-            changes = {before: until for before, _, _ in groups if (until := until_of(before)) != before}
-            for before, _, size_bytes in groups:
-                self._count_cache(before, -size_bytes)
-                self._count_cache(changes.get(before, before), size_bytes)
-            if changes:
-                cases = " ".join(f"WHEN {before:d} THEN {until:d}" for before, until in changes.items())
-                changed = f"+until IN ({','.join(map(str, changes))})"
-                self.rows(f"UPDATE blocks SET until = CASE until {cases} END WHERE {where} AND {changed}", piece)  # noqa: S608
+            changed: dict[int, list[BlockKey]] = {}
+            for before, alike, size_bytes in self._group_by_until(piece):
+                in_segments.update(alike)
+                until = until_of(before)
+                if until != before:
+                    changed.setdefault(until, []).extend(alike)
+                    self._count_cache(before, -size_bytes)
+                    self._count_cache(until, size_bytes)
+            for until, alike in changed.items():
+                values = padded(alike)
+                sql = f"UPDATE blocks SET until = ? WHERE key IN ({placeholders(len(values))})"  # noqa: S608
+                self.rows(sql, [until, *values])
         return in_segments
+
+    def _group_by_until(self, keys: Sequence[BlockKey]) -> list[tuple[int, list[BlockKey], int]]:
+        """Return each `until` among those of the blocks that are in segments, with its keys and their total size.
+
+        One row describes a whole group, because each further row would have to wait for the GIL.
+        """
+        values = padded(keys)
+        sql = (
+            "SELECT until, group_concat(hex(key)), sum(length) FROM blocks"  # noqa: S608
+            f" WHERE key IN ({placeholders(len(values))}) AND +file > 0 GROUP BY +until"
+        )
+        return [
+            (until, [bytes.fromhex(key) for key in listed.split(",")], size_bytes)
+            for until, listed, size_bytes in self.rows(sql, values)
+        ]
 
     def is_relied_on(self, until: int) -> bool:
         """Tell whether an unfinished write may need a block with this `until`, because it is staged or spared."""
@@ -147,7 +173,7 @@ class Transaction:
         """Remove blocks that are held at exactly these places. Unless `keeps_bytes`, queue their bytes to be freed."""
         self._count_removal()
         self._count_all(rows, -1)
-        for piece in pieces(sorted(key for key, _ in rows), KEYS_PER_QUERY):
+        for piece in map(padded, pieces(sorted(key for key, _ in rows), KEYS_PER_QUERY)):
             marks = placeholders(len(piece))
             sql = f"SELECT until, sum(length) FROM blocks WHERE key IN ({marks}) AND +until > 0 GROUP BY +until"  # noqa: S608
             for until, length in self.rows(sql, piece) if may_be_cache else ():
@@ -195,13 +221,15 @@ class Transaction:
 
         A block is skipped if it was stored again, or if its quarantine row has gone, since its bytes may then be freed.
         """
-        held, marks = self.places(list(places)), placeholders(len(places))
+        held = self.places(list(places))
+        values = padded(list(places))
+        marks = placeholders(len(values))
         sql = (
             f"SELECT id, key, file, offset, length FROM quarantine AS bad WHERE key IN ({marks})"  # noqa: S608
             " AND (EXISTS (SELECT 1 FROM segments WHERE id = bad.file)"
             " OR EXISTS (SELECT 1 FROM linked_files WHERE id = -bad.file))"
         )
-        quarantined = [row for row in self.rows(sql, list(places)) if row[1] not in held and row[2:] == places[row[1]]]
+        quarantined = [row for row in self.rows(sql, values) if row[1] not in held and row[2:] == places[row[1]]]
         restored = {row[1]: places[row[1]] for row in quarantined}
         self.many("DELETE FROM quarantine WHERE id = ?", [row[:1] for row in quarantined])
         self.link(list(restored.items()))
@@ -215,7 +243,8 @@ class Transaction:
         """
         if not self.rows("SELECT 1 FROM quarantine LIMIT 1"):
             return
-        marks = placeholders(len(keys))
+        values = padded(keys)
+        marks = placeholders(len(values))
         last_end = (
             "SELECT offset + length FROM blocks WHERE file = bad.file AND offset < bad.offset + bad.length"
             " ORDER BY offset DESC LIMIT 1"
@@ -224,8 +253,8 @@ class Transaction:
             f"SELECT key, file, offset, length FROM quarantine AS bad WHERE key IN ({marks})"  # noqa: S608
             f" AND coalesce(({last_end}), 0) <= bad.offset"
         )
-        self.queue_dead([(row[0], Place(*row[1:])) for row in self.rows(sql, keys)])
-        self.rows(f"DELETE FROM quarantine WHERE key IN ({marks})", keys)  # noqa: S608
+        self.queue_dead([(row[0], Place(*row[1:])) for row in self.rows(sql, values)])
+        self.rows(f"DELETE FROM quarantine WHERE key IN ({marks})", values)  # noqa: S608
 
     # --- files
 
