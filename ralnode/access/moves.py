@@ -23,8 +23,9 @@ from ralnode.namespace.model.encodings import KEYS, USERS
 from ralnode.namespace.model.moved_rights import move_row
 from ralnode.namespace.model.rows import Kind, check_path, decode_facts, folders_above, is_within, split
 from ralnode.namespace.model.shared_links import delete_disallowed_links
-from ralnode.namespace.model.table import Table, within
+from ralnode.namespace.model.table import Table
 from ralnode.namespace.model.users import right_row_name, users_in
+from ralnode.namespace.query import by_place
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 
@@ -109,8 +110,7 @@ def _obstacle(table: Table, grantees: Sequence[Grantee], old: str, new: str) -> 
         return "it moves to another folder"
     # A lookup of the past also finds a name in another Unicode form.
     for path in {new, spelling.resolve(table, new, with_trash=True)} - {old}:
-        where, values = within(path)
-        if list(table.rows(f"{where} LIMIT 1", **values)):
+        if by_place.has_history(table, path):
             return f"the name {new} has a history of its own"
     for folder in (folder for each in grantees for folder in each.folders_within("")):
         if is_within(folder, old):

@@ -14,6 +14,7 @@ from ralnode.api import Root, UnavailableError
 from ralnode.api.paths import path_argument
 from ralnode.blocks.replica_counts import ReplicaCounter
 from ralnode.namespace.model.rows import Row
+from ralnode.namespace.query import by_content
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
 
@@ -76,6 +77,5 @@ def _earlier_versions(txn: ReadTransaction, path: str, root: Root) -> list[Row]:
     row = next((each for each in txn.versions_at(path) if each.content.root == root), None)
     while row is not None:
         found += [each for each in txn.versions_at(row.path) if each.born < row.born]
-        moved = "r.root = :root AND r.root != x'' AND r.ended = :born AND r.born < :born LIMIT 1"
-        (row,) = list(txn.table.rows(moved, root=root, born=row.born)) or (None,)
+        row = by_content.row_before_move(txn.table, row)
     return [each for each in found if each.content.root != root and each.content.size_bytes]

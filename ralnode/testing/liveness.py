@@ -61,7 +61,7 @@ def unequal_names(node: SimulatedNode, other: SimulatedNode) -> str:
             return f"the engine of {one.name} does not know its own files"
     if node.names.names.vector_digest() != other.names.names.vector_digest():
         return f"{node.name} and {other.name} know different changes of names"
-    mine, theirs = (sorted(each.disk.table.rows("1"), key=lambda row: row.id) for each in (node, other))
+    mine, theirs = (sorted(each.disk.table.all_rows(), key=lambda row: row.id) for each in (node, other))
     if mine != theirs or node.tree() != other.tree():
         return f"{node.name} and {other.name} have different tables of names"
     shown = (node.engine.content_set.entries.values(), other.engine.content_set.entries.values())

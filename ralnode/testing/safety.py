@@ -167,7 +167,7 @@ class Safety:
         assert self.world is not None
         node = self._watched(machine)
         table = node.disk.table
-        rows = {row.id: row for row in table.rows("1")}
+        rows = {row.id: row for row in table.all_rows()}
         disk, erased = (node.id, node.life), self.world.erased
         problem = self._names.changed(disk, rows, table.value("expired"), erased, by_user=by_user)
         if problem:

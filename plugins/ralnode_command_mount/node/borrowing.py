@@ -23,7 +23,7 @@ from ralnode.engine.blockmap.key_sets import distinct
 from ralnode.files.write.spill import Spill
 from ralnode.files.write.transaction import WriteTransaction
 from ralnode.internal.extension import NodeAccess
-from ralnode.namespace.model.encodings import HIDDEN_ROW
+from ralnode.namespace.query import by_content
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode_command_mount import messages
 from ralnode_command_mount.node.leaves import aligned_leaves
@@ -81,10 +81,10 @@ async def _hold(node: NodeAccess, transaction: WriteTransaction, root: Root) -> 
 
 def _write_part(spill: Spill, source: Source, batch: WriteBatch) -> bool:
     """Write a part with a content, and return True, unless that content has been erased."""
-    rows = list(batch.table.rows(f"r.root = :root AND r.root != x'' AND NOT {HIDDEN_ROW} LIMIT 1", root=source.root))
-    if rows:
-        spill.hold(rows[0].content, source, batch)
-    return bool(rows)
+    row = by_content.unhidden_row(batch.table, source.root)
+    if row is not None:
+        spill.hold(row.content, source, batch)
+    return row is not None
 
 
 async def _do_peers_keep(node: NodeAccess, keys: Keys) -> bool:

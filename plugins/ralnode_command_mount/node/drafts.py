@@ -383,7 +383,7 @@ def _is_cancelled() -> bool:
 
 def _state_of_base(request: messages.Commit, txn: ReadTransaction) -> Literal["kept", "evicted", "erased"]:
     """Tell whether a row still has the base of a commit. It may have been evicted before a pin could keep it."""
-    if list(txn.table.rows("r.root = :root AND r.root != x'' LIMIT 1", root=request.base)):
+    if txn.table.first_with_root(request.base) is not None:
         return "kept"
     blank = [row for row in txn.table.ever_at(request.path) if row.content.kind is Kind.FILE and not row.content.root]
     return "evicted" if blank and max(blank, key=lambda row: row.ended).was_evicted else "erased"

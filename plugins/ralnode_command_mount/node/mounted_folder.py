@@ -14,7 +14,7 @@ from typing import Final
 
 from ralnode.api.files import atomic_write
 from ralnode.internal.extension import NodeAccess
-from ralnode.namespace.model.table import within
+from ralnode.namespace.query import by_place
 from ralnode.namespace.query.queries import ReadTransaction
 
 _MARKERS: Final = "mounted"
@@ -47,8 +47,7 @@ class MountedFolder:
             )
 
     def _has_rows(self, txn: ReadTransaction) -> bool:
-        where, values = within(self.path)
-        return bool(list(txn.table.rows(f"{where} LIMIT 1", **values)))
+        return by_place.has_history(txn.table, self.path)
 
     def _mark(self) -> None:
         with suppress(OSError):  # a full disk must not keep the pool from being read; the next connection tries again

@@ -15,8 +15,8 @@ from typing import NamedTuple
 from ralnode.api import RalnodeError, Root
 from ralnode.files.write.spill import Spill
 from ralnode.internal.extension import NodeAccess
-from ralnode.namespace.model.encodings import HIDDEN_ROW
-from ralnode.namespace.model.rows import NEVER, Dot, Row
+from ralnode.namespace.model.rows import Dot, Row
+from ralnode.namespace.query import by_content
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode_command_mount import messages
@@ -62,10 +62,8 @@ class Pins:
 
 def _trashed(txn: ReadTransaction, roots: Collection[Root]) -> list[Row]:
     """Return an ended row for each of these contents that is not empty and has no live row."""
-    where = f"r.root = :root AND r.root != x'' AND NOT {HIDDEN_ROW}"
-    live = f"{where} AND r.ended = {NEVER} LIMIT 1"
-    ended = (root for root in roots if next(txn.table.rows(live, root=root), None) is None)
-    return [row for root in ended for row in txn.table.rows(f"{where} AND r.size > 0 LIMIT 1", root=root)]
+    rows = [by_content.row_in_trash_only(txn.table, root) for root in roots]
+    return [row for row in rows if row is not None]
 
 
 def _write(batch: WriteBatch, pin: _Pin) -> None:

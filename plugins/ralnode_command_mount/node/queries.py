@@ -11,12 +11,13 @@ from ralnode.files.tree.access import check_not_hidden
 from ralnode.internal.extension import NodeAccess
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import Kind, folders_above, joined, split
+from ralnode.namespace.query import by_place, past_folders
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode_command_mount import messages
 from ralnode_command_mount.node.attributes import entry_of_row
 from ralnode_command_mount.node.mounted_folder import MountedFolder
 from ralnode_command_mount.node.ranges import Ranges
-from ralnode_command_mount.node.snapshots import Snapshots, change_times
+from ralnode_command_mount.node.snapshots import Snapshots
 from ralnode_command_mount.spellings import find_spellings, fold
 
 _PAGE_ENTRIES: Final = 500
@@ -101,7 +102,7 @@ class Queries:
         return await self._ranges.read(request.root, request.offset, request.size_bytes)
 
     async def snapshot_times(self, folder: str) -> list[int]:
-        return await self._namespace.read(partial(change_times, folder=folder))
+        return await self._namespace.read(lambda txn: past_folders.change_times(txn.table, folder))
 
 
 def _stat(txn: ReadTransaction, path: str) -> tuple[DirEntry | None, bool]:
@@ -118,17 +119,8 @@ def _spellings(txn: ReadTransaction, path: str) -> list[DirEntry]:
     """Return the entries that have some spelling of a path's last name. A folder without a row is found by its content."""
     folder, name = split(path)
     prefix = f"{folder}/" if folder else ""
-
-    def seek_name(start: str) -> str | None:
-        query = "SELECT shown FROM rows WHERE parent = ? AND shown >= ? ORDER BY shown LIMIT 1"
-        found = txn.table.db.execute(query, (folder, start)).fetchone()
-        return found[0] if found else None
-
-    def seek_parent(start: str) -> str | None:
-        query = "SELECT parent FROM rows WHERE shown IS NOT NULL AND parent >= ? ORDER BY parent LIMIT 1"
-        found = txn.table.db.execute(query, (prefix + start,)).fetchone()
-        return found[0].removeprefix(prefix) if found and found[0].startswith(prefix) else None
-
+    seek_name = partial(by_place.first_shown_name, txn.table, folder)
+    seek_parent = partial(by_place.first_filled_folder, txn.table, folder)
     paths = {prefix + each for seek in (seek_name, seek_parent) for each in find_spellings(name, seek)}
     return [entry for each in sorted(paths) if not each.startswith(HIDDEN) and (entry := txn.stat(each))]
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import stat
 import time
-from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
 from typing import Final
@@ -17,9 +16,9 @@ from ralnode.api import NotFoundError, Reading
 from ralnode.api.filenames import escape_name, escape_target
 from ralnode.blocks.reader import DagReading
 from ralnode.files.tree.access import NamespaceAccess
-from ralnode.namespace.model.encodings import HIDDEN, HIDDEN_ROW
-from ralnode.namespace.model.rows import DAY_MS, HOUR_MS, NEVER, Kind, Row, folders_above, joined, split
-from ralnode.namespace.model.table import SUBTREE, Table, within
+from ralnode.namespace.model.encodings import HIDDEN
+from ralnode.namespace.model.rows import Kind, Row, folders_above, joined, split
+from ralnode.namespace.query.past_folders import had_content, later_folder_row, rows_born_by, subfolder_names
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode_command_mount.messages import Attributes, Entry
 from ralnode_command_mount.node.attributes import entry_of_row
@@ -86,17 +85,6 @@ def _entry_of_reading(child: Reading, born_ns: int) -> Entry:
     return Entry(name, Attributes(mode, mtime_ns, target=target), ctime_ns=born_ns)
 
 
-def change_times(txn: ReadTransaction, folder: str) -> list[int]:
-    """Return the time after the last change of each day, and of each of the last 24 hours, rounded up to a second."""
-    where, values = within(folder)
-    rows = f"FROM rows r WHERE {where} AND NOT {HIDDEN_ROW}"
-    changes = f"SELECT born AS time {rows} UNION ALL SELECT ended {rows} AND ended < {NEVER}"
-    period = f"time / iif(time > :recent, {HOUR_MS}, {DAY_MS})"
-    recent = txn.table.value("clock") - DAY_MS
-    found = txn.table.db.execute(f"SELECT max(time) FROM ({changes}) GROUP BY {period}", {**values, "recent": recent})
-    return sorted({-(-time_ms // 1000) * 1000 for (time_ms,) in found})
-
-
 def _imported_folder(txn: ReadTransaction, path: str, time_ms: int) -> Row | None:
     """Return the row at or above a path that was an unexpanded directory DAG at a time, or None."""
     rows = (row for each in (*folders_above(path), path) if each for row in txn.table.ever_at(each))
@@ -106,29 +94,16 @@ def _imported_folder(txn: ReadTransaction, path: str, time_ms: int) -> Row | Non
 
 def _entries_at(txn: ReadTransaction, folder: str, time_ms: int, only: str = "") -> dict[str, Entry]:
     """Return the entries of a folder at a time, by name. With `only`, read just the rows of that name."""
-    table, by_name = txn.table, dict[str, list[Row]]()
-    where = f"r.parent = :folder AND r.born <= :time{' AND r.name = :name' if only else ''} ORDER BY r.name, r.born"
-    for row in table.rows(where, folder=folder, time=time_ms, name=only):
-        by_name.setdefault(split(row.path)[1], []).append(row)
-    names = [only] if only else _subfolder_names(table, folder)
-    filled = {name for name in names if _had_content(table, joined(folder, name), time_ms)}
+    table = txn.table
+    by_name = rows_born_by(table, folder, time_ms, only)
+    names = [only] if only else subfolder_names(table, folder)
+    filled = {name for name in names if had_content(table, joined(folder, name), time_ms)}
     live = {name: rows for name, versions in by_name.items() if (rows := _live_at(versions, time_ms))}
-    entries = {name: entry_of_row(name, _later_folder_row(table, joined(folder, name), time_ms)) for name in filled}
+    entries = {name: entry_of_row(name, later_folder_row(table, joined(folder, name), time_ms)) for name in filled}
     for name, rows in live.items():
         for row in txn.shown_then(rows, time_ms, lambda path: split(path)[1] in live, is_folder=name in filled):
             entries[split(row.path)[1]] = entry_of_row(split(row.path)[1], row)
     return {name: entry for name, entry in entries.items() if folder or not name.startswith(HIDDEN)}
-
-
-def _later_folder_row(table: Table, path: str, time_ms: int) -> Row | None:
-    """Return a folder's first row after a time. Its row of that time may have expired before its files, and the usual
-    permissions would then open a private folder to every user.
-    """
-    parent, name = split(path)
-    where = (
-        f"r.parent = :parent AND r.name = :name AND r.kind = {Kind.FOLDER} AND r.born > :time ORDER BY r.born LIMIT 1"
-    )
-    return next(iter(list(table.rows(where, parent=parent, name=name, time=time_ms))), None)
 
 
 def _live_at(versions: list[Row], time_ms: int) -> list[Row]:
@@ -147,19 +122,3 @@ def _live_at(versions: list[Row], time_ms: int) -> list[Row]:
         for row in kept[-1:]
         if was_there and row.was_rewritten and row.content.root
     ]
-
-
-def _subfolder_names(table: Table, folder: str) -> Iterator[str]:
-    """Yield the names of the subfolders that have any row below them, some of them twice."""
-    prefix = f"{folder}/" if folder else ""
-    at, query = prefix + "\x01", "SELECT parent FROM rows WHERE parent >= ? ORDER BY parent LIMIT 1"
-    while (found := table.db.execute(query, (at,)).fetchone()) and found[0].startswith(prefix):
-        name = found[0][len(prefix) :].partition("/")[0]
-        yield name
-        at = prefix + name + ("\x01" if found[0] == prefix + name else "0")  # `a-b` comes between `a` and `a/c`
-
-
-def _had_content(table: Table, path: str, time_ms: int) -> bool:
-    is_kept = f"(r.root != x'' OR r.kind IN ({Kind.LINK}, {Kind.FOLDER}))"
-    query = f"SELECT 1 FROM rows r WHERE {SUBTREE} AND r.born <= :time AND r.ended > :time AND {is_kept} LIMIT 1"
-    return table.db.execute(query, {"path": path, "time": time_ms}).fetchone() is not None

@@ -104,7 +104,7 @@ class VersionWriter:
         if assembly is None or not assembly.is_patch or _root_at(batch, request.path) == content.root:
             return {}
         if current is None or current.content.root != request.base:
-            current = next(batch.table.rows("r.root = :root AND r.root != x'' LIMIT 1", root=request.base), None)
+            current = batch.table.first_with_root(request.base)
         if current is None and assembly.inherited:
             raise LostContentError(f"{request.path} was erased while it was open. The changes were not stored")
         return patches.describe(content, _charged_bytes(batch, request, assembly.new_bytes), current)

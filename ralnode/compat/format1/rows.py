@@ -22,6 +22,7 @@ from ralnode.namespace.model.rows import NEVER, PATH_BYTES_MAX, Writer, entry_of
 from ralnode.namespace.model.table import MEMORY, Table
 from ralnode.namespace.sync.merge import delta_for
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.namespace.write.format1_state import set_numbers, set_options
 
 UNKNOWN_ORIGIN: Final = "format1 an earlier release"
 """The origin of upgraded entries: format 1 did not record where a file was added from."""
@@ -58,16 +59,14 @@ def as_delta(catalogue: OldCatalogue, me: NodeInfo, origins: Mapping[Root, str],
         for author, number in catalogue.known.items():
             info = catalogue.nodes.get(author)
             place = table.local_id_of(author + _TOKEN, info.name if info else author.hex()[:12])
-            table.db.execute("UPDATE writers SET seen = ?, gone = ? WHERE id = ?", (number, number, place))
+            set_numbers(table, place, seen=number, gone=number)
         for count, record in enumerate(live, 1):
             row = (table.local_id_of(record.author + _TOKEN), record.number) if catalogue.known else (own, count)
             times = (unix_ms_of(record.clock), NEVER, NEVER, 0)
             batch.rows.insert(row, path_for(record.name), record.content, b"", times, None)
-        table.db.execute("UPDATE writers SET seen = ? WHERE id = ?", (len(live), own))
-        table.db.executemany(
-            "UPDATE entries SET copies = ?, priority = ?, origin = ?, said = ?, writer = ?, number = 1 WHERE name = ?",
-            [(*_options(records, origins), own, name) for name, records in _by_entry(catalogue).items()],
-        )
+        set_numbers(table, own, seen=len(live), gone=0)
+        for name, records in _by_entry(catalogue).items():
+            set_options(table, name, _options(records, origins), own)
         return delta_for(table, seen)
 
 

@@ -14,7 +14,7 @@ from collections.abc import Callable, Container, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from operator import itemgetter
-from typing import Final, NamedTuple
+from typing import Final
 
 import numpy as np
 
@@ -30,11 +30,10 @@ from ralnode.dag.drive import drive
 from ralnode.dag.errors import DagError
 from ralnode.dag.walk import enumerate_dag
 from ralnode.engine.blockmap.block_rows import ABSENT
-from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.engine.blockmap.key_sets import distinct
 from ralnode.engine.health.unreadable_contents import Damage
 from ralnode.engine.pool_view import PoolView
-from ralnode.namespace.model.rows import Kind, joined
+from ralnode.namespace.query.by_content import ShownFile, shown_files
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
 
@@ -48,20 +47,13 @@ redo the lookup for each page.
 """
 
 
-class _File(NamedTuple):
-    path: str
-    root: Root
-    size_bytes: int
-    is_folder: bool
-
-
 @dataclass(frozen=True, slots=True)
 class DamagedPaths:
     """All damaged files at one moment."""
 
     damage: Mapping[Root, Damage]
     roots: frozenset[Root] = frozenset()
-    files: Sequence[_File] = ()
+    files: Sequence[ShownFile] = ()
     """The damaged files, sorted by path."""
 
     def count(self, path: str) -> int:
@@ -166,7 +158,7 @@ class DamageIndex:
         is_exact = bool(start) or self._engine.status(self._now()).is_unreadable_count_exact
         known = await self.paths(names_age_seconds_max=_PAGING_SECONDS if start else 0.0)
         span = known.span(path)
-        files, characters, following = list[_File](), 0, ""
+        files, characters, following = list[ShownFile](), 0, ""
         for at in range(max(span.start, known.position(start)), span.stop):
             file = known.files[at]
             if len(files) == limit or characters > _PAGE_CHARACTERS_MAX:
@@ -187,7 +179,7 @@ class DamageIndex:
             return above[0]
         raise await self._reader.not_found_error(typed)
 
-    async def _files_with(self, roots: Sequence[Root]) -> Sequence[_File]:
+    async def _files_with(self, roots: Sequence[Root]) -> Sequence[ShownFile]:
         runs = [
             await self._db.read(partial(_shown_with, roots=roots[at : at + _ROOTS_PER_QUERY]))
             for at in range(0, len(roots), _ROOTS_PER_QUERY)
@@ -195,7 +187,7 @@ class DamageIndex:
         # One sort of all would hold the GIL, and with it the event loop, from start to end.
         return await asyncio.to_thread(list, heapq.merge(*runs)) if runs else ()
 
-    async def _describe(self, files: Sequence[_File], known: DamagedPaths) -> tuple[DamagedFile, ...]:
+    async def _describe(self, files: Sequence[ShownFile], known: DamagedPaths) -> tuple[DamagedFile, ...]:
         earlier = await self._reader.fallbacks.last_whole({file.path: file.root for file in files})
         found = []
         for file in files:
@@ -208,12 +200,5 @@ class DamageIndex:
         return tuple(found)
 
 
-def _shown_with(txn: ReadTransaction, roots: Sequence[Root]) -> list[_File]:
-    """List the visible files that have these contents, sorted by path."""
-    rows = txn.table.db.execute(
-        "SELECT parent, shown, root, size, kind FROM rows INDEXED BY by_root "  # noqa: S608 - only question marks are put in
-        f"WHERE root != x'' AND shown IS NOT NULL AND root IN ({', '.join('?' * len(roots))})",
-        roots,
-    )
-    files = (_File(joined(parent, name), root, size, kind == Kind.DAG) for parent, name, root, size, kind in rows)
-    return sorted(file for file in files if not file.path.startswith(HIDDEN))
+def _shown_with(txn: ReadTransaction, roots: Sequence[Root]) -> list[ShownFile]:
+    return shown_files(txn.table, roots)

@@ -366,7 +366,7 @@ class NodeTree:
             check_rename(batch.table, old, new, replaces=replaces)
             tails = {"", *(path[len(top) :] for top in (old, new) for path in batch.policies.within(top))}
             before = _copies_at(batch, old, tails)
-            counts = totals.counts_by_nearest(batch.table, (old + tail for tail in tails), "r.root != x''")
+            counts = totals.counts_by_nearest(batch.table, (old + tail for tail in tails), needs_content=True)
             move(batch)
             after = _copies_at(batch, new, tails)
             fewer = [(counts[old + tail], before[tail], after[tail]) for tail in tails if after[tail] < before[tail]]

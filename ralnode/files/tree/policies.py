@@ -19,8 +19,7 @@ from ralnode.files.tree.access import NamespaceAccess, check_given
 from ralnode.namespace.model import folder_quotas
 from ralnode.namespace.model.policy import Policies, needs_no_feature
 from ralnode.namespace.model.rows import DAY_MS, Content, Kind, is_within, split
-from ralnode.namespace.model.table import within
-from ralnode.namespace.model.trash import ENDED, HAS_PRESENT_CONTENT, trash_advice
+from ralnode.namespace.model.trash import trash_advice, trash_ended_by
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 
@@ -157,15 +156,9 @@ def _expiring(txn: ReadTransaction, path: str, keep_seconds: int | None, now_ms:
         keep_seconds = policies.at(split(path)[0]).keep_seconds
         if keep_seconds * 1000 >= DAY_MS:  # inheriting changes no dates; only `eviction.overdue` goes by the setting
             return PolicyPreview()
-    where, values = within(path)
     since_ms = max(now_ms, txn.table.value("clock")) - keep_seconds * 1000
-    older = txn.table.rows(
-        f"{ENDED} AND r.ended <= :since AND {where} AND NOT {HAS_PRESENT_CONTENT}",
-        since=since_ms,
-        **values,
-    )
     rows = []
-    for row in older:
+    for row in trash_ended_by(txn.table, path, since_ms):
         policy = policies.at(row.path)
         is_governed = is_within(path, policy.set_at.get("keep_seconds", ""))
         kept_seconds = (

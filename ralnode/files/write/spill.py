@@ -32,8 +32,8 @@ from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.commit import Committer, content_of
 from ralnode.files.write.group_guess import ArrivingFile
 from ralnode.files.write.spill_parts import build_part, divide
-from ralnode.namespace.model.rows import Content, Row, node_of
-from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.model.rows import Content, node_of
+from ralnode.namespace.query import by_place
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.batch import WriteBatch
 
@@ -270,7 +270,7 @@ class Spiller:
             self._closed.clear()
 
     async def _erase_ended(self) -> None:
-        rows = await self._namespace_db.read(_part_of_each_folder)
+        rows = await self._namespace_db.read(lambda txn: by_place.part_of_each_spill(txn.table))
         await self._wait_for_agreement()
         contents = self._engine.content_set
         found = [  # the engine does not list a part whose content a later row has too
@@ -326,11 +326,6 @@ def leaves_among(blocks: Sequence[Block]) -> list[Leaf]:
     it.
     """
     return [Leaf(block.key, len(block.data), len(block.data)) for block in blocks if is_leaf(block)]
-
-
-def _part_of_each_folder(txn: ReadTransaction) -> list[Row]:
-    where = "r.parent > :first AND r.parent < :end AND r.parent GLOB :pattern AND r.shown IS NOT NULL GROUP BY r.parent"
-    return list(txn.table.rows(where, first=HIDDEN, end=f"{HIDDEN}g", pattern=f"{HIDDEN}{'[0-9a-f]' * 16}*"))
 
 
 def _folder_of(part: Source) -> str:

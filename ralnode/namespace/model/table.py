@@ -2,6 +2,8 @@
 
 Every `Row` is verified against its checksum as it is read. schema.py describes the tables. Rows are changed by
 write/batch.py and sync/merge.py, within the transactions of `NamespaceStore`.
+
+The methods that take SQL are for this package alone. Other code calls a named query, here or in query/.
 """
 
 from __future__ import annotations
@@ -260,6 +262,22 @@ class Table:
         """Yield the rows that meet `where`, an SQL condition on `rows r` that may end with ORDER BY or LIMIT."""
         for found in self.db.execute(f"SELECT {COLUMNS} FROM rows r WHERE {where}", values):
             yield self.row(found)
+
+    def with_root(self, root: bytes, where: str = "true", **values: Any) -> Iterator[Row]:
+        """Yield the rows that have this content and meet `where`, which is as in `rows`. The empty root finds nothing."""
+        # The index leaves out the empty root, so SQLite can use it only in a query that does so too.
+        query = f"SELECT {COLUMNS} FROM rows r INDEXED BY by_root WHERE r.root = :root AND r.root != x'' AND {where}"
+        for found in self.db.execute(query, {"root": root, **values}):
+            yield self.row(found)
+
+    def first_with_root(self, root: bytes, where: str = "true", **values: Any) -> Row | None:
+        """Return one of the rows that `with_root` yields, or None. Without `where`, it may be ended or hidden."""
+        found = list(self.with_root(root, f"{where} LIMIT 1", **values))
+        return found[0] if found else None
+
+    def all_rows(self) -> Iterator[Row]:
+        """Yield every row, including ended and hidden rows."""
+        return self.rows("true")
 
     def by_id(self, row: Dot) -> Row | None:
         """Return the row with this dot, or None."""

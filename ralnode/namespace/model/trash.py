@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
 from ralnode.api import Root
 from ralnode.api.paths import path_argument
 from ralnode.api.quantities import format_size
-from ralnode.namespace.model.rows import NEVER
+from ralnode.namespace.model.rows import NEVER, Row
 from ralnode.namespace.model.table import Table, within
 
 ENDED: Final = f"r.until < {NEVER} AND r.root != x''"
@@ -24,6 +25,12 @@ TRASH_ONLY: Final = f"({_TRASH_CONTENTS}) r WHERE NOT {HAS_PRESENT_CONTENT}"
 def largest_trash(table: Table, limit: int) -> list[Root]:
     """Return the largest of the contents that only deleted files and old versions have."""
     return [root for (root,) in table.db.execute(f"SELECT root FROM {TRASH_ONLY} ORDER BY size DESC LIMIT ?", (limit,))]
+
+
+def trash_ended_by(table: Table, path: str, time_ms: int) -> Iterator[Row]:
+    """Yield the rows at and below a path that ended by a time, and whose content no live row has."""
+    where, values = within(path)
+    return table.rows(f"{ENDED} AND r.ended <= :time AND {where} AND NOT {HAS_PRESENT_CONTENT}", time=time_ms, **values)
 
 
 def trash_advice(trash_bytes: int, folder: str = "", *, unfreed_bytes: int = 0) -> str:

@@ -7,21 +7,15 @@ folders and repeated adds look them up here.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Final
 
 from ralnode.api import Root
 from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, Writer, decode_facts
 from ralnode.namespace.model.table import Table
 
-_WITH_ROOT: Final = "r.root = :root AND r.root != x''"
-"""Selects the rows of one content. The second condition lets SQLite use the partial index `by_root`."""
-
 
 def live_row_with(table: Table, root: Root, born_since: int = 0) -> Row | None:
     """Return any live row that has this content and was written at or after a time, or None."""
-    where = f"{_WITH_ROOT} AND +r.ended = {NEVER} AND +r.born >= :since LIMIT 1"
-    rows = list(table.rows(where, root=root, since=born_since))
-    return rows[0] if rows else None
+    return table.first_with_root(root, f"r.ended = {NEVER} AND r.born >= :since", since=born_since)
 
 
 def live_versions(table: Table, versions: Iterable[Dot]) -> set[Dot]:
@@ -44,7 +38,7 @@ def paths_after_moves(table: Table, row: Row) -> Iterator[str]:
     """Yield the names under which an ended row goes on. A move ends one row in the instant that it writes the next."""
     instants, followed = [row.ended], {row.ended}
     while instants:
-        for each in table.rows(f"{_WITH_ROOT} AND +r.born = :born", root=row.content.root, born=instants.pop()):
+        for each in table.with_root(row.content.root, "r.born = :born", born=instants.pop()):
             if each.ended == NEVER or table.exists(each.path):
                 yield each.path
             elif each.ended not in followed:

@@ -236,8 +236,7 @@ class ReadTransaction:
 
         @lru_cache(maxsize=1024)  # files with equal content repeat the query
         def was_moved(root: bytes, ended: int) -> bool:
-            query = f"SELECT 1 FROM rows r WHERE root = ? AND root != x'' AND born = ? AND NOT {HIDDEN_ROW}"
-            return self.table.db.execute(query, (root, ended)).fetchone() is not None
+            return self.table.first_with_root(root, f"r.born = :ended AND NOT {HIDDEN_ROW}", ended=ended) is not None
 
         def is_replaced(row: Row) -> bool:
             there = self.stat(row.path)
@@ -310,7 +309,7 @@ class ReadTransaction:
         """Return the path from or to which a row was moved in the change at `time`, or ""."""
         if not row.content.root:
             return ""
-        found = self.table.rows(f"r.root = :root AND r.root != x'' AND {condition}", root=row.content.root, time=time)
+        found = self.table.with_root(row.content.root, condition, time=time)
         return next((each.path for each in found if each.path != row.path and not each.path.startswith(HIDDEN)), "")
 
     def deleted(self, folder: str, limit: int, words: str = "") -> list[Deleted]:

@@ -18,10 +18,11 @@ _HAS_NO_BYTES: Final = f"(r.kind = {Kind.LINK:d} OR (r.kind = {Kind.FILE:d} AND 
 """The SQL condition for symbolic links and empty files, which are safe as soon as another machine knows their rows."""
 
 
-def shown_totals(table: Table, path: str, condition: str = "r.kind != 3") -> tuple[int, int]:
-    """Return the number and total size of the shown rows at and below a path. The default condition leaves out folder
-    rows.
+def shown_totals(table: Table, path: str, *, needs_content: bool = False) -> tuple[int, int]:
+    """Return the number and total size of the shown rows at and below a path, without folder rows. `needs_content` also
+    leaves out symbolic links.
     """
+    condition = "r.root != x''" if needs_content else f"r.kind != {Kind.FOLDER:d}"
     parent, name = split(path)
     sizes = f"SELECT r.size FROM rows r WHERE r.shown IS NOT NULL AND {condition} AND"
     count, size_bytes = table.db.execute(
@@ -51,9 +52,11 @@ def later_count(table: Table, path: str, time_ms: int) -> int:
     return table.number(f"SELECT count(*) FROM rows r WHERE {where}", {"path": path, "time": time_ms})
 
 
-def counts_by_nearest(table: Table, paths: Iterable[str], condition: str = "r.kind != 3") -> dict[str, int]:
-    """Count the files at and below these paths, attributing each file only to the nearest of them."""
-    totals = {path: shown_totals(table, path, condition)[0] for path in paths}
+def counts_by_nearest(table: Table, paths: Iterable[str], *, needs_content: bool = False) -> dict[str, int]:
+    """Count the files at and below these paths, attributing each file only to the nearest of them. `needs_content`
+    leaves out symbolic links.
+    """
+    totals = {path: shown_totals(table, path, needs_content=needs_content)[0] for path in paths}
     counts = dict(totals)
     for path, count in totals.items():
         if nearest := next((each for each in reversed(folders_above(path)) if each in totals), ""):

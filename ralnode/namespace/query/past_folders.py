@@ -1,0 +1,57 @@
+"""The lookups from which a mount's `.snapshots` folder is built. They read one folder at a time."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from ralnode.namespace.model.encodings import HIDDEN_ROW
+from ralnode.namespace.model.rows import DAY_MS, HOUR_MS, NEVER, Kind, Row, split
+from ralnode.namespace.model.table import SUBTREE, Table, within
+
+
+def change_times(table: Table, folder: str) -> list[int]:
+    """Return the time after the last change of each day, and of each of the last 24 hours, rounded up to a second."""
+    where, values = within(folder)
+    rows = f"FROM rows r WHERE {where} AND NOT {HIDDEN_ROW}"
+    changes = f"SELECT born AS time {rows} UNION ALL SELECT ended {rows} AND ended < {NEVER}"
+    period = f"time / iif(time > :recent, {HOUR_MS}, {DAY_MS})"
+    recent = table.value("clock") - DAY_MS
+    found = table.db.execute(f"SELECT max(time) FROM ({changes}) GROUP BY {period}", {**values, "recent": recent})
+    return sorted({-(-time_ms // 1000) * 1000 for (time_ms,) in found})
+
+
+def rows_born_by(table: Table, folder: str, time_ms: int, only: str = "") -> dict[str, list[Row]]:
+    """Return the rows directly in a folder that were born by a time, by name and oldest first. `only` selects one name."""
+    by_name: dict[str, list[Row]] = {}
+    where = f"r.parent = :folder AND r.born <= :time{' AND r.name = :name' if only else ''} ORDER BY r.name, r.born"
+    for row in table.rows(where, folder=folder, time=time_ms, name=only):
+        by_name.setdefault(split(row.path)[1], []).append(row)
+    return by_name
+
+
+def later_folder_row(table: Table, path: str, time_ms: int) -> Row | None:
+    """Return a folder's first row after a time. Its row of that time may have expired before its files, and the usual
+    permissions would then open a private folder to every user.
+    """
+    parent, name = split(path)
+    where = (
+        f"r.parent = :parent AND r.name = :name AND r.kind = {Kind.FOLDER} AND r.born > :time ORDER BY r.born LIMIT 1"
+    )
+    return next(iter(list(table.rows(where, parent=parent, name=name, time=time_ms))), None)
+
+
+def subfolder_names(table: Table, folder: str) -> Iterator[str]:
+    """Yield the names of the subfolders that have any live or ended row below them, some of them twice."""
+    prefix = f"{folder}/" if folder else ""
+    at, query = prefix + "\x01", "SELECT parent FROM rows WHERE parent >= ? ORDER BY parent LIMIT 1"
+    while (found := table.db.execute(query, (at,)).fetchone()) and found[0].startswith(prefix):
+        name = found[0][len(prefix) :].partition("/")[0]
+        yield name
+        at = prefix + name + ("\x01" if found[0] == prefix + name else "0")  # `a-b` comes between `a` and `a/c`
+
+
+def had_content(table: Table, folder: str, time_ms: int) -> bool:
+    """Tell whether anything that the pool still keeps was live below a folder at a time."""
+    is_kept = f"(r.root != x'' OR r.kind IN ({Kind.LINK}, {Kind.FOLDER}))"
+    query = f"SELECT 1 FROM rows r WHERE {SUBTREE} AND r.born <= :time AND r.ended > :time AND {is_kept} LIMIT 1"
+    return table.db.execute(query, {"path": folder, "time": time_ms}).fetchone() is not None
