@@ -24,7 +24,7 @@ from ralnode.namespace.integrity.repair_state import has_gaps
 from ralnode.namespace.model.rows import NEVER, Kind
 from ralnode.namespace.model.table import FILE, MEMORY
 from ralnode.namespace.store import NamespaceStore
-from ralnode.namespace.sync.merge import read_delta
+from ralnode.namespace.sync.delta import read_delta
 from ralnode_backup.archive import FILE_BYTES_MAX, FILES_MAX, NAME, Contents, Manifest
 
 

@@ -11,7 +11,7 @@ import typer
 from ralnode.cli.context import global_options
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.namespace.model.rows import NEVER, Kind, entry_of
-from ralnode.namespace.sync.merge import read_delta
+from ralnode.namespace.sync.delta import read_delta
 from ralnode_backup.archive import Contents
 
 

@@ -38,8 +38,10 @@ from ralnode.namespace.model.table import FILE, WAL_BYTES_KEPT, Table
 from ralnode.namespace.model.users import users_in
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.sync.bounded_delta import bounded_delta
+from ralnode.namespace.sync.delta import read_delta
+from ralnode.namespace.sync.delta_encoder import frames_for
 from ralnode.namespace.sync.delta_spool import DeltaSpool
-from ralnode.namespace.sync.merge import frames_for, merge, merge_full_state, read_delta
+from ralnode.namespace.sync.merge import merge, merge_full_state
 from ralnode.namespace.sync.merge_overflow import MergeOverflow
 from ralnode.namespace.write import date_repair
 from ralnode.namespace.write.batch import DEFAULT_RULES, WriteBatch

@@ -18,7 +18,7 @@ from ralnode.namespace.integrity.verification import check_all
 from ralnode.namespace.model.rows import DAY_MS, Content, Kind, encode_facts
 from ralnode.namespace.query import totals, trash_summary
 from ralnode.namespace.query.views import View
-from ralnode.namespace.sync import merge
+from ralnode.namespace.sync import delta, delta_encoder, merge
 from ralnode.namespace.write import bulk_move
 
 PATHS = ("a", "a/x", "a/b", "a/b/y", "a/b/c/z", "a-b/x", "d", "d/b", "d/e/f")
@@ -73,7 +73,8 @@ def test_bulk_and_single_rows_give_the_same_table(steps: list[tuple[str, int, st
     in_bulk = played(steps)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(bulk_move, "can_move_in_bulk", lambda *_arguments: False)
-        patch.setattr(merge, "_FRAME_ROWS", 1)
+        patch.setattr(merge, "FRAME_ROWS", 1)
+        patch.setattr(delta_encoder, "FRAME_ROWS", 1)
         assert played(steps) == in_bulk
 
 
@@ -174,4 +175,4 @@ def test_search_finds_the_same_however_the_names_are_cut(pool: Tables, monkeypat
 @pytest.mark.parametrize("portion", ["81c001", "81d81c80", "9f01ff", "811801", "810100"])
 def test_a_portion_with_tags_or_in_another_encoding_is_refused(portion: str) -> None:
     with pytest.raises(ValueError, match=r"tags|open|shortest|behind"):
-        merge._decoded(bytes.fromhex(portion))
+        delta._decoded(bytes.fromhex(portion))

@@ -28,7 +28,8 @@ from ralnode.namespace.model.access_keys import add_key, keys_in, remove_key
 from ralnode.namespace.model.rows import DAY_MS, Row
 from ralnode.namespace.model.table import FILE, Table
 from ralnode.namespace.store import NamespaceStore
-from ralnode.namespace.sync.merge import delta_for, read_delta
+from ralnode.namespace.sync.delta import read_delta
+from ralnode.namespace.sync.delta_encoder import delta_for
 
 CASES = int(os.environ.get("RALNODE_DAMAGE_CASES", "150"))
 FIRST = int(os.environ.get("RALNODE_DAMAGE_SEED", "0"))

@@ -29,7 +29,7 @@ from ralnode.namespace.model.rows import (
     folders_above,
 )
 from ralnode.namespace.store import NamespaceStore
-from ralnode.namespace.sync import merge
+from ralnode.namespace.sync import delta, merge
 
 PATHS: Final = ("a", "a/b", "a/b/c", "plan.odt", "d/e.txt", ".rc")
 STEPS: Final = st.lists(
@@ -51,8 +51,8 @@ CLOCKS: Final = st.lists(st.sampled_from((0, 0, 0, -1, 1, -50 * 24)), min_size=2
 @pytest.fixture(autouse=True)
 def _allow_late_deltas(monkeypatch: pytest.MonkeyPatch) -> None:
     """Nodes whose clocks differ by so much refuse each other's deltas; here all are to meet."""
-    monkeypatch.setattr(merge, "CLOCK_AHEAD_MS_MAX", 1 << 50)
-    monkeypatch.setattr(merge, "AHEAD_MS_MAX", 1 << 50)
+    monkeypatch.setattr(delta, "CLOCK_AHEAD_MS_MAX", 1 << 50)
+    monkeypatch.setattr(delta, "AHEAD_MS_MAX", 1 << 50)
 
 
 @dataclass

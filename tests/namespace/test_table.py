@@ -28,7 +28,7 @@ from ralnode.namespace.model.rows import (
 from ralnode.namespace.model.table import FILE, MEMORY, WAL_BYTES_KEPT, Table
 from ralnode.namespace.retention.holds import find_holds
 from ralnode.namespace.store import NamespaceStore
-from ralnode.namespace.sync.merge import read_delta
+from ralnode.namespace.sync.delta import read_delta
 from ralnode.namespace.write.add_rules import AddOutcome, AddTarget, NewFile, add
 
 NOON = 20_000 * DAY_MS + 12 * HOUR_MS

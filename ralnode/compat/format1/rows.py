@@ -20,7 +20,7 @@ from ralnode.engine.cluster.hybrid_clock import unix_ms_of
 from ralnode.internal.format1_catalogue import OldCatalogue, SourceRecord
 from ralnode.namespace.model.rows import NEVER, PATH_BYTES_MAX, Writer, entry_of
 from ralnode.namespace.model.table import MEMORY, Table
-from ralnode.namespace.sync.merge import delta_for
+from ralnode.namespace.sync.delta_encoder import delta_for
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.format1_state import set_numbers, set_options
 

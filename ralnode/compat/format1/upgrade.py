@@ -27,7 +27,7 @@ from ralnode.namespace.integrity import loss_wait
 from ralnode.namespace.model.rows import NEVER
 from ralnode.namespace.model.table import FILE
 from ralnode.namespace.store import NamespaceStore
-from ralnode.namespace.sync.merge import batched
+from ralnode.namespace.sync.delta import batched
 from ralnode.namespace.write.batch import WriteBatch
 
 _MEMBER: Final = b"node/format1-member/"

@@ -40,7 +40,8 @@ from ralnode.namespace.integrity.repair_state import DotSet, missing_runs
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import NEVER, WRITER_BYTES, Dot, Row, Runs, Writer, entry_of, join, joined, node_of
 from ralnode.namespace.model.table import FILE, Table
-from ralnode.namespace.sync.merge import Delta, is_same_version, merge, read_entry, read_row
+from ralnode.namespace.sync.delta import Delta, read_entry, read_row
+from ralnode.namespace.sync.merge import is_same_version, merge
 from ralnode.namespace.write.batch import WriteBatch
 
 UNCHECKED_FILE: Final = f"{FILE}-unchecked"

@@ -1,6 +1,6 @@
 """Verifies `names.db` against its schema, checksums and digests.
 
-`Table` runs these checks when it opens the file, `NamespaceDb.check` runs them in the background, and sync/merge.py
+`Table` runs these checks when it opens the file, `NamespaceDb.check` runs them in the background, and sync/delta_encoder.py
 uses some before it sends a delta. The checks block, and raise DamagedError or sqlite3.Error.
 """
 

@@ -1,346 +1,45 @@
-"""Encodes, validates and merges deltas. This is the replication step of the namespace CRDT; `NamespaceStore` calls it.
+"""Merges a peer's delta. This is the replication step of the namespace CRDT; `NamespaceStore` calls it.
 
-`frames_for` reads, from one snapshot, every row that was created or changed beyond a peer's version vector. `merge`
-applies such a delta in one transaction, so a node that has a change also has everything that its writer had seen. A row
+`merge` applies a delta in one transaction, so a node that has a change also has everything that its writer had seen. A row
 with an unseen dot is inserted, a row that both sides have is joined, and a row that one side has seen but dropped stays
 dropped. The result is the same in any order and for any number of repeats.
-
-A delta is a sequence of CBOR frames, each preceded by its length: a head (see `Delta`), then frames of rows. Rows
-refer to writers by their index in the head.
 """
 
 from __future__ import annotations
 
-import re
-from collections import UserDict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import partial
-from itertools import islice, pairwise
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
-import cbor2
-
-from ralnode.api import PeerError
-from ralnode.api.limits import AUTHORS_MAX, CLOCK_AHEAD_MS_MAX, KIB, LEAVES_PER_SOURCE_MAX, MIB
-from ralnode.dag.cid import is_hash
-from ralnode.dag.dagcbor import decode_plain
-from ralnode.engine.encoding import dagcbor, fields
-from ralnode.namespace.integrity.checksums import ENTRIES, META, WRITERS, DamagedError, digest_of
 from ralnode.namespace.integrity.repair_state import DotSet, missing_runs
-from ralnode.namespace.integrity.verification import check_small_table, count_rows, remaining_numbers
 from ralnode.namespace.model.conflicts import note_paths, resolve_noted
 from ralnode.namespace.model.encodings import ADDED, BLANK, HIDDEN, KEYS, LINKS, POLICIES, RENAMES, USERS
 from ralnode.namespace.model.moved_rights import end_revoked
 from ralnode.namespace.model.policy import path_in
 from ralnode.namespace.model.quota import NamespaceQuota
 from ralnode.namespace.model.rows import (
-    AHEAD_MS_MAX,
     AMENDMENT,
-    DAY_MS,
-    KINDS,
-    LARGE_FACTS_BYTES_MAX,
     NEVER,
     STALE_MS,
-    WRITER_BYTES,
     Content,
     Dot,
     Kind,
     Row,
-    Runs,
     Writer,
-    check_options,
-    check_path,
-    decode_facts,
     join,
-    joined,
 )
-from ralnode.namespace.model.table import COLUMNS, Table, within
-from ralnode.namespace.sync.delta_spool import DeltaSpool
+from ralnode.namespace.model.table import within
+from ralnode.namespace.sync.delta import FRAME_ROWS, Delta, batched
 from ralnode.namespace.sync.late_writes import move_late_writes
 from ralnode.namespace.sync.outdated_amendments import OutdatedAmendments
 from ralnode.namespace.write.add_wins import AddWinsResolver
 from ralnode.namespace.write.batch import WriteBatch
 
-T = TypeVar("T")
-VERSION: Final = 1
-_FRAME_ROWS: Final = 500
-"""The number of rows that are encoded or decoded together, in one frame."""
-_ELEMENTS_MAX: Final = 4_000_000
-"""The most CBOR elements in one frame. The head may be large, since it can list every writer's remaining rows."""
-_USUAL_FRAME_BYTES: Final = 256 * KIB
-_FRAME_BYTES_MAX: Final = 256 * MIB
-"""The largest frame, which is read into memory whole. It equals the limit of release 636bb0d for an entire delta."""
-_WITH_CHANGES: Final = f"SELECT {COLUMNS}, (SELECT group_concat(writer || ' ' || number, ' ') FROM changes WHERE row_writer = r.writer AND row_number = r.number) "
-_BORN: Final = f"{_WITH_CHANGES} FROM rows r WHERE r.writer = ? AND r.number > ?"
-_SINCE: Final = "FROM changes c CROSS JOIN rows r ON r.writer = c.row_writer AND r.number = c.row_number WHERE c.writer = ? AND c.number > ?"
-_CHANGED: Final = f"{_WITH_CHANGES} {_SINCE}"
-_TIMES: Final = f"SELECT coalesce(max(r.born), 0), coalesce(max(iif(r.ended = {NEVER}, 0, r.ended)), 0)"
-_LATEST_BORN: Final = f"{_TIMES} FROM rows r WHERE r.writer = ? AND r.number > ?"
-_LATEST_CHANGED: Final = f"{_TIMES} {_SINCE}"
-_OPTIONS: Final = (
-    f"SELECT name, copies, priority, origin, said, writer, number, require({ENTRIES.checksum('e')} IS {ENTRIES.stored('e')}) "
-    "FROM entries e WHERE writer = ? AND number > ?"
-)
 _JOIN: Final = (
     "UPDATE rows SET born = j.born, ended = j.ended, until = j.until, beside = j.beside, "
     f"shown = iif(j.ended = {NEVER}, shown, NULL){{more}} FROM joined j "
     "WHERE rows.writer = +j.writer AND rows.number = +j.number AND j.is_erased = ?"
 )
-_PLAIN_FACTS: Final = re.compile(rb"\x81\x1b\0\0[^\0].{5}", re.DOTALL)
-"""Matches facts that hold only a modification time, as those of most files do. They need no decoding to be
-validated.
-"""
-_ROOT_BYTES_MAX: Final = 128
-_CHANGES_MAX: Final = 10_000
-
-
-def delta_for(table: Table, vector: Mapping[Writer, int]) -> bytes:
-    """Return the frames of `frames_for` as one byte string."""
-    return b"".join(frames_for(table, vector))
-
-
-def frames_for(table: Table, vector: Mapping[Writer, int]) -> Iterator[bytes]:
-    """Yield the frames of the delta for a peer with the version vector `vector`.
-
-    Every record is verified against its checksum first. Raises DamagedError and sqlite3.Error.
-    """
-    db = table.db
-    for part in (META, WRITERS):
-        check_small_table(db, part)
-    writers = db.execute("SELECT id, writer, machine, seen, gone FROM writers ORDER BY id").fetchall()
-    indexes = {number: index for index, (number, *_) in enumerate(writers)}
-    since = {number: vector.get(writer, 0) for number, writer, *_ in writers}
-    newer = [(number, since[number]) for number, _, _, last, _ in writers if last > since[number]]
-    latest, entries = 0, list[list[Any]]()
-    for each in newer:
-        times = [time for query in (_LATEST_BORN, _LATEST_CHANGED) for time in db.execute(query, each).fetchone()]
-        latest = max(latest, *(time for time in times if type(time) is int))  # a damaged row is refused below
-        entries += [[*entry[:5], indexes[entry[5]], entry[6]] for entry in db.execute(_OPTIONS, each)]
-    # If rows have expired here whose end the peer has not seen, only the list of remaining rows can tell it so.
-    remaining = None
-    if vector and any(gone > since[number] for number, _, _, _, gone in writers):
-        remaining = remaining_numbers(db, indexes)
-    head = [VERSION, table.value("expired"), latest, [list(writer[1:]) for writer in writers], entries, remaining]
-    yield _framed([*head, digest_of(db)])
-    last = {number: each for number, _, _, each, _ in writers}
-    for frame in batched(_rows_since(table, newer, since, partial(_encode_row, table, indexes, last)), _FRAME_ROWS):
-        yield _framed(frame)
-
-
-def _rows_since(
-    table: Table,
-    newer: Sequence[tuple[int, int]],
-    since: Mapping[int, int],
-    encode_row: Callable[[Sequence[Any]], list[Any]],
-) -> Iterator[list[Any]]:
-    """Yield the encoded rows that were created or changed after the numbers in `since`, which are by local
-    writer id.
-    """
-    for each in newer:
-        count, last = 0, each[1]
-        for row in table.db.execute(_BORN, each):
-            yield encode_row(row)
-            count, last = count + (row[0] == each[0] and row[1] > last), row[1]
-        if count != count_rows(table.db, *each):
-            raise DamagedError("rows are missing")
-        for row in table.db.execute(_CHANGED, each) if any(since.values()) else ():
-            if row[0] not in since or type(row[1]) is not int or row[1] <= since[row[0]]:  # `encode_row` refuses damage
-                yield encode_row(row)  # newer rows are sent by the loop above
-
-
-def _encode_row(table: Table, indexes: Mapping[int, int], last: Mapping[int, int], row: Sequence[Any]) -> list[Any]:
-    """Verify a stored row, and return it as it is sent, with the dots of the changes that altered it."""
-    table.check_row(row)
-    tokens, named = row[18].split() if row[18] else [], list[int]()
-    for changer, number in zip(tokens[::2], tokens[1::2], strict=False):
-        # `changes` has no checksums, so an impossible record is skipped as damage.
-        if changer.isdecimal() and number.isdecimal() and int(number) <= last.get(int(changer), -1):
-            named += indexes[int(changer)], int(number)
-    return [indexes[row[0]], row[1], joined(row[2], row[3]), *row[4:17], named]
-
-
-def batched(values: Iterable[T], count: int) -> Iterator[list[T]]:
-    """Yield lists of up to `count` values, like `itertools.batched` of Python 3.12."""
-    left = iter(values)
-    while found := list(islice(left, count)):
-        yield found
-
-
-def _framed(value: Any) -> bytes:
-    data = dagcbor.encode(value)
-    return len(data).to_bytes(4, "big") + data
-
-
-@dataclass(frozen=True, slots=True)
-class Delta:
-    """A decoded delta. The head is validated at once, and the rows as they are read."""
-
-    expired: int
-    """The sender's trash date."""
-    latest: int
-    """A time after which no row of the delta was born or ended."""
-    writers: Sequence[tuple[Writer, str, int, int]]
-    """The sender's version vector, as (writer, machine, seen, gone); see model/schema.py."""
-    entries: Sequence[tuple[str, int, int, str, int, int, int]]
-    """The changed options of top-level names, as (name, copies, priority, origin, time, writer's index, number)."""
-    remaining: Sequence[Sequence[tuple[int, int]]] | None
-    """The (first, last) ranges of the rows that the sender still has, for each writer. None if the receiver needs no
-    such list.
-    """
-    rows: Callable[..., Iterator[tuple[Row, list[tuple[int, int]]]]]
-    """Iterates over the rows, each with its changes as (writer's index, number). Given a string, it may skip rows that
-    do not contain it. Raises PeerError.
-    """
-    digest: int | None = None
-    """The digest of all the sender's rows. Release 636bb0d sends none."""
-
-    def has_same_vector(self, table: Table) -> bool:
-        """Tell whether both sides have seen the same changes, so that their rows must be equal."""
-        vector = {writer: counter for writer, _, counter, _ in self.writers if counter}
-        return vector == table.version_vector() and self.expired == table.value("expired")
-
-
-def _rows_in(
-    data: bytes | DeltaSpool, writers: Sequence[tuple[Writer, str, int, int]], latest: int, text: str = ""
-) -> Iterator[tuple[Row, list[tuple[int, int]]]]:
-    try:
-        for frame in islice(_frames(data), 1, None):
-            if text.encode() in frame:
-                found = [read_row(each, writers) for each in fields.array(_decoded(frame), "the rows", 1, _FRAME_ROWS)]
-                if any(latest < row.born != NEVER or latest < row.ended != NEVER for row, _ in found):
-                    raise ValueError("a row is later than it may be")
-                yield from found
-    except ValueError as error:
-        raise _malformed(error) from error
-
-
-class _NoTags(UserDict[int, Any]):
-    """A `semantic_decoders` mapping for cbor2 that refuses every CBOR tag before it is decoded."""
-
-    def __missing__(self, tag: int) -> Any:
-        raise ValueError("tags are not used here")
-
-
-def _decoded(frame: bytes) -> Any:
-    """Decode a frame of the usual size with cbor2, five times as fast; `read_row` checks each type. Raises ValueError."""
-    if len(frame) <= _USUAL_FRAME_BYTES:
-        with suppress(cbor2.CBORError):
-            found = cbor2.loads(frame, semantic_decoders=_NoTags(), max_depth=8)
-            if cbor2.dumps(found) == frame:
-                return found
-    return decode_plain(frame, 8, _ELEMENTS_MAX)
-
-
-def read_delta(data: bytes | DeltaSpool, now_ms: int, known_ms: int = 0) -> Delta:
-    """Decode and validate the head of a delta. Raises PeerError if it is malformed, or dated so late that a clock must
-    be wrong.
-
-    `known_ms` is the latest date in this node's table. If it lies in the future, it is the limit instead of `now_ms`,
-    because every later change must be dated after it.
-    """
-    try:
-        values = fields.array(decode_plain(next(_frames(data)), 8, _ELEMENTS_MAX), "the delta", 6)
-        version, expired, latest, writers, entries, remaining = values[:6]
-        if version != VERSION:
-            raise ValueError("made by another version of ralnode")
-        known = [_writer(each) for each in fields.array(writers, "the writers", 0, 4 * AUTHORS_MAX)]
-        runs = None if remaining is None else fields.array(remaining, "what is held", len(known), len(known))
-        delta = Delta(
-            fields.integer(expired, "the clock of the trash", now_ms + AHEAD_MS_MAX + DAY_MS),
-            fields.integer(latest, "a time"),
-            known,
-            [read_entry(each, len(known)) for each in fields.array(entries, "the entries")],
-            None if runs is None else [_runs(each) for each in runs],
-            partial(_rows_in, data, known, latest),
-            values[6] if len(values) > 6 and type(values[6]) is int else None,  # 636bb0d accepts anything here
-        )
-    except ValueError as error:
-        raise _malformed(error) from error
-    if delta.latest > (known_ms if known_ms > now_ms + CLOCK_AHEAD_MS_MAX else now_ms) + CLOCK_AHEAD_MS_MAX:
-        raise PeerError("the names that another node has sent are dated ahead: one of the two clocks is wrong")
-    return delta
-
-
-def _frames(data: bytes | DeltaSpool) -> Iterator[bytes]:
-    """Yield the frames of a delta, of which there must be at least one. Raises ValueError."""
-    at = 0
-    while not at or at < len(data):
-        size = int.from_bytes(data[at : at + 4], "big")
-        if not size or at + 4 + size > len(data):
-            raise ValueError("the delta is truncated")
-        if size > _FRAME_BYTES_MAX:
-            raise ValueError("a frame of the delta is too long")
-        yield data[at + 4 : at + 4 + size]
-        at += 4 + size
-
-
-def _malformed(error: Exception) -> PeerError:
-    return PeerError(f"the names that another node has sent are malformed: {error}")
-
-
-def _writer(value: Any) -> tuple[Writer, str, int, int]:
-    writer, machine, counter, gone = fields.array(value, "a writer", 4)[:4]
-    return (
-        fields.binary(writer, "a writer", WRITER_BYTES, WRITER_BYTES),
-        fields.text(machine, "the name of a machine", 1024),
-        fields.integer(counter, "a number"),
-        fields.integer(gone, "a number"),
-    )
-
-
-def read_entry(value: Any, writer_count: int) -> tuple[str, int, int, str, int, int, int]:
-    """Validate and return a top-level name's options as they are sent. Raises ValueError."""
-    name, copies, priority, origin, set_ms, writer, number = fields.array(value, "an entry", 7)[:7]
-    return (
-        check_path(fields.text(name, "a name", 255)),
-        *check_options(copies, priority, origin),
-        fields.integer(set_ms, "a time"),
-        fields.integer(writer, "a writer", writer_count - 1),
-        fields.integer(number, "a number"),
-    )
-
-
-def read_row(value: Any, writers: Sequence[tuple[Writer, str, int, int]]) -> tuple[Row, list[tuple[int, int]]]:
-    """Validate and decode a row as it is sent, and return it with its changes. Raises ValueError."""
-    items = fields.array(value, "a row", 17)
-    writer, number, path, kind, root, size, dag, leaves, leaf_bytes, interiors, interior_bytes = items[:11]
-    facts, born, ended, until, beside, changes = items[11:17]
-    last = len(writers) - 1
-    if kind not in (1, 2, 3, 4) or type(path) is not str:
-        raise ValueError("a row of an unknown kind")
-    if fields.binary(root, "the root", _ROOT_BYTES_MAX) and not is_hash(root):
-        raise ValueError("the root is the CID of no block")
-    if not _PLAIN_FACTS.fullmatch(fields.binary(facts, "the facts", LARGE_FACTS_BYTES_MAX)):
-        decode_facts(facts)
-    for each in (writer, number, size, dag, leaves, leaf_bytes, interiors, interior_bytes, born, ended, until, beside):
-        if type(each) is not int or not 0 <= each <= fields.INT_MAX:
-            raise ValueError("a size, time or number of a row is not a number, or out of range")
-    if writer > last or not number or beside > 1 or ended > NEVER or until > NEVER:
-        raise ValueError("the writer, number, flag or end of a row is out of range")
-    if leaves > LEAVES_PER_SOURCE_MAX or interiors > LEAVES_PER_SOURCE_MAX:
-        raise ValueError(f"a file has more than {LEAVES_PER_SOURCE_MAX} blocks")
-    content = Content(KINDS[kind], root, size, dag, leaves, leaf_bytes, interiors, interior_bytes)
-    row = Row(Dot(writers[writer][0], number), check_path(path), content, facts, born, ended, until, bool(beside))
-    if changes == []:
-        return row, changes
-    pairs = fields.array(changes, "the changes", 0, 2 * _CHANGES_MAX)
-    return row, [
-        (fields.integer(changer, "a writer", last), fields.integer(change, "a number"))
-        for changer, change in zip(pairs[::2], pairs[1::2], strict=True)
-    ]
-
-
-def _runs(value: Any) -> list[tuple[int, int]]:
-    numbers = [fields.integer(each, "a number") for each in fields.array(value, "the numbers")]
-    runs = Runs.unpack(numbers)
-    if any(earlier[1] >= later[0] for earlier, later in pairwise(runs)):
-        raise ValueError("the numbers of its rows are out of order, so its table is damaged")
-    return runs
-
-
-# --- merging ----------------------------------------------------------------------------------------------------------
 
 
 def merge(batch: WriteBatch, delta: Delta, quota: NamespaceQuota | None = None) -> None:
@@ -401,7 +100,7 @@ class _Merge:
         self._rename_notes: list[Row] = []
 
     def run(self, quota: NamespaceQuota | None) -> None:
-        for frame in batched(self._delta.rows(), _FRAME_ROWS):
+        for frame in batched(self._delta.rows(), FRAME_ROWS):
             self._merge_frame(frame)
             if quota and any(row.ended == NEVER and _is_file(row) and not self._is_known(row.id) for row, _ in frame):
                 quota.check_capacity()
@@ -510,7 +209,7 @@ class _Merge:
     def _drop_missing(self, remaining: Sequence[Sequence[tuple[int, int]]]) -> None:
         """Drop the rows whose dots the sender has seen, but which it no longer has."""
         rows = self._batch.rows
-        where = f"r.writer = :writer AND r.number BETWEEN :first AND :last ORDER BY r.number LIMIT {_FRAME_ROWS}"
+        where = f"r.writer = :writer AND r.number BETWEEN :first AND :last ORDER BY r.number LIMIT {FRAME_ROWS}"
         for writer_id, (_, _, counter, _), runs in zip(self._writer_ids, self._delta.writers, remaining, strict=True):
             for start, last in missing_runs((run for run in runs if run[0] <= counter), 1, min(counter, NEVER)):
                 first = start
