@@ -33,7 +33,8 @@ from ralnode.namespace.model.table import Table
 
 MARKED_ROW_EXISTS: Final = (
     "EXISTS (SELECT 1 FROM rows m WHERE m.number = CAST(r.name AS INTEGER) "
-    f"AND m.writer = (SELECT id FROM writers WHERE '{HIDE_MARKERS}' || lower(hex(writer)) = r.parent))"
+    f"AND m.writer = (SELECT id FROM writers WHERE writer = from_hex(substr(r.parent, {len(HIDE_MARKERS) + 1})) "
+    f"AND '{HIDE_MARKERS}' || lower(hex(writer)) = r.parent))"
 )
 """Selects the markers whose row still exists. Fewer clock gaps delay a marker's expiry than its older row's, so expiry
 uses this condition to make the marker outlast the row.

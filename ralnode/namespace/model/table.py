@@ -85,6 +85,14 @@ def within(path: str) -> tuple[str, dict[str, str]]:
     return where, {"parent": parent, "name": name, "path": path}
 
 
+def _from_hex(text: str) -> bytes | None:
+    """Decode hexadecimal digits for SQL, or return None for other text. SQLite has its own `unhex` only since 3.41."""
+    try:
+        return bytes.fromhex(text)
+    except ValueError:
+        return None
+
+
 class Table:
     """One connection to `names.db`, used by one thread at a time. Other connections may read while one writes."""
 
@@ -120,6 +128,7 @@ class Table:
             raise LocalError(f"cannot open the table of names {path}: {error}") from error
         try:
             checksums.add_functions(self.db)
+            self.db.create_function("from_hex", 1, _from_hex, deterministic=True)
             if not is_reader:
                 self._prepare(Path(path), report, defers_check=defers_check)
             self._page_bytes: int = self.db.execute("PRAGMA page_size").fetchone()[0]
