@@ -98,3 +98,26 @@ def test_every_helper_for_commands_is_documented(path: Path) -> None:
 def test_sql_has_no_numbered_placeholders() -> None:
     found = [str(path) for path in SOURCES if re.search(r"[ (]\?\d\b", path.read_text())]
     assert not found, "Python 3.12.0 to 3.12.3, as in Ubuntu 24.04, take ?1 for a named parameter and warn"
+
+
+SQL_FOR_NAMES = re.compile(
+    r"\b(FROM|JOIN|INTO|UPDATE) (rows|changes|writers|entries|folder_blocks)\b"
+    r"|(?<![\w{(.])\+?r\.[a-z_]+ (=|!=|<|>|IS|IN)"
+    r"|\btable\.(rows|number|with_root|db\.execute\w*|db\.cursor)\("
+    r"|\.first_with_root\([^()]*,"
+)
+"""Matches a statement on the tables of `names.db`, a condition on `rows r`, and a call that hands SQL to a `Table`."""
+
+
+def test_only_the_namespace_writes_sql_for_its_database() -> None:
+    found = [
+        f"{path.relative_to(ROOT)}:{number}"
+        for path in SOURCES
+        if not path.is_relative_to(ROOT / "ralnode/namespace")
+        for number, line in enumerate(path.read_text().splitlines(), 1)
+        if SQL_FOR_NAMES.search(line)
+    ]
+    assert not found, (
+        f"{found} write SQL for names.db. Only ralnode/namespace/ knows its encodings and indexes, and a copy of a query "
+        "that misses an index reads the whole table. Add a named query to namespace/query/"
+    )

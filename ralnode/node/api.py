@@ -268,7 +268,8 @@ class Api:
         target = AddTarget(path, replaces=replace, is_explicit=True)
 
         def rows_with_root(table: Table) -> list[Row]:
-            return [row for form in _cid_forms(root) for row in table.rows("r.root = :root LIMIT 1", root=form)][:1]
+            rows = map(table.first_with_root, _cid_forms(root))
+            return [row for row in rows if row is not None][:1]
 
         def work(batch: WriteBatch) -> Root | None:
             found = next(iter(rows_with_root(batch.table)), None)
