@@ -22,7 +22,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
 from ralnode.api import BlockKey
@@ -59,8 +59,27 @@ def released_until(until: int, minute: int) -> int:
     return until if 0 < until <= minute else minute
 
 
+class _Total:
+    """A sum over the cached blocks, such as their size. It has one entry for each `until` that has not been reached."""
+
+    def __init__(self, by_until: Mapping[int, int]) -> None:
+        self.by_until = Counter(by_until)
+        self._evictable = 0
+
+    def spared(self, spared: range) -> int:
+        if not spared:
+            return 0
+        return sum(amount for until, amount in self.by_until.items() if until in spared)
+
+    def evictable(self, minute: int, spared: range) -> int:
+        due = [until for until in self.by_until if until <= minute and until not in spared]
+        for until in due:
+            self._evictable += self.by_until.pop(until)
+        return self._evictable
+
+
 class Cache:
-    """The store's minute clock, the count of evictable bytes, and the recently read blocks. Only the event loop changes
+    """The store's minute clock, the totals of evictable blocks, and the recently read blocks. Only the event loop changes
     it, except through `note_read` and `take_read`.
     """
 
@@ -77,24 +96,24 @@ class Cache:
         self._first_minute = 1
         self.saved_minute = 0
         """The minute that was last written to the index."""
-        self._bytes_by_until: Counter[int] = Counter()
-        self._bytes = 0
+        self._bytes = _Total({})
+        self._blocks = _Total({})
         self._read: set[BlockKey] = set()
         self._read_before: set[BlockKey] = set()
 
-    def load(self, minute: int, cached: Iterable[tuple[int, int]]) -> None:
-        """Load the state from the index: its saved `minute`, and in `cached` the cached bytes for each `until`.
+    def load(self, minute: int, cached: Sequence[tuple[int, int, int]]) -> None:
+        """Load the state from the index: its saved `minute`, and in `cached` each `until` with its bytes and blocks.
 
         The first call moves the clock ahead by a day, and at least to the `until` of every staged block. Later calls
         follow a repair of the index. They leave the clock alone, because this run's writes still rely on their blocks.
         """
         self.saved_minute = minute
-        self._bytes_by_until = Counter(dict(cached))
-        self._bytes = 0
+        self._bytes = _Total({until: size_bytes for until, size_bytes, _ in cached})
+        self._blocks = _Total({until: block_count for until, _, block_count in cached})
         if self._is_loaded:
             return
         self._is_loaded = True
-        staged = [until for until in self._bytes_by_until if minute < until <= minute + _AHEAD_MINUTES_MAX]
+        staged = [until for until in self._bytes.by_until if minute < until <= minute + _AHEAD_MINUTES_MAX]
         next_day = max(1, minute) + STAGED_MINUTES
         self._first_minute = max([next_day, *staged])
         self._opened_at = self._clock()
@@ -123,9 +142,10 @@ class Cache:
         since = 0.0 if self._staged_at is None else now - self._staged_at
         return self._paused_seconds + min(since, _PAUSE_SECONDS)
 
-    def count(self, changes: Mapping[int, int]) -> None:
-        """Apply a commit's changes to the cached bytes, which are given for each `until`."""
-        self._bytes_by_until.update(changes)
+    def count(self, size_bytes: Mapping[int, int], block_counts: Mapping[int, int]) -> None:
+        """Apply a commit's changes to the cached bytes and blocks, which are given for each `until`."""
+        self._bytes.by_until.update(size_bytes)
+        self._blocks.by_until.update(block_counts)
 
     @property
     def bytes(self) -> int:
@@ -133,19 +153,23 @@ class Cache:
         return self.evictable_bytes + self.spared_bytes
 
     @property
+    def block_count(self) -> int:
+        """Return how many blocks may be evicted, either now or when the grace has ended."""
+        return self.evictable_count + self._blocks.spared(self.spared)
+
+    @property
     def spared_bytes(self) -> int:
-        if not self.spared:
-            return 0
-        return sum(size_bytes for until, size_bytes in self._bytes_by_until.items() if until in self.spared)
+        return self._bytes.spared(self.spared)
 
     @property
     def evictable_bytes(self) -> int:
         """Return how many bytes may be evicted now."""
-        minute = self.minute
-        due = [until for until in self._bytes_by_until if until <= minute and until not in self.spared]
-        for until in due:
-            self._bytes += self._bytes_by_until.pop(until)
-        return self._bytes
+        return self._bytes.evictable(self.minute, self.spared)
+
+    @property
+    def evictable_count(self) -> int:
+        """Return how many blocks may be evicted now."""
+        return self._blocks.evictable(self.minute, self.spared)
 
     # --- second chances
 

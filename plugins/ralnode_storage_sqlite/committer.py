@@ -184,7 +184,7 @@ class Committer:
         account.segment_bytes = self._table.physical_bytes
         account.block_count = self._table.block_count
         account.live_bytes = self._table.live_bytes
-        account.cache.count(delta.cached_bytes)
+        account.cache.count(delta.cached_bytes, delta.cached_counts)
         account.linked_count += delta.linked_count
         account.linked_bytes += delta.linked_bytes
         if sizes is not None:

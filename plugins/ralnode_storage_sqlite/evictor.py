@@ -65,7 +65,7 @@ class Evictor:
         left.
         """
         if (shortfall_bytes := needed_bytes - self._account.room_bytes()) > 0:
-            await self._evict(min(shortfall_bytes, self._account.cache.evictable_bytes), self._round_count)
+            await self._evict(min(shortfall_bytes, self._account.evictable_room_bytes), self._round_count)
 
     async def _evict(self, shortfall_bytes: int, round_count: int) -> bool:
         """Evict for `shortfall_bytes`, and tell whether a retry may succeed. Nothing is evicted if all of the cache would
@@ -74,16 +74,17 @@ class Evictor:
         async with self._lock:
             if self._round_count != round_count:
                 return True
-            if not 0 < shortfall_bytes <= self._account.cache.evictable_bytes:
+            if not 0 < shortfall_bytes <= self._account.evictable_room_bytes:
                 return False
             used_bytes = self._account.used_bytes
+            block_count = self._account.block_count
             aim_bytes = shortfall_bytes + min(_AHEAD_BYTES_MAX, self._account.capacity_bytes // _AHEAD_DIVISOR)
             has_more = True
             while has_more and (left_bytes := aim_bytes - used_bytes + self._account.used_bytes) > 0:
                 _, has_more = await self._writer.submit(EvictCache(left_bytes, self._account.cache))
                 await self._reclaim()
             self._round_count += 1
-            return self._account.used_bytes < used_bytes
+            return self._account.used_bytes < used_bytes or self._account.block_count < block_count
 
     async def _reclaim(self) -> None:
         """Free the bytes of evicted blocks. Small records are freed only by compacting their segment."""

@@ -323,9 +323,10 @@ class Index:
 
     # --- the rest
 
-    async def cached(self) -> list[tuple[int, int]]:
-        """Return the bytes of cached blocks for each value of `until`."""
-        return await self._rows(self._scans, "SELECT until, sum(length) FROM blocks WHERE until > 0 GROUP BY until")
+    async def cached(self) -> list[tuple[int, int, int]]:
+        """Return each value of `until` among the cached blocks, with their total size and their number."""
+        sql = "SELECT until, sum(length), count(*) FROM blocks WHERE until > 0 GROUP BY until"
+        return await self._rows(self._scans, sql)
 
     async def meta(self) -> dict[str, Any]:
         return dict(await self._rows(self._scans, "SELECT name, value FROM meta"))

@@ -114,6 +114,11 @@ def _backing(size_bytes: int) -> int:
     return size_bytes + size_bytes // _RESERVATION_EXTRA_DIVISOR + _RESERVATION_EXTRA_BYTES if size_bytes else 0
 
 
+def _room_of_cache(size_bytes: int, block_count: int) -> int:
+    """Return the room that evicting cached blocks gives: their records, and what is withheld for their index entries."""
+    return size_bytes + block_count * (_RECORD_EXTRA_BYTES + CACHE_ROW_BYTES)
+
+
 @dataclass(slots=True)
 class SpaceAccount:
     """The sizes and counts of one open store. Only the event loop changes them."""
@@ -175,18 +180,30 @@ class SpaceAccount:
     def _content_room_bytes(self) -> int:
         """Estimate `Usage.room_bytes`: the content stored now, plus as many more blocks of the average size as fit.
 
+        Cache counts as if it had been evicted. Its pages stay in the index, where only other rows can use them.
         A few small files say little about those to come, so `_EXPECTED_BLOCKS` blocks of full size are added to the
         average.
         """
-        content_bytes = max(0, self.live_bytes - _RECORD_EXTRA_BYTES * self.block_count)
-        size_bytes = (content_bytes + _EXPECTED_BLOCKS * _BLOCK_BYTES) // (self.block_count + _EXPECTED_BLOCKS)
+        cache_bytes = self.cache.bytes
+        cache_count = self.cache.block_count
+        kept_count = max(0, self.block_count - cache_count)
+        content_bytes = max(0, self.live_bytes - _RECORD_EXTRA_BYTES * self.block_count - cache_bytes)
+        size_bytes = (content_bytes + _EXPECTED_BLOCKS * _BLOCK_BYTES) // (kept_count + _EXPECTED_BLOCKS)
         record_bytes = size_bytes + _RECORD_EXTRA_BYTES
         per_segment = max(1, (self.segment_length_bytes - len(carfile.HEADER)) // record_bytes)
         segment_bytes = -(-(len(carfile.HEADER) + per_segment * record_bytes) // PAGE_BYTES) * PAGE_BYTES
         cost_bytes = segment_bytes / per_segment + BLOCK_ROW_BYTES + CACHE_ROW_BYTES
         left_bytes = self.room_bytes() + self.reserved_bytes + self.in_flight_bytes
+        left_bytes += _room_of_cache(cache_bytes, cache_count)
         left_bytes -= self.needed_bytes(Cost(1, min(PUT_BATCH_BLOCKS, PUT_BATCH_BYTES // 2 // record_bytes + 1)))
+        reused_rows = min(cache_count, max(0, int(left_bytes // cost_bytes)))
+        left_bytes += reused_rows * BLOCK_ROW_BYTES
         return max(0, content_bytes + int(left_bytes // cost_bytes) * size_bytes)
+
+    @property
+    def evictable_room_bytes(self) -> int:
+        """Return by how much `room_bytes` would grow if all blocks were evicted that may be now."""
+        return _room_of_cache(self.cache.evictable_bytes, self.cache.evictable_count)
 
     def wal_growth(self, row_count: int) -> int:
         """Return an upper bound on what a transaction of `row_count` rows appends to the WAL. It counts a leaf page and

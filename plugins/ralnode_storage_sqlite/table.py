@@ -32,6 +32,8 @@ class CountDelta:
     linked_bytes: int = 0
     cached_bytes: Counter[int] = field(default_factory=Counter)
     """The change in cached bytes for each value of `until` (see cache.py)."""
+    cached_counts: Counter[int] = field(default_factory=Counter)
+    """The change in the number of cached blocks for each value of `until`."""
 
     def segment(self, segment: int) -> SegmentDelta:
         return self.segments.setdefault(segment, SegmentDelta())

@@ -100,7 +100,7 @@ class Transaction:
         rows = [(key, self.appended[key]) for key in sorted(keys)]
         self.added += keys
         self._count_all(rows, 1)
-        self._count_cache(until, sum(place.length for _, place in rows))
+        self._count_cache(until, sum(place.length for _, place in rows), len(rows))
         for piece in pieces(rows, _ROWS_PER_INSERT):
             values = padded([value for key, place in piece for value in (key, *place)])
             marks = ",".join(["(?,?,?,?)"] * (len(values) // 4))
@@ -122,8 +122,8 @@ class Transaction:
                 until = until_of(before)
                 if until != before:
                     changed.setdefault(until, []).extend(alike)
-                    self._count_cache(before, -size_bytes)
-                    self._count_cache(until, size_bytes)
+                    self._count_cache(before, -size_bytes, -len(alike))
+                    self._count_cache(until, size_bytes, len(alike))
             for until, alike in changed.items():
                 values = padded(alike)
                 sql = f"UPDATE blocks SET until = ? WHERE key IN ({placeholders(len(values))})"  # noqa: S608
@@ -175,9 +175,9 @@ class Transaction:
         self._count_all(rows, -1)
         for piece in map(padded, pieces(sorted(key for key, _ in rows), KEYS_PER_QUERY)):
             marks = placeholders(len(piece))
-            sql = f"SELECT until, sum(length) FROM blocks WHERE key IN ({marks}) AND +until > 0 GROUP BY +until"  # noqa: S608
-            for until, length in self.rows(sql, piece) if may_be_cache else ():
-                self._count_cache(until, -length)
+            sql = f"SELECT until, sum(length), count(*) FROM blocks WHERE key IN ({marks}) AND +until > 0 GROUP BY +until"  # noqa: S608
+            for until, length, count in self.rows(sql, piece) if may_be_cache else ():
+                self._count_cache(until, -length, -count)
             self.rows(f"DELETE FROM blocks WHERE key IN ({marks})", piece)  # noqa: S608
         if not keeps_bytes:
             self.queue_dead(rows)
@@ -307,9 +307,10 @@ class Transaction:
         for (key_bytes, file, length), count in alike.items():
             self._count(bytes(key_bytes), Place(file, 0, length), sign * count)
 
-    def _count_cache(self, until: int, size_bytes: int) -> None:
+    def _count_cache(self, until: int, size_bytes: int, block_count: int) -> None:
         if until > 0:
             self.delta.cached_bytes[until] += size_bytes
+            self.delta.cached_counts[until] += block_count
 
     def _write_counts(self) -> None:
         for segment, change in self.delta.segments.items():
