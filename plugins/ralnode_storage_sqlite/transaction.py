@@ -175,7 +175,9 @@ class Transaction:
         self._count_all(rows, -1)
         for piece in map(padded, pieces(sorted(key for key, _ in rows), KEYS_PER_QUERY)):
             marks = placeholders(len(piece))
-            sql = f"SELECT until, sum(length), count(*) FROM blocks WHERE key IN ({marks}) AND +until > 0 GROUP BY +until"  # noqa: S608
+            sql = (
+                f"SELECT until, sum(length), count(*) FROM blocks WHERE key IN ({marks}) AND +until > 0 GROUP BY +until"  # noqa: S608
+            )
             for until, length, count in self.rows(sql, piece) if may_be_cache else ():
                 self._count_cache(until, -length, -count)
             self.rows(f"DELETE FROM blocks WHERE key IN ({marks})", piece)  # noqa: S608

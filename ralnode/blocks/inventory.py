@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from functools import partial
+from itertools import compress
 
 import numpy as np
 
@@ -51,10 +52,12 @@ from ralnode.core.loop.tasks import Tasks
 from ralnode.dag import cid
 from ralnode.engine import events
 from ralnode.engine.blockmap.block_rows import COPY
-from ralnode.engine.blockmap.key_sets import NO_KEYS, distinct, key_ranges
+from ralnode.engine.blockmap.key_sets import NO_KEYS, distinct, key_ranges, within
 
 _FOUND_AT_ONCE = 4096
 """The most keys in one request to the store, so that other requests are served in between."""
+_NO_EFFECT = 0
+"""The number in the report of a deletion that the engine has not asked for. The engine numbers its effects from 1."""
 
 
 class LostBlocks:
@@ -106,6 +109,8 @@ class Inventory:
     """The store, if it can take interior nodes beyond its capacity."""
     find_blocks_to_keep: Callable[[Sequence[BlockKey]], Awaitable[Sequence[BlockKey]]] | None = None
     """Returns the blocks of a release that must stay replicas for now. The engine asks for them again later."""
+    before_release: Callable[[Keys, events.ReleaseReason], Awaitable[None]] | None = None
+    """Awaited with the stored blocks of each release, and its reason, before they become cache."""
 
     def __post_init__(self) -> None:
         self._interior_slots = asyncio.Semaphore(INTERIOR_TASKS_MAX)
@@ -273,6 +278,8 @@ class Inventory:
         found: Sequence[BlockKey] = ()
         try:
             found = await self.storage.find(effect.keys)
+            if found and self.before_release is not None:
+                await self.before_release(cid.short_keys(found), effect.reason)
             staying = cid.short_keys(await self.find_blocks_to_keep(found)) if self.find_blocks_to_keep else NO_KEYS
             keys = effect.keys[watch.free(effect.keys) & ~np.isin(effect.keys, staying)]
             free = set(keys.tolist())
@@ -316,6 +323,25 @@ class Inventory:
         finally:
             watch.end()
         await self._report_removal(events.BlocksDeleted(effect.number, distinct(keys)))
+
+    async def delete_cached(self, keys: Keys, choose: Callable[[Keys], Keys]) -> None:
+        """Delete those of a few thousand blocks that are cache, and that no write relies on. `choose` is called with them
+        right before the deletion, and returns the ones that may go. Raise StorageError if the store fails.
+        """
+        watch = self.guard.watch()
+        try:
+            found = await self.storage.find(keys)
+            held = await self.storage.held(found)
+            cached = [key for key, how in zip(found, held, strict=True) if how is Held.CACHED]
+            short = cid.short_keys(cached)
+            chosen = distinct(choose(short[watch.free(short)]))
+            if not len(chosen):
+                return
+            with self.guard.removing(chosen):
+                await self.storage.delete(list(compress(cached, within(short, chosen))))
+        finally:
+            watch.end()
+        await self._report_removal(events.BlocksDeleted(_NO_EFFECT, chosen))
 
     def begin_copies(self, _effect: events.ListCopies) -> None:
         self.tasks.spawn("list copies", self._copies())

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from typing import NamedTuple, TypeAlias
 
 from ralnode.api.access import User
@@ -547,6 +548,17 @@ class FindEvicted:
     keys: Keys
 
 
+class ReleaseReason(Enum):
+    """Why replicas become cache. It decides whether they are deleted later (blocks/expired_blocks.py)."""
+
+    SURPLUS = auto()
+    """Enough other nodes have replicas."""
+    EXPIRED = auto()
+    """This node has seen the last content that used the blocks leave the pool."""
+    UNKNOWN = auto()
+    """No known content uses the blocks, but this node has not seen their content end."""
+
+
 @dataclass(frozen=True, slots=True, eq=False)
 class ReleaseBlocks:
     """Turn replicas into cache; `BlocksReleased` follows. Skip blocks on which an add has relied since this request,
@@ -555,6 +567,7 @@ class ReleaseBlocks:
 
     number: int
     keys: Keys
+    reason: ReleaseReason = ReleaseReason.SURPLUS
 
 
 @dataclass(frozen=True, slots=True)

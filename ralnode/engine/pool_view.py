@@ -146,6 +146,11 @@ class PoolView:
         """Return the version vector of this node's namespace."""
         return self.content_set.version_vector
 
+    def has_same_names(self, node: NodeId) -> bool:
+        """Tell whether a peer is live, and had exactly this node's present namespace at their last exchange."""
+        state = self._state
+        return state.membership.is_live(node) and state.peer_digests.get(node) == self.content_set.vector_digest
+
     def holders_of(self, keys: Keys) -> list[list[Peer]]:
         """Return, for each block, the live peers to which the plan assigns it."""
         rows, found = self.table.lookup(keys)

@@ -133,6 +133,7 @@ class Admin:
         """Accept this machine's clock as right, durably, and expire the trash by it."""
         self._node.core_loop.turn([TimeConfirmed()])
         await self._node.saver.flush()
+        await self._node.expired_blocks.note_progress()
         await self._node.trash.expire()
 
     async def require_feature(self, feature: str, purpose: str) -> None:

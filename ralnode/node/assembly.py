@@ -25,6 +25,8 @@ from ralnode.api.roles.storage import OverdraftStorage, RecoveringStorage
 from ralnode.api.roles.transport import CopyingTransport
 from ralnode.blocks.capacity import LAPTOP_CAPACITY_BYTES, fitting_capacity, room_bytes
 from ralnode.blocks.dag_index import DagIndex
+from ralnode.blocks.expired_blocks import ExpiredBlocks
+from ralnode.blocks.expiry_journal import ExpiryJournal
 from ralnode.blocks.fetch import Fetches
 from ralnode.blocks.finder import BlockFinder
 from ralnode.blocks.guarded_transport import GuardedTransport
@@ -314,6 +316,9 @@ def open_cluster(node: Node, names: NamespaceStore) -> None:
         overdraft=node.store if isinstance(node.store, OverdraftStorage) else None,
         find_blocks_to_keep=lambda keys: node.writes.find_blocks_to_keep(keys),  # noqa: PLW0108 - `writes` is built later
     )  # fmt: skip
+    journal = ExpiryJournal(node.storage, node.log)
+    node.expired_blocks = ExpiredBlocks(journal, engine, clock, node.inventory.delete_cached)
+    node.inventory.before_release = node.expired_blocks.note_release
     node.peer_calls = PeerCalls(node.bare_transport, engine)
     node.saver = StateSaver(node.storage, node.log_event)
     node.history = HistoryRecorder(node.storage, engine, engine.events, clock, node.log_event)
@@ -497,6 +502,7 @@ def _start_tasks(node: Node, *, is_loading: bool) -> None:
         "small files": node.writes.group_commit.run(),
         "pushed blocks": node.leases.run(),
         "trash": node.trash.run(),
+        "expired blocks": node.expired_blocks.run(),
     }
     for name, work in essential.items():
         node.core_tasks.spawn(name, run_essential(name, work))

@@ -38,6 +38,7 @@ from ralnode.api import (
 )
 from ralnode.blocks.bandwidth import BandwidthLimit
 from ralnode.blocks.dag_index import DagIndex
+from ralnode.blocks.expired_blocks import ExpiredBlocks
 from ralnode.blocks.finder import BlockFinder
 from ralnode.blocks.gc_guard import GcGuard
 from ralnode.blocks.inventory import Inventory, LostBlocks
@@ -163,6 +164,7 @@ class Node:
     leases: Leases
     writes: WritePath
     trash: Trash
+    expired_blocks: ExpiredBlocks
     policies: PathPolicies
     folders: FolderDags
     namespace: NamespaceAccess

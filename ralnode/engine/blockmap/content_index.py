@@ -7,6 +7,7 @@ any more, but only once every content is listed, apart from trash whose interior
 from __future__ import annotations
 
 from collections.abc import Set
+from functools import partial
 from typing import Final
 
 import numpy as np
@@ -43,6 +44,8 @@ class ContentIndex:
         self._state = state
         self._has_dropped = False
         """Whether contents have gone whose blocks are still to be freed."""
+        self._drop_reason = ev.ReleaseReason.EXPIRED
+        """Why those contents have gone. It is unknown if the namespace was incomplete before their blocks were freed."""
         self._has_reported_pause = False
         """Whether the log already says that freeing is paused; see `is_freeing_paused`."""
         self.orphan_scan_at = float("inf")
@@ -221,6 +224,8 @@ class ContentIndex:
         no member has and no member is offline.
         """
         state = self._state
+        if self._has_dropped and state.content_set.is_lost:
+            self._drop_reason = ev.ReleaseReason.UNKNOWN
         if not self._has_dropped or not self._knows_blocks_in_use() or state.content_set.is_lost:
             return []
         was_reported, self._has_reported_pause = self._has_reported_pause, self.is_freeing_paused
@@ -229,12 +234,14 @@ class ContentIndex:
                 state.log.add(now, "warning", _FREEING_PAUSED)
             return []
         effects: list[Effect] = []
-        for is_erased, free in ((True, state.releaser.erase), (False, state.releaser.release_unused)):
+        release = partial(state.releaser.release_unused, reason=self._drop_reason)
+        for is_erased, free in ((True, state.releaser.erase), (False, release)):
             if state.table.has_unused(is_erased=is_erased) and state.releaser.leaving_count < UNUSED_KEYS_MAX:
                 effects += [free(keys)] if len(keys := state.table.take_unused(is_erased=is_erased)) else []
             if state.table.has_unused(is_erased=is_erased):  # the rest follows in later turns
                 return effects
         self._has_dropped = False
+        self._drop_reason = ev.ReleaseReason.EXPIRED
         return effects
 
     def _knows_blocks_in_use(self) -> bool:

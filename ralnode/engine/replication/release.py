@@ -26,7 +26,7 @@ from ralnode.engine.blockmap.block_rows import ABSENT, COPY, Rows
 from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.blockmap.key_sets import distinct, within
 from ralnode.engine.cluster.hosts import NO_SHARING, Machines
-from ralnode.engine.events import DeleteBlocks, ReleaseBlocks
+from ralnode.engine.events import DeleteBlocks, ReleaseBlocks, ReleaseReason
 from ralnode.engine.replication.fetch_scheduler import PEERS_ASKED_MAX
 from ralnode.engine.replication.have import Flags, HaveRequest, HaveResponse
 
@@ -132,13 +132,13 @@ class ReplicaReleaser:
         if self._batch is not None and self._batch.number == number:
             self._pause(now_seconds, has_failed=count == 0)
 
-    def release_unused(self, keys: Keys) -> ReleaseBlocks:
+    def release_unused(self, keys: Keys, reason: ReleaseReason = ReleaseReason.UNKNOWN) -> ReleaseBlocks:
         """Release blocks that no content uses, without asking peers. Until that ends, this node does not confirm them,
         even if a new content uses them.
         """
         number, self._next_number = self._next_number, self._next_number + 1
         self._leaving[number] = distinct(keys)
-        return ReleaseBlocks(number, keys)
+        return ReleaseBlocks(number, keys, reason)
 
     def erase(self, keys: Keys) -> DeleteBlocks:
         """Delete blocks that only erased contents used. Until that ends, this node does not confirm them."""

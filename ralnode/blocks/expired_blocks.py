@@ -1,0 +1,180 @@
+"""`ExpiredBlocks` deletes the cached blocks of expired contents, once no member can still need them.
+
+When a content leaves the trash, its blocks become cache. A laptop that is away may have copied or restored the file
+meanwhile, and then these blocks are its only copy. Unless the store evicts them for room, they therefore stay until both of
+these hold:
+
+- `WAIT_DAYS` have certainly passed, as the clock guard counts them for the trash.
+- Every other member has had the same names as this node at some time since the expiry. That member then knew of the expiry,
+  and this node knew of every file that the member had made.
+
+Only blocks that this node saw expire are in the journal (expiry_journal.py). All other cache stays until room is short.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Final
+
+import numpy as np
+
+from ralnode.api import Instant, Keys, NodeId, StorageError
+from ralnode.blocks.expiry_journal import NO_KEY, UNDATED, ExpiryJournal, Head, Stamp, Stretch
+from ralnode.core.limits import DELETE_BLOCKS_MAX
+from ralnode.engine.blockmap.key_sets import distinct, within
+from ralnode.engine.events import ReleaseReason
+from ralnode.engine.pool_view import PoolView
+
+WAIT_DAYS: Final = 30
+_DAY_MS: Final = 86_400_000
+_CHECK_SECONDS: Final = 60.0
+"""The interval of the check while the journal has keys. The check uses the disk only when it finds something new."""
+_PASS_KEYS: Final = 1 << 19
+"""The most keys that are held in memory and compared with the rest of the journal in one pass."""
+
+
+@dataclass(eq=False, repr=False)
+class ExpiredBlocks:
+    """The expired blocks of one node, which must keep `run` running."""
+
+    journal: ExpiryJournal
+    engine: PoolView
+    clock: Callable[[], Instant]
+    delete_cached: Callable[[Keys, Callable[[Keys], Keys]], Awaitable[None]]
+    """Deletes cached blocks; see `Inventory.delete_cached`."""
+
+    def __post_init__(self) -> None:
+        self._has_keys = asyncio.Event()
+
+    async def note_release(self, keys: Keys, reason: ReleaseReason) -> None:
+        """Begin the wait of expired blocks, or begin it anew. Call this before the blocks are released.
+
+        Blocks of unknown content leave the journal, because an earlier expiry says nothing about their latest use.
+        """
+        with suppress(StorageError):  # the release must go on, and the journal then begins all waits anew
+            if reason is ReleaseReason.EXPIRED:
+                await self.journal.append(keys, self._stamp(self.clock()))
+            elif reason is ReleaseReason.UNKNOWN:
+                await self.journal.withdraw(keys)
+        if self.journal.head.stretches:
+            self._has_keys.set()
+
+    async def run(self) -> None:
+        """Check the journal regularly while it has keys, until cancelled."""
+        while True:
+            await asyncio.sleep(_CHECK_SECONDS)
+            try:
+                await self.check()
+            except StorageError:  # the store reports its own fault, and the next check tries again
+                continue
+            if not self.journal.head.stretches:
+                self._has_keys.clear()
+                await self._has_keys.wait()
+
+    async def check(self) -> None:
+        """Note the progress of all waits, and delete the blocks whose wait is over."""
+        await self.note_progress()
+        while self._knows_blocks_in_use():
+            start = self.journal.head.start
+            end = min(self._due_end(), start + _PASS_KEYS)
+            if end <= start or not await self._delete_between(start, end):
+                return
+
+    async def note_progress(self) -> None:
+        """Save the dates that have become reliable, and which members have merged the expiries."""
+        await self.journal.update(self._with_progress)
+
+    # --- the wait ---------------------------------------------------------------------------------------------------
+
+    def _stamp(self, now: Instant) -> Stamp:
+        """Return the stamp for blocks that expire now. Its date is the end of the day, so that a day needs one stamp."""
+        clocks = self.engine.clocks
+        if clocks.trusted_dates(now) is None:
+            return UNDATED
+        return Stamp((now.unix_ms // _DAY_MS + 1) * _DAY_MS, clocks.is_confirmed(now))
+
+    def _with_progress(self, head: Head) -> Head:
+        if not head.stretches:
+            return head
+        today = self._stamp(self.clock())
+        if today == UNDATED:
+            return head
+        merged = {
+            node: head.end if self.engine.has_same_names(node) else head.merged.get(node, 0)
+            for node in self._other_members()
+        }
+        stretches = [Stretch(each.end, _reliable_stamp(each.stamp, today)) for each in head.stretches]
+        return replace(head, merged=merged).with_stretches(stretches)
+
+    def _due_end(self) -> int:
+        """Return the position in the journal up to which the wait is over."""
+        now = self.clock()
+        head = self.journal.head
+        today = self._stamp(now)
+        if today == UNDATED:
+            return head.start
+        latest_ms = self.engine.clocks.ages(now).date_before(WAIT_DAYS * _DAY_MS)
+        end = head.start
+        for stretch in head.stretches:
+            if _reliable_stamp(stretch.stamp, today).date_ms > latest_ms:
+                break
+            end = stretch.end
+        return min([end, *(head.merged.get(node, 0) for node in self._other_members())])
+
+    def _other_members(self) -> list[NodeId]:
+        engine = self.engine
+        return [info.id for info in engine.nodes() if info.id != engine.me.id and engine.is_member(info)]
+
+    # --- the deletion -----------------------------------------------------------------------------------------------
+
+    def _knows_blocks_in_use(self) -> bool:
+        """Tell whether the block table has every block of every content, and the journal every block that has expired."""
+        engine = self.engine
+        is_whole = not (engine.content_set.is_lost or engine.content_set.is_partial)
+        return is_whole and engine.is_listed() and not engine.is_freeing
+
+    async def _delete_between(self, start: int, end: int) -> bool:
+        """Delete the blocks of this part of the journal, except those that are in use or have expired again since.
+
+        Return False if the contents changed in such a way that the rest must wait for the next check.
+        """
+        revision = self.journal.revision
+        keys = await self.journal.keys_between(start, end)
+        candidates = distinct(keys[keys != NO_KEY])
+        is_due = np.ones(len(candidates), bool)
+        async for later in self.journal.read(end, self.journal.head.end):
+            repeated = later[within(later, candidates)]
+            is_due[np.searchsorted(candidates, repeated)] = False
+        due = candidates[is_due]
+        for offset in range(0, len(keys), DELETE_BLOCKS_MAX):
+            portion = keys[offset : offset + DELETE_BLOCKS_MAX]
+            try:
+                await self.delete_cached(distinct(portion[within(portion, due)]), partial(self._unused_among, revision))
+            except _OutdatedError:
+                return False
+            await self.journal.drop_before(start + offset + len(portion))
+        return True
+
+    def _unused_among(self, revision: int, keys: Keys) -> Keys:
+        if revision != self.journal.revision or not self._knows_blocks_in_use():
+            raise _OutdatedError
+        return self.engine.table.unused_among(keys)
+
+
+class _OutdatedError(Exception):
+    """The contents have changed since the blocks to delete were chosen."""
+
+
+def _reliable_stamp(stamp: Stamp, today: Stamp) -> Stamp:
+    """Return the stamp from which a wait counts. That is `today` if the clock that made `stamp` may have been wrong.
+
+    A date of an unconfirmed clock ages by running time. A confirmation closes the clock's gaps, and would make that date
+    seem too old if the clock had been behind.
+    """
+    is_superseded = today.is_confirmed and not stamp.is_confirmed
+    is_ahead = stamp.date_ms > today.date_ms + _DAY_MS
+    return today if stamp == UNDATED or is_superseded or is_ahead else stamp

@@ -1,0 +1,208 @@
+"""Real nodes delete the blocks of expired files after 30 confirmed days, unless a member may still need them."""
+
+import random
+import time
+from types import SimpleNamespace
+
+import pytest
+from home_nodes import Home, add, know_each_other, whole
+from waits import until
+
+from ralnode.api import Held
+from ralnode.blocks import expired_blocks
+from ralnode.control.commands.mutations import join_code
+from ralnode.core.clock import clock
+from ralnode.engine.events import CopiesListed
+from ralnode.identity.join_code import JoinCode
+from ralnode.namespace.model.rows import DAY_MS
+from ralnode.node.join_command import store
+from ralnode.testing.store_under_test import make_block
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def calendar(monkeypatch):
+    """Put the wall clock of all nodes `calendar.days` ahead."""
+    calendar = SimpleNamespace(days=0)
+    shifted = SimpleNamespace(**vars(time))
+    shifted.time_ns = lambda: time.time_ns() + calendar.days * DAY_MS * 1_000_000
+    monkeypatch.setattr("ralnode.core.clock.time", shifted)
+    return calendar
+
+
+def machine(home, name):
+    return home.node(name, **{"node.host": name})
+
+
+async def add_file(node, tmp_path, name, size_bytes=100_000):
+    """Add a file of one block that no trash will keep, and return the block's key."""
+    await node.api.command("set", {"path": "log", "settings": {"keep_seconds": 0}, "create": True})
+    await add(node, tmp_path / name, size_bytes, name=f"log/{name}")
+    return (await node.namespace.stat(f"log/{name}")).row.content.root
+
+
+async def wait_until_held(nodes, key, how):
+    async def is_held():
+        return all([await node.storage.held([key]) == [how] for node in nodes])
+
+    await until(is_held)
+
+
+async def expire(nodes, name, key):
+    await nodes[0].api.command("rm", {"path": f"log/{name}"})
+    await nodes[0].trash.expire()
+    await wait_until_held(nodes, key, Held.CACHED)
+
+
+async def agree(*nodes):
+    """Wait until the nodes have confirmed each other's clocks, and have the same names."""
+
+    def is_agreed(node):
+        others = [each.engine.me for each in nodes if each is not node]
+        is_confirmed = node.engine.clocks.is_confirmed(clock()) or all(each.laptop for each in others)
+        return is_confirmed and all(node.engine.has_same_names(each.id) for each in others)
+
+    await until(lambda: know_each_other(*nodes) and all(map(is_agreed, nodes)))
+
+
+async def has_expired(node, key):
+    await node.trash.expire()
+    return node.engine.content_set.get(key) is None
+
+
+async def held_after_check(node, key):
+    await until(node.expired_blocks._knows_blocks_in_use)
+    await node.expired_blocks.check()
+    return (await node.storage.held([key]))[0]
+
+
+async def test_expired_blocks_go_after_thirty_days_and_other_cache_stays(tmp_path, calendar, monkeypatch):
+    monkeypatch.setattr(expired_blocks, "_CHECK_SECONDS", 0.05)
+    home, unknown = Home(tmp_path), make_block(1)
+
+    def is_on_disk():
+        sample = (tmp_path / "old").read_bytes()[400_000:400_100]
+        return any(sample in path.read_bytes() for path in tmp_path.glob("*/segments/*.car"))
+
+    async with machine(home, "nas") as nas, machine(home, "attic") as attic:
+        nodes = nas, attic
+        await agree(*nodes)
+        old, again = await add_file(nas, tmp_path, "old", 900_000), await add_file(nas, tmp_path, "again")
+        await nas.storage.put([unknown])
+        await nas.storage.release([unknown.key])
+        for name, key in (("old", old), ("again", again)):
+            await wait_until_held(nodes, key, Held.COPY)
+            await expire(nodes, name, key)
+
+        assert is_on_disk()
+        calendar.days = 29
+        await agree(*nodes)
+        assert [await held_after_check(node, old) for node in nodes] == [Held.CACHED] * 2
+        await add_file(nas, tmp_path, "again")
+        await wait_until_held(nodes, again, Held.COPY)
+
+        calendar.days = 32
+        await wait_until_held(nodes, old, Held.NO)
+        await until(lambda: not any(node.expired_blocks.journal.head.stretches for node in nodes))
+        assert await nas.storage.held([again, unknown.key]) == [Held.COPY, Held.CACHED]
+        assert await nas.storage.load_state(b"expired/") == {}
+    assert not is_on_disk()
+
+
+async def test_a_file_that_an_absent_laptop_has_renamed_survives_its_expiry_at_home(tmp_path, calendar):
+    home = Home(tmp_path)
+    async with machine(home, "nas") as nas:
+        store(tmp_path / "laptop", JoinCode.decode(home.code), as_laptop=True)
+        async with machine(home, "laptop") as laptop:
+            await until(lambda: "laptops" in laptop.engine.active_features)
+            wanted, unwanted = await add_file(nas, tmp_path, "wanted"), await add_file(nas, tmp_path, "unwanted")
+            await agree(nas, laptop)
+    async with machine(home, "laptop") as laptop:
+        await laptop.api.tree.move("log/wanted", "saved")
+        assert await laptop.storage.held([wanted]) == [Held.NO]
+    home.code = ""
+    async with machine(home, "nas") as nas:
+        await nas.admin.confirm_time()
+        await expire([nas], "wanted", wanted)
+        await expire([nas], "unwanted", unwanted)
+    calendar.days = 400
+    async with machine(home, "nas") as nas:
+        await nas.admin.confirm_time()
+        assert [await held_after_check(nas, key) for key in (wanted, unwanted)] == [Held.CACHED] * 2
+
+        store(tmp_path / "laptop", JoinCode.decode(join_code(nas)), as_laptop=True)
+        home.code = join_code(nas)
+        async with machine(home, "laptop") as laptop:
+            await agree(nas, laptop)
+            await until(lambda: has_expired(nas, unwanted))  # the laptop's row has passed through the trash
+            assert await held_after_check(nas, unwanted) is Held.CACHED
+            calendar.days = 432
+            await nas.admin.confirm_time()
+
+            async def is_deleted():
+                return await held_after_check(nas, unwanted) is Held.NO
+
+            await until(is_deleted)
+            assert await whole(laptop, "saved") == random.Random("wanted").randbytes(100_000)
+
+
+async def test_a_clock_that_jumps_ahead_deletes_nothing_until_it_is_confirmed(tmp_path, calendar):
+    async with machine(Home(tmp_path), "nas") as nas:
+        await nas.admin.confirm_time()
+        key = await add_file(nas, tmp_path, "old")
+        await expire([nas], "old", key)
+        calendar.days = 3000
+        assert await held_after_check(nas, key) is Held.CACHED
+        calendar.days = 32
+        assert await held_after_check(nas, key) is Held.CACHED
+        await nas.admin.confirm_time()
+        assert await held_after_check(nas, key) is Held.NO
+
+
+async def test_an_expiry_under_a_clock_that_was_behind_waits_from_the_confirmation(tmp_path, calendar):
+    home = Home(tmp_path)
+    calendar.days = -100
+    async with machine(home, "nas") as nas:
+        key = await add_file(nas, tmp_path, "old")
+        await expire([nas], "old", key)
+        calendar.days = 0
+        await nas.admin.confirm_time()
+    home.code = ""
+    async with machine(home, "nas") as nas:
+        assert await held_after_check(nas, key) is Held.CACHED
+        calendar.days = 32
+        await nas.admin.confirm_time()
+        assert await held_after_check(nas, key) is Held.NO
+
+
+async def test_a_block_whose_latest_content_is_merely_unknown_stays(tmp_path, calendar):
+    async with machine(Home(tmp_path), "nas") as nas:
+        await nas.admin.confirm_time()
+        await add_file(nas, tmp_path, "other")
+        orphan, lost = await add_file(nas, tmp_path, "orphan"), await add_file(nas, tmp_path, "lost")
+        await expire([nas], "orphan", orphan)
+        await until(nas.expired_blocks._knows_blocks_in_use)
+        await nas.storage.keep([orphan])  # as if a file that this node no longer knows had used it again
+        nas.core_loop.turn([CopiesListed(await nas.storage.copies())])
+        await wait_until_held([nas], orphan, Held.CACHED)
+
+        content_set, take = nas.engine.content_set, nas.engine.content_set.take
+
+        def take_while_names_are_missing(changed):
+            taken = take(changed)
+            content_set.is_lost = True
+            return taken
+
+        content_set.take = take_while_names_are_missing
+        await nas.api.command("rm", {"path": "log/lost"})
+        await nas.trash.expire()
+        await until(lambda: content_set.get(lost) is None)
+        del content_set.take
+        content_set.is_lost = False
+        await wait_until_held([nas], lost, Held.CACHED)
+
+        calendar.days = 32
+        await nas.admin.confirm_time()
+        assert [await held_after_check(nas, key) for key in (orphan, lost)] == [Held.CACHED] * 2
+        assert not nas.expired_blocks.journal.head.stretches
