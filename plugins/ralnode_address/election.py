@@ -21,6 +21,7 @@ from itertools import count
 from typing import Final, NamedTuple
 
 from ralnode.api import LocalError
+from ralnode.api._ticks import next_tick
 from ralnode.control.access import ControlAccess
 from ralnode_address.peers import catch_up
 from ralnode_address.responder import Responder
@@ -80,7 +81,7 @@ class Election:
         """Take part until cancelled."""
         engine, deadline = self._node.engine, time.monotonic() + _MEETING_SECONDS
         while True:
-            await asyncio.sleep(TICK_SECONDS)
+            await next_tick(TICK_SECONDS)
             is_meeting = len(engine.nodes()) > 1 and not engine.live_storing() and time.monotonic() < deadline
             if is_meeting or not (offer := self._offer()):
                 continue

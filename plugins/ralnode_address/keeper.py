@@ -11,6 +11,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from ralnode.api import RalnodeError
+from ralnode.api._ticks import next_tick
 from ralnode.api.problems import DISK_GONE, READ_ONLY, UNREADABLE
 from ralnode.control.access import ControlAccess
 from ralnode.core.clock import clock
@@ -50,6 +51,8 @@ class AddressKeeper:
         self._addresses: tuple[str, ...] = ()
         self._key_fault = ""
         self._is_vacant = False
+        self._applied_change_count: int | None = None
+        """The namespace's count of changes when the settings in `record` were read."""
 
     async def run(self) -> None:
         """Work until cancelled. The election has its own task, so that a hanging disk cannot stop it."""
@@ -60,13 +63,25 @@ class AddressKeeper:
                 with suppress(RalnodeError):  # while the namespace cannot be read, the last record stays
                     async with self.lock:
                         await self.refresh()
-                await asyncio.sleep(POLL_SECONDS)
+                await self._wait_for_work()
+
+    async def _wait_for_work(self) -> None:
+        """Return at the next tick if the pool has a name, whose addresses and keys need care. Otherwise wait for a change."""
+        while True:
+            await next_tick(POLL_SECONDS)
+            has_changed = self._applied_change_count != self.node.namespace_db.change_count
+            if has_changed or self.record.name or self._key_fault:
+                return
 
     async def refresh(self) -> None:
         """Read the settings and apply them. The caller holds `lock`. Raises RalnodeError."""
-        record = AddressRecord.parse(await self.node.api.pool_settings(OWNER))
-        if record.root or record != self.record or self._key_fault:
-            now = None if self.node.engine.clock_fault(clock()) else wall_time()
+        change_count = self.node.namespace_db.change_count
+        record = self.record
+        if change_count != self._applied_change_count:
+            record = AddressRecord.parse(await self.node.api.pool_settings(OWNER))
+        now = None if self.node.engine.clock_fault(clock()) else wall_time()
+        are_keys_due = record.root and not self.keys.has_fresh_leaf(now)
+        if are_keys_due or record != self.record or self._key_fault:
             try:
                 await asyncio.to_thread(self.keys.refresh, record, now)
                 self._key_fault = ""
@@ -76,6 +91,7 @@ class AddressKeeper:
             await self.find_addresses()
         root_pem = pem_of(record.root).decode() if record.root else ""
         self.record, self.address = record, PoolAddress(record.name, record.port, root_pem, self.keys.tls)
+        self._applied_change_count = change_count
         for each in (*self.node.pages, *self.node.gateways):
             if isinstance(each.service, AddressUser):
                 each.service.use_pool_address(self.address)
@@ -150,7 +166,7 @@ class AddressKeeper:
         """Notice when no machine holds the name. A node that hears no holder asks its peers, as it may be on another LAN."""
         held_at = time.monotonic()
         while True:
-            await asyncio.sleep(VACANCY_POLL_SECONDS)
+            await next_tick(VACANCY_POLL_SECONDS)
             is_in_doubt = self.record.name and not self.node.engine.me.laptop and not self.election.knows_holder
             if not is_in_doubt or any(each.held_url for each in (await ask_candidacies(self.node)).values()):
                 held_at = time.monotonic()

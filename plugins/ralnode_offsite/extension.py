@@ -4,7 +4,6 @@ to the status. It also answers the control command `offsite`, which reads and ch
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -14,6 +13,7 @@ from typing import Final
 from starlette.routing import Route as StarletteRoute
 
 from ralnode.api import ClusterStatus, NodeCommand, RalnodeError, UsageError
+from ralnode.api._ticks import next_tick
 from ralnode.api.offsite import OffsiteStatus
 from ralnode.control.streams import Route
 from ralnode.core.clock import clock
@@ -99,7 +99,7 @@ class OffsiteExtension(NodeExtension):
         while True:
             with suppress(RalnodeError):  # while the namespace cannot be read, the last value stays
                 await load_record(self.node)
-            await asyncio.sleep(POLL_SECONDS)
+            await next_tick(POLL_SECONDS)
 
     def amend_status(self, status: ClusterStatus) -> ClusterStatus:
         return with_offsite(status, cached_record(self.node))

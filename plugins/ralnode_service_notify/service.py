@@ -14,6 +14,7 @@ from functools import partial
 from typing import Final
 
 from ralnode.api import Context, NoOptions, NotFoundError, RalnodeError, RefusedError
+from ralnode.api._ticks import next_tick
 from ralnode_service_notify.courier import Courier
 from ralnode_service_notify.incidents import Due, Incidents, one_line
 from ralnode_service_notify.ledger import Ledger
@@ -45,7 +46,7 @@ class Notifications:
             await self._load()
             self._observe()
             await self._update_couriers()
-            await asyncio.sleep(self._options.step_seconds)
+            await next_tick(self._options.step_seconds)
 
     async def stop(self) -> None:
         for target_id in list(self._couriers):

@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import Final, TypeAlias, TypeVar
 
 from ralnode.api import StorageError
+from ralnode.api._ticks import next_tick
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.faults import CHECK_DISK, DiskHealth, UnreadableError
 from ralnode_storage_sqlite.probe import probe_reads, probe_segment, probe_writes
@@ -73,7 +74,7 @@ class DiskMonitor:
         reason = f"it hangs, and has not answered for {self._timeout_seconds:g} s"
         try:
             while True:
-                await asyncio.sleep(self.tick_seconds)
+                await next_tick(self.tick_seconds)
                 ages = threads.advance(self.tick_seconds)
                 self._faults.hung_read = reason if ages.read_seconds > self._timeout_seconds else ""
                 self._faults.hung_write = reason if ages.write_seconds > self._timeout_seconds else ""
@@ -87,7 +88,7 @@ class DiskMonitor:
         """Try again what has failed, and clear each fault that has passed, until cancelled."""
         faults, full_ticks = self._faults, 0
         while True:
-            await asyncio.sleep(self.tick_seconds)
+            await next_tick(self.tick_seconds)
             if faults.failed_probe:
                 faults.failed_probe = await threads.read(probe_reads, disk, store_dir)
             if faults.refused_write:

@@ -13,6 +13,7 @@ from logging import Logger
 from typing import Final, TypeAlias
 
 from ralnode.api import StorageError
+from ralnode.api._ticks import seconds_to_tick
 from ralnode_storage_sqlite.faults import DiskHealth
 
 Reopen: TypeAlias = Callable[[Callable[[str], None]], Awaitable[bool]]
@@ -42,9 +43,10 @@ class IndexRepair:
         await asyncio.shield(self._task)
 
     async def _run(self) -> None:
-        faults, pause_seconds = self._faults, self._tick_seconds
+        faults = self._faults
+        pause_seconds = seconds_to_tick(self._tick_seconds)
         while await self._rest(pause_seconds):
-            pause_seconds = self._tick_seconds
+            pause_seconds = seconds_to_tick(self._tick_seconds)
             if faults.reopening or (faults.is_index_suspect and faults.will_rebuild):
                 began = time.monotonic()
                 await self._attempt()

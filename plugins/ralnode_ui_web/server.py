@@ -18,6 +18,7 @@ from typing import Any
 
 from ralnode.api import ConfigError, Context, LocalError, RalnodeError, UnavailableError, UsageError
 from ralnode.api._acceptor import Acceptor
+from ralnode.api._ticks import next_tick
 from ralnode.api.certificate import Certificate
 from ralnode.api.lan import is_outside_ipv6
 from ralnode.api.peer_text import is_ip
@@ -256,7 +257,7 @@ class WebUi:
 
     async def _follow(self) -> None:
         while True:
-            await asyncio.sleep(_FOLLOW_SECONDS)
+            await next_tick(_FOLLOW_SECONDS)
             if self._certificate:
                 await self._certificate.refresh()
             await self._follow_pool()

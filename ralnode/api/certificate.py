@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from cryptography import x509
 
+from ralnode.api._ticks import next_tick
 from ralnode.api.serve import load_tls
 
 LOOK_SECONDS: Final = 1.0
@@ -54,7 +55,7 @@ class Certificate:
     async def follow(self) -> None:
         """Refresh until cancelled."""
         while True:
-            await asyncio.sleep(LOOK_SECONDS)
+            await next_tick(LOOK_SECONDS)
             await self.refresh()
 
     async def _read(self) -> ssl.SSLContext:

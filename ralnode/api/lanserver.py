@@ -6,7 +6,6 @@ connections to an `AsgiServer`. `ralnode.api` does not import this module, so th
 
 from __future__ import annotations
 
-import asyncio
 import importlib
 import logging
 import ssl
@@ -15,6 +14,7 @@ from typing import Final, Protocol
 
 from ralnode.api import _acceptor
 from ralnode.api._acceptor import Acceptor
+from ralnode.api._ticks import next_tick
 from ralnode.api.certificate import Certificate
 from ralnode.api.errors import ConfigError, LocalError
 from ralnode.api.lan import ANY
@@ -125,7 +125,7 @@ class LanServer:
         A change of address ends all connections. Players and download tools resume by themselves.
         """
         while self._start_error is None:
-            await asyncio.sleep(LOOK_SECONDS)
+            await next_tick(LOOK_SECONDS)
             if self._wanted_host() != self._host:
                 await self.stop()
                 await self.start()

@@ -10,6 +10,7 @@ from datetime import datetime
 from typing import Final
 
 from ralnode.api import NodeId, UnavailableError
+from ralnode.api._ticks import next_tick
 from ralnode.api.problems import NAMES_BEHIND, NAMES_IN_DOUBT, Problem
 from ralnode.catch_up.last_contact import LastContact
 from ralnode.catch_up.members import storing_members
@@ -115,7 +116,7 @@ class CatchUp:
     async def run(self) -> None:
         """Notice suspensions and peers that appear, and keep the record of the last contact, until cancelled."""
         while True:
-            await asyncio.sleep(_REVIEW_SECONDS)
+            await next_tick(_REVIEW_SECONDS)
             self.renew_contact()
 
     def renew_contact(self, *, is_stopping: bool = False) -> None:

@@ -9,6 +9,7 @@ import asyncio
 from collections.abc import Callable, Iterable
 from typing import Final
 
+from ralnode.api._ticks import next_tick
 from ralnode.api.problems import Problem
 from ralnode.core.clock import clock
 from ralnode.core.loop.inbox import Inbox
@@ -35,7 +36,8 @@ class ProblemReporter:
     async def run(self, engine: Engine, inbox: Inbox) -> None:
         """Report changes until cancelled."""
         throttle = Throttle()
+        await asyncio.sleep(_POLL_SECONDS)  # a very short scan at the start is never reported
         while True:
-            await asyncio.sleep(_POLL_SECONDS)  # sleep first, so that a very short scan is never reported
             if (due := throttle.due(self.current(), engine.me.problems, clock().seconds)) is not None:
                 await inbox.put(ProblemsChanged(due))
+            await next_tick(_POLL_SECONDS)

@@ -11,6 +11,7 @@ import contextlib
 from collections.abc import Awaitable, Callable
 
 from ralnode.api import Storage, Usage
+from ralnode.api._ticks import next_tick
 from ralnode.core.limits import FAULT_SECONDS, USAGE_SECONDS_MAX, USAGE_SECONDS_MIN
 from ralnode.core.loop.inbox import Inbox
 from ralnode.engine.events import UsageMeasured
@@ -52,7 +53,7 @@ class UsageWatch:
         """
         reported = ("", "", "")
         while True:
-            await asyncio.sleep(every_seconds)
+            await next_tick(every_seconds)
             usage = self._storage.usage()
             reasons = (usage.unreadable_reason, usage.read_only_reason, usage.full_reason)
             if reasons != reported:

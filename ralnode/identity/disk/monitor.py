@@ -14,6 +14,7 @@ from contextlib import asynccontextmanager, contextmanager, suppress
 from typing import Final
 
 from ralnode.api import LocalError, RalnodeError
+from ralnode.api._ticks import next_tick
 from ralnode.api.disk_errors import describe, is_failed_file_operation, is_full
 from ralnode.api.problems import DISK_FILLED, DISK_GONE, DISK_KINDS, FILE_FAILING, Problem
 from ralnode.api.workers import Workers
@@ -130,7 +131,7 @@ class FolderMonitor:
         try:
             while True:
                 await thread.run(self._probe_folder)
-                await asyncio.sleep(limits.PROBE_SECONDS)
+                await next_tick(limits.PROBE_SECONDS)
                 for file in self._files:
                     await self._retry(file)
         finally:

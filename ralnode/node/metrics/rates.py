@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Final, TypeAlias
 
 from ralnode.api import NodeId
+from ralnode.api._ticks import seconds_to_tick
 
 Traffic: TypeAlias = Mapping[NodeId, tuple[int, int]]
 """The total bytes (received from, sent to) each peer since the start."""
@@ -47,9 +48,10 @@ class Rates:
     async def run(self) -> None:
         """Sample the rates and the lag every second, until cancelled."""
         while True:
-            began = self.clock()
-            await asyncio.sleep(SAMPLE_SECONDS)
-            lag_seconds = max(0.0, self.clock() - began - SAMPLE_SECONDS)
+            pause_seconds = seconds_to_tick(SAMPLE_SECONDS)
+            due_at = self.clock() + pause_seconds
+            await asyncio.sleep(pause_seconds)
+            lag_seconds = max(0.0, self.clock() - due_at)
             self.loop_lag_seconds_max = max(self.loop_lag_seconds_max, lag_seconds)
             self.observe_lag(lag_seconds)
             self.sample()
