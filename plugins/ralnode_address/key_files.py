@@ -1,6 +1,6 @@
 """Keeps the authority's key and this machine's leaf in the data folder, and renews the leaf.
 
-The files end in `.pem`, which backups leave out. All methods block.
+The files end in `.pem`, which backups leave out. `keep` and `refresh` block.
 """
 
 from __future__ import annotations
@@ -39,6 +39,12 @@ class KeyFiles:
             atomic_write(self._authority_path, intermediate.pem)
         except OSError as error:
             raise LocalError(f"cannot write {self._authority_path}: {error.strerror}") from error
+
+    def has_fresh_leaf(self, now: datetime | None) -> bool:
+        """Tell whether a leaf is loaded and needs no renewal. `now` is None while the clock is wrong."""
+        if self._leaf is None:
+            return False
+        return now is None or not needs_renewal(self._leaf.certificate, now)
 
     def refresh(self, record: AddressRecord, now: datetime | None) -> None:
         """Load, renew or delete the keys as the record demands. `now` is None while the clock is wrong, and nothing is

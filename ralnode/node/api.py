@@ -56,7 +56,7 @@ from ralnode.files.ingest.ingest import uploaded_totals
 from ralnode.files.ingest.model import UploadEntry
 from ralnode.files.tree.item_rows import version_of
 from ralnode.localfs.model import FILE
-from ralnode.namespace.model.pool_settings import read_settings, write_settings
+from ralnode.namespace.model.pool_settings import write_settings
 from ralnode.namespace.model.rows import Dot, Row, split
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import ReadTransaction
@@ -64,6 +64,7 @@ from ralnode.namespace.service import peer_sync
 from ralnode.namespace.write.add_rules import AddTarget, NewFile, add
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.node.download import download
+from ralnode.node.settings_cache import SettingsCache
 from ralnode.node.waiting_tree import WaitingTree
 
 if TYPE_CHECKING:
@@ -94,6 +95,10 @@ class Api:
     @cached_property
     def _derived(self) -> DerivedCache:
         return DerivedCache(self._node.storage)
+
+    @cached_property
+    def _settings(self) -> SettingsCache:
+        return SettingsCache(self._node.namespace_db)
 
     @cached_property
     def tree(self) -> PoolTree:
@@ -358,7 +363,7 @@ class Api:
         await self._derived.save(_state_scope(owner) + name, data)
 
     async def pool_settings(self, owner: str) -> Mapping[str, str]:
-        return await self._node.namespace.read(partial(read_settings, owner=owner))
+        return await self._settings.read(owner)
 
     async def change_pool_settings(self, owner: str, changes: Mapping[str, str | None]) -> None:
         namespace = self._node.namespace
