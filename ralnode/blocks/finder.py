@@ -16,7 +16,7 @@ import asyncio
 import itertools
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import aclosing
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 import numpy as np
@@ -42,10 +42,11 @@ from ralnode.blocks.peer_streams import with_limits
 from ralnode.blocks.small_blocks import SmallBlocks
 from ralnode.core.batcher import Batcher
 from ralnode.core.limits import SILENCE_SECONDS_MAX
+from ralnode.core.loop.peer_vectors import PeerVectors
 from ralnode.dag import cid as cids
 from ralnode.engine.health.headline import listed
 from ralnode.engine.pool_view import PoolView
-from ralnode.engine.replication.have import HaveRequest, HaveResponse, decode_response, encode_request
+from ralnode.engine.replication.have import HaveRequest, HaveResponse, decode_response
 from ralnode.namespace.service.folder_dags import FolderDags
 
 _HAVE_PEERS_MAX: Final = 16
@@ -112,6 +113,7 @@ class BlockFinder:
     silence_seconds: float = SILENCE_SECONDS_MAX
     small_blocks: SmallBlocks | None = None
     """The short path that `get_file` tries first, or None if the store has none."""
+    vectors: PeerVectors = field(kw_only=True)
 
     def __post_init__(self) -> None:
         self._hedge = HedgedRead(self.silence_seconds)
@@ -240,8 +242,7 @@ class BlockFinder:
             return None
         try:
             async with asyncio.timeout(_HAVE_SECONDS_MAX):
-                request = encode_request(HaveRequest(keys, version_vector, is_urgent))
-                _, _, body = await self.transport.sync(peer, request)
+                _, _, body = await self.vectors.ask_have(peer, HaveRequest(keys, version_vector, is_urgent))
             answer = decode_response(body, len(keys))
         except (PeerError, UnavailableError, LocalError, TimeoutError, ValueError):
             breaker.failed(peer.id, "have", asked_at, _now())

@@ -20,6 +20,8 @@ from ralnode.engine.blockmap.block_lists import BlockLists, Leaves
 from ralnode.engine.blockmap.block_rows import States
 from ralnode.engine.blockmap.key_sets import NO_KEYS
 from ralnode.engine.placement.plan_computation import Outcome, Task
+from ralnode.engine.replication.have import HaveRequest, encode_request
+from ralnode.engine.version_vector import EMPTY_VECTOR, VersionVector
 
 # --- events ---------------------------------------------------------------------------------------------------------
 
@@ -51,6 +53,8 @@ class SyncRequested:
     peer: NodeId
     seen_at: Address
     body: bytes
+    decoded: HaveRequest | None = None
+    """The have request in the body, if the node has decoded it. Only the node can read a vector in the short form."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,10 +112,10 @@ class NamesChanged:
     """The part of `gone` that a user has deleted for good. Its blocks are deleted instead of becoming cache."""
     entries: Mapping[str, Entry | None] = field(default_factory=dict)
     """The top-level names that have changed. None means that the name is gone."""
-    version_vector: Mapping[bytes, int] = field(default_factory=dict)
+    version_vector: VersionVector = EMPTY_VECTOR
     """The namespace's version vector."""
     vector_digest: bytes = b""
-    """The namespace's vector digest."""
+    """The namespace's vector digest, in the short form."""
     latest_ms: int = 0
     """The latest time of a change."""
     expired_ms: int = 0
@@ -445,12 +449,18 @@ Event: TypeAlias = (
 
 @dataclass(frozen=True, slots=True)
 class SyncWith:
-    """POST this body to the peer; `SyncAnswered` or `SyncFailed` follows, with the same `have_request`."""
+    """POST this message to the peer; `SyncAnswered` or `SyncFailed` follows, with the same `have_request`."""
 
     peer: Peer
-    body: bytes
+    message: bytes | HaveRequest
+    """An encoded message of anti-entropy, or a have request, whose version vector the node encodes for this peer."""
     have_request: int = 0
-    """The number of the have request (replication/have.py) in the body, or 0 for anti-entropy."""
+    """The number of the have request, or 0 for anti-entropy."""
+
+    @property
+    def body(self) -> bytes:
+        """The encoded message, with any version vector in the full form."""
+        return self.message if isinstance(self.message, bytes) else encode_request(self.message)
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,12 +6,13 @@ change the answers.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
 from ralnode.api import Instant, Keys, Member, NodeId, NodeInfo, Peer, Readers, Root, Usage
+from ralnode.engine.version_vector import VersionVector
 
 if TYPE_CHECKING:
     from ralnode.engine.blockmap.content_index import ContentIndex
@@ -142,7 +143,7 @@ class PoolView:
         """The features that the cluster has activated."""
         return self._state.node_records.features.active
 
-    def version_vector(self) -> Mapping[bytes, int]:
+    def version_vector(self) -> VersionVector:
         """Return the version vector of this node's namespace."""
         return self.content_set.version_vector
 

@@ -87,7 +87,7 @@ class HistoryRecorder:
     async def tick(self) -> None:
         """Save if the node has just written to its disk, and otherwise take a sample in memory when one is due."""
         usage = self._storage.usage()
-        mark = (usage.block_count, usage.capacity_bytes, dict(self._pool.version_vector()))
+        mark = (usage.block_count, usage.capacity_bytes, self._pool.version_vector())
         if mark != self._write_mark:
             self._write_mark, self._awake_ticks = mark, _AWAKE_TICKS
         if self._awake_ticks:

@@ -22,6 +22,7 @@ from ralnode.api.database import database_error, remedy_for
 from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
 from ralnode.engine.cluster.trusted_time import Gap
 from ralnode.engine.events import ContentsChanged, NamesChanged
+from ralnode.engine.version_vector import EMPTY_VECTOR, VersionVector
 from ralnode.namespace.integrity import loss_wait, repair_state
 from ralnode.namespace.integrity.checksums import DamagedError, digest_of
 from ralnode.namespace.integrity.durability import WalFlusher
@@ -33,7 +34,7 @@ from ralnode.namespace.model.encodings import HIDDEN, KEYS, USERS
 from ralnode.namespace.model.folder_quotas import QuotaExcessError
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.quota import NamespaceQuota, has_more_rows_than, too_many_rows
-from ralnode.namespace.model.rows import AHEAD_MS_MAX, DAY_MS, NEVER, Kind, Writer, node_of
+from ralnode.namespace.model.rows import AHEAD_MS_MAX, DAY_MS, NEVER, Kind, Writer
 from ralnode.namespace.model.table import FILE, WAL_BYTES_KEPT, Table
 from ralnode.namespace.model.users import users_in
 from ralnode.namespace.query.queries import ReadTransaction
@@ -76,7 +77,7 @@ class NamespaceStore:
         """The size of `names.db` at the last commit."""
         self.is_full = False
         """Whether the table had reached `NAME_ROWS_MAX` at the last commit."""
-        self.vector_before_deferring: dict[Writer, int] = {}
+        self.vector_before_deferring = EMPTY_VECTOR
         """While `has_unflushed`, the version vector that a power cut would leave."""
         self.machine = machine
         self.node = me
@@ -236,18 +237,18 @@ class NamespaceStore:
         ages = self.table.ages(now_ms)
         if ages.has_doubtful_rows:  # peers have expired misdated trash, and only this node can renew it
             raise PeerError("this machine's clock may be behind, so its list of files waits until the clocks agree")
-        delta = read_delta(data, now_ms, self.table.value("clock"))
+        asked = VersionVector.of(request_vector or EMPTY_VECTOR)
+        delta = read_delta(data, now_ms, self.table.value("clock"), asked)
         overflow = MergeOverflow(self.table.folder)
         try:
             with self._transaction():
-                if request_vector and repair_state.ahead_of(request_vector, self.table.version_vector()):
+                if asked.ahead_of(self.table.version_vector()):
                     raise PeerError(
                         "the names were asked for before this table was repaired; they will be asked for again"
                     )
-                peer_vector = {writer: counter for writer, _, counter, _ in delta.writers}
-                self._renumber_if_rolled_back(peer_vector)
-                has_new_dots = request_vector and repair_state.ahead_of(peer_vector, request_vector)
-                if has_new_dots and not repair_state.ahead_of(peer_vector, self.table.version_vector()):
+                self._renumber_if_rolled_back(delta.vector)
+                has_new_dots = asked and delta.vector.ahead_of(asked)
+                if has_new_dots and not delta.vector.ahead_of(self.table.version_vector()):
                     delta = replace(delta, rows=lambda _text="": iter(()))  # another peer has sent them meanwhile
                 batch = self._new_batch(now_ms)
                 self._renew_trash(batch, ages.misdated)  # first, since the delta may advance the trash date
@@ -323,7 +324,7 @@ class NamespaceStore:
             limit_ms = max(now_ms + CLOCK_AHEAD_MS_MAX, shared_until_ms)
             if self.table.value("clock") > limit_ms:
                 date_repair.redate(batch, now_ms, limit_ms, nodes)
-            is_alone = all(node_of(writer) in nodes for writer in self.table.version_vector())
+            is_alone = self.table.version_vector().node_totals.keys() <= nodes
             if is_alone and batch.rows.expired > now_ms + AHEAD_MS_MAX + DAY_MS:
                 self.table.set_value("expired", now_ms)  # no other machine would take this table
 
@@ -343,22 +344,22 @@ class NamespaceStore:
 
     # --- exchange ---------------------------------------------------------------------------------------------------
 
-    def version_vector(self) -> dict[Writer, int]:
+    def version_vector(self) -> VersionVector:
         return self.table.version_vector()
 
-    def version_vector_for_request(self) -> dict[Writer, int]:
+    def version_vector_for_request(self) -> VersionVector:
         """Return the version vector to send to a peer, which covers only flushed commits. While the table has gaps it is
         empty, which requests all of the peer's rows.
         """
         if repair_state.has_gaps(self.table):
-            return {}
+            return EMPTY_VECTOR
         return self.vector_before_deferring if self.has_unflushed else self.table.version_vector()
 
-    def agrees_with(self, data: bytes | DeltaSpool) -> bool | None:
+    def agrees_with(self, data: bytes | DeltaSpool, request_vector: VersionVector = EMPTY_VECTOR) -> bool | None:
         """Tell whether the sender of an already merged delta has the same rows. Return None if one side has seen more
         changes, and True if the sender sent no digest.
         """
-        delta = read_delta(data, NEVER)
+        delta = read_delta(data, NEVER, base=request_vector)
         if delta.digest is None:
             return True
         return delta.digest == digest_of(self.table.db) if delta.has_same_vector(self.table) else None
@@ -367,25 +368,25 @@ class NamespaceStore:
         """Return a hash of the version vector and the trash date. It is equal on nodes that have seen the same
         changes.
         """
-        return _vector_digest(self.table.version_vector(), self.table.value("expired"))
+        return self.table.version_vector().short_digest(self.table.value("expired"))
 
-    def delta_for(self, vector: Mapping[Writer, int]) -> bytes:
-        """Return the encoded delta for a peer with the version vector `vector`."""
+    def delta_for(self, vector: Mapping[Writer, int], *, is_short: bool = False) -> bytes:
+        """Return the encoded delta for a peer with the version vector `vector`. sync/delta.py explains the short form."""
         self.check_peer_vector(vector)
         frames: list[bytes] = []
-        self.write_delta(vector, self.table, frames.append)
+        self.write_delta(vector, self.table, frames.append, is_short=is_short)
         return b"".join(frames)
 
-    def small_delta(self, vector: Mapping[Writer, int]) -> bytes | None:
+    def small_delta(self, vector: Mapping[Writer, int], *, is_short: bool = False) -> bytes | None:
         """Return the delta for a peer if it is small and quick to make, or else None. It is empty if the peer lacks
         nothing. Raises what `write_delta` does.
         """
         if vector.get(self._writer, 0) > max(self._number_at_start, self._sent_number):
             with self._transaction():
                 self._renumber_if_rolled_back(vector)
-        if not repair_state.ahead_of(self.table.version_vector(), vector):
+        if not self.table.version_vector().ahead_of(VersionVector.of(vector)):
             return b""
-        return bounded_delta(self.table, partial(self.write_delta, vector, self.table))
+        return bounded_delta(self.table, partial(self.write_delta, vector, self.table, is_short=is_short))
 
     def check_peer_vector(self, vector: Mapping[Writer, int]) -> NamesChanged | None:
         """Examine a requesting peer's version vector. Call this before `write_delta`.
@@ -402,7 +403,9 @@ class NamespaceStore:
             batch.rows.finish()
             return self._changed(batch.touched)
 
-    def write_delta(self, vector: Mapping[Writer, int], table: Table, write: Callable[[bytes], None]) -> None:
+    def write_delta(
+        self, vector: Mapping[Writer, int], table: Table, write: Callable[[bytes], None], *, is_short: bool = False
+    ) -> None:
         """Pass the delta for the version vector `vector` to `write`, frame by frame. `table` may be a second connection,
         so that writes can go on meanwhile.
         """
@@ -413,7 +416,7 @@ class NamespaceStore:
             if repair_state.has_gaps(table):
                 raise PeerError("its list of files is being repaired from the other machines")
             self._sent_number = max(self._sent_number, table.version_vector().get(self._writer, 0))
-            for frame in frames_for(table, vector):
+            for frame in frames_for(table, vector, is_short=is_short):
                 write(frame)
         finally:
             table.db.execute("ROLLBACK")
@@ -427,7 +430,8 @@ class NamespaceStore:
 
     def outline(self) -> NamesChanged:
         """Return one event that describes the whole namespace except its contents."""
-        return self._names_changed([number for (number,) in self.table.db.execute("SELECT id FROM entries")])
+        query = "SELECT id FROM entries e WHERE EXISTS (SELECT 1 FROM rows WHERE entry = e.id)"
+        return self._names_changed([number for (number,) in self.table.db.execute(query)])
 
     def sources_after(
         self, position: content_refs.Position, row_count: int
@@ -474,7 +478,7 @@ class NamespaceStore:
             keys=keys_in(self.table) if any(name == KEYS for name, _ in names) else None,
             users=users_in(self.table) if any(name == USERS for name, _ in names) else None,
             version_vector=vector,
-            vector_digest=_vector_digest(vector, expired_ms),
+            vector_digest=vector.short_digest(expired_ms),
             latest_ms=latest_ms,
             expired_ms=expired_ms,
             is_lost=loss_wait.is_waiting(lost_ms, remaining_ms, latest_ms),
@@ -534,6 +538,7 @@ class NamespaceStore:
                 yield
                 is_full = has_more_rows_than(self.table, limits.NAME_ROWS_MAX - 1)
                 size_bytes = self.table.size_bytes()
+                self.table.version_vector()  # brings the cache up to the state that is committed
         except BaseException as error:
             if db.in_transaction:
                 db.execute("ROLLBACK")
@@ -544,6 +549,7 @@ class NamespaceStore:
             if isinstance(error, sqlite3.Error):
                 raise damage_in(error) or database_error("the table of names cannot be written", error) from error
             raise
+        self.table.vectors.note_commit()
         self.is_full, self.size_bytes = is_full, size_bytes
         if not self.has_unflushed:
             self._note_flushed()
@@ -579,8 +585,3 @@ class NamespaceStore:
         db.execute("UPDATE writers SET seen = ? WHERE id = ?", (since, old))
         db.execute("UPDATE writers SET seen = ? WHERE id = ?", (last - since, new))
         self._number_at_start = self._sent_number = 0
-
-
-def _vector_digest(vector: Mapping[Writer, int], expired_ms: int) -> bytes:
-    facts = b"".join(writer + number.to_bytes(8, "big") for writer, number in sorted(vector.items()))
-    return hashlib.blake2b(facts + expired_ms.to_bytes(8, "big"), digest_size=16).digest()

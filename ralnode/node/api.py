@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import aclosing, suppress
+from contextlib import aclosing
 from dataclasses import replace
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Final, cast
@@ -29,6 +29,7 @@ from ralnode.api import (
     NodeId,
     NodeInfo,
     NotFoundError,
+    PeerError,
     PoolTree,
     ProgramKey,
     Readers,
@@ -49,8 +50,10 @@ from ralnode.catch_up.gate import CatchUp
 from ralnode.control.commands.links import links_of
 from ralnode.control.commands.registry import Origin, answer, dispatch
 from ralnode.core.limits import CHANGES_SECONDS_MIN
+from ralnode.core.loop import peer_vectors
 from ralnode.dag import cid
 from ralnode.engine.replication import have
+from ralnode.engine.version_vector import VersionVector
 from ralnode.files.ingest import Added, AddOptions, UploadFile
 from ralnode.files.ingest.ingest import uploaded_totals
 from ralnode.files.ingest.model import UploadEntry
@@ -390,15 +393,29 @@ class Peers:
         self._node = node
 
     async def answer_sync(self, peer: NodeId, seen_at: Address, body: bytes) -> bytes:
-        if peer_sync.is_request(body):
-            if not self._node.is_open:
-                raise UnavailableError("this node is still starting; try again in a moment")
-            return await self._node.namespace_sync.answer(peer, body)
-        if have.is_request(body) and self._node.is_open and self._node.namespace_db.gate.has_deferred:
-            with suppress(ValueError):  # the engine refuses a malformed request
-                await self._node.namespace_db.gate.flush_to_reach(have.decode_request(body).version_vector or {})
-        answered = await self._node.exchanges.answer(peer, seen_at, body)
-        return self._node.folders.extend_have_response(body, answered) if have.is_request(body) else answered
+        try:
+            if have.is_request(body):
+                return await self._answer_have(peer, seen_at, body)
+            if peer_sync.is_request(body):
+                if not self._node.is_open:
+                    raise UnavailableError("this node is still starting; try again in a moment")
+                return await self._node.namespace_sync.answer(peer, body)
+            if peer_vectors.is_page(body):
+                return self._node.peer_vectors.answer_page(peer, body)
+        except peer_vectors.UnknownBaseError:
+            return peer_vectors.UNKNOWN_BASE
+        return await self._node.exchanges.answer(peer, seen_at, body)
+
+    async def _answer_have(self, peer: NodeId, seen_at: Address, body: bytes) -> bytes:
+        node = self._node
+        try:
+            request = have.decode_request(body, partial(node.peer_vectors.read, peer))
+        except ValueError as error:
+            raise PeerError(f"the question about blocks is malformed: {error}") from error
+        if request.version_vector and node.is_open and node.namespace_db.gate.has_deferred:
+            await node.namespace_db.gate.flush_to_reach(VersionVector.of(request.version_vector))
+        response = await node.exchanges.answer(peer, seen_at, body, request)
+        return node.folders.extend_have_response(request.keys, response)
 
     async def answer_command(self, peer: NodeId, body: bytes) -> bytes:
         if not self._node.is_open:

@@ -49,6 +49,7 @@ from ralnode.core.clock import clock
 from ralnode.core.config.derived import engine_options, info_of, settings_of
 from ralnode.core.loop.core_loop import CoreLoop
 from ralnode.core.loop.peer_exchange import PeerExchanges
+from ralnode.core.loop.peer_vectors import PeerVectors
 from ralnode.core.loop.state_saver import StateSaver
 from ralnode.core.loop.tasks import Tasks
 from ralnode.core.loop.usage import UsageWatch
@@ -63,9 +64,10 @@ from ralnode.core.supervision.background import BackgroundService
 from ralnode.core.supervision.services import OptionalServices
 from ralnode.core.supervision.supervisor import bounded, guarded_start, run_essential
 from ralnode.engine import events as ev
-from ralnode.engine.cluster.features import PATH_POLICY, USERS
+from ralnode.engine.cluster.features import PATH_POLICY, SHORT_VECTORS, USERS
 from ralnode.engine.encoding.fields import INT_MAX
 from ralnode.engine.engine import Engine
+from ralnode.engine.version_vector import EMPTY_VECTOR
 from ralnode.files.ingest.file_index import FileIndex
 from ralnode.files.ingest.ingest import Ingest
 from ralnode.files.ingest.model import Added
@@ -251,7 +253,12 @@ async def _open_network(node: Node, stack: AsyncExitStack) -> None:
     This precedes the engine, whose node record names the ports that were bound. Meanwhile, the peers' sync requests wait
     in the inbox.
     """
-    node.exchanges = PeerExchanges(node.transport, node.inbox, node.tasks)
+    node.peer_vectors = PeerVectors(
+        node.transport,
+        reads_short=lambda peer: SHORT_VECTORS in node.engine.features_of(peer).supported,
+        own_vector=lambda: node.engine.version_vector() if node.is_open else EMPTY_VECTOR,
+    )
+    node.exchanges = PeerExchanges(node.transport, node.inbox, node.tasks, node.peer_vectors)
     _on_close(stack, "the gossip socket", node.udp.close, limits.TASKS_STOP_SECONDS)
     await node.udp.open(node.settings.dual_stack_host, node.settings.gossip_port)
     _on_close(stack, "the running tasks", node.tasks.close, limits.TASKS_STOP_SECONDS)
@@ -323,7 +330,7 @@ def open_cluster(node: Node, names: NamespaceStore) -> None:
     node.saver = StateSaver(node.storage, node.log_event)
     node.history = HistoryRecorder(node.storage, engine, engine.events, clock, node.log_event)
     node.namespace_sync = NamespaceSync(
-        node.namespace_db, node.transport, node.inbox, node.tasks, lambda: engine.active_features, engine.is_outdated
+        node.namespace_db, node.peer_vectors, node.inbox, node.tasks, lambda: engine.active_features, engine.is_outdated
     )
     contact = last_contact.LastContact(engine, lambda effect: node.effects.carry_out([effect]))
     node.catch_up = CatchUp(engine, node.namespace_sync, contact, node.tasks)
@@ -362,7 +369,15 @@ def open_files(node: Node, stack: AsyncExitStack) -> None:
         peer_reads = PeerReads(node.peer_calls, engine, ranking)
         small_blocks = SmallBlocks(node.store.read_small, peer_reads, node.meters.count_served)
         node.peer_calls.handlers[Method.READ_BLOCK] = small_blocks.answer_call
-    node.finder = BlockFinder(node.storage, node.transport, engine, node.folders, ranking, small_blocks=small_blocks)
+    node.finder = BlockFinder(
+        node.storage,
+        node.transport,
+        engine,
+        node.folders,
+        ranking,
+        small_blocks=small_blocks,
+        vectors=node.peer_vectors,
+    )
     _open_pushes(node, stack)
     node.namespace = NamespaceAccess(database, engine, node.finder, clock, node.check_clock, node.pusher)
     node.program_keys = ProgramKeys(node.identity, engine, node.namespace)
@@ -400,7 +415,7 @@ def _open_pushes(node: Node, stack: AsyncExitStack) -> None:
     stack.callback(targets.close)
     node.pusher = Pusher(
         engine=node.engine, storage=node.storage, namespace_db=node.namespace_db, targets=targets,
-        recipients=Recipients(node.peer_calls, node.bandwidth),
+        recipients=Recipients(node.peer_calls, node.bandwidth, node.peer_vectors, node.engine),
         wait_seconds=node.config.node.second_copy_wait_seconds,
         is_overcommitted=lambda: node.writes.admission.is_overcommitted(),  # noqa: PLW0108
     )  # fmt: skip
@@ -411,7 +426,7 @@ def _open_pushes(node: Node, stack: AsyncExitStack) -> None:
     )  # fmt: skip
     receiver = PushReceiver(
         storage=node.storage, engine=node.engine, namespace_db=node.namespace_db, leases=node.leases,
-        limit=node.bandwidth, fault_boundary=node.fault_boundary,
+        limit=node.bandwidth, fault_boundary=node.fault_boundary, vectors=node.peer_vectors,
     )  # fmt: skip
     receiver.register(node.peer_calls)
     _on_close(stack, "the pushes of peers", receiver.close, limits.TASKS_STOP_SECONDS)

@@ -56,6 +56,7 @@ from ralnode.core.config.effective import Config
 from ralnode.core.loop.core_loop import CoreLoop
 from ralnode.core.loop.inbox import Inbox
 from ralnode.core.loop.peer_exchange import PeerExchanges
+from ralnode.core.loop.peer_vectors import PeerVectors
 from ralnode.core.loop.state_saver import StateSaver
 from ralnode.core.loop.tasks import Tasks
 from ralnode.core.loop.udp import UdpEndpoint
@@ -112,6 +113,7 @@ class Node:
     data: DataDir
     identity: NodeIdentity
     settings: Settings
+    peer_vectors: PeerVectors
     exchanges: PeerExchanges
     rotation: Rotation
 

@@ -13,6 +13,7 @@ from typing import TypeVar
 
 from ralnode.api import PeerError, RefusedError
 from ralnode.engine import events as ev
+from ralnode.engine.version_vector import VersionVector
 from ralnode.namespace.retention.expiry import TrashExpiry
 from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.write.batch import WriteBatch
@@ -70,18 +71,18 @@ class SimulatedNames:
             node.world.counters["pulls"] += 1
             node.later(seconds, self._ask, effect, holder, holder.run, self.names.version_vector())
 
-    def _ask(self, effect: ev.PullNames, holder: Machine, run: int, seen: dict[bytes, int]) -> None:
+    def _ask(self, effect: ev.PullNames, holder: Machine, run: int, seen: VersionVector) -> None:
         node = self._node
         if holder.run != run or not node.world.can_talk(node, holder):
             node.later(node.world.timings.timeout_seconds, self._pulled, effect, "the connection was lost")
             return
-        delta = holder.serve_names(seen)
+        delta = holder.serve_names(seen, is_short=True)
         node.world.counters["names_bytes"] += len(delta)
-        node.later(node.world.latency_seconds(), self._merge, effect, delta)
+        node.later(node.world.latency_seconds(), self._merge, effect, delta, seen)
 
-    def _merge(self, effect: ev.PullNames, delta: bytes) -> None:
+    def _merge(self, effect: ev.PullNames, delta: bytes, seen: VersionVector) -> None:
         try:
-            self._changed(self.names.merge(delta, self._node.now.unix_ms), by_user=False)
+            self._changed(self.names.merge(delta, self._node.now.unix_ms, seen or None), by_user=False)
         except PeerError as error:
             self._pulled(effect, str(error))
         else:

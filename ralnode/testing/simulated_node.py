@@ -363,9 +363,9 @@ class SimulatedNode:
         whole = [(key, data) for key, data in found if data is not None]
         return whole if len(whole) == len(found) else None
 
-    def serve_names(self, seen: Mapping[bytes, int]) -> bytes:
+    def serve_names(self, seen: Mapping[bytes, int], *, is_short: bool = False) -> bytes:
         """Return the namespace delta for a peer with the version vector `seen`."""
-        return self.names.names.delta_for(seen)
+        return self.names.names.delta_for(seen, is_short=is_short)
 
     def _lost(self, key: BlockKey) -> None:
         if not self.lost:

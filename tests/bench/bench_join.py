@@ -26,6 +26,7 @@ from pairs import Figure, options, report, sized
 
 from ralnode.api import Facts, Peer
 from ralnode.core.clock import clock
+from ralnode.core.loop.peer_vectors import PeerVectors
 from ralnode.core.process import memory
 from ralnode.namespace.model.rows import Content, Kind, encode_facts
 from ralnode.namespace.model.table import FILE, Table
@@ -106,7 +107,7 @@ async def measured(folder: Path, me: bytes, figures: list[Figure]) -> AsyncItera
 
 async def send(folder: Path, pipe: Connection, figures: list[Figure]) -> None:
     async with measured(folder, SENDER, figures) as namespace_db:
-        sync = NamespaceSync(namespace_db, None, None, None)
+        sync = NamespaceSync(namespace_db, PeerVectors(None), None, None)
         pipe.send_bytes(b"ready")
         while request := await asyncio.to_thread(pipe.recv_bytes):
             pipe.send_bytes(await sync.answer(JOINER, request))
@@ -117,7 +118,9 @@ async def join(folder: Path, pipe: Connection, figures: list[Figure]) -> None:
     pipe.recv_bytes()
     try:
         async with measured(folder, JOINER, figures) as namespace_db:
-            if not await NamespaceSync(namespace_db, wire, None, None).pull(Peer(SENDER, ())):
+            if not await NamespaceSync(namespace_db, PeerVectors(wire, lambda _peer: True), None, None).pull(
+                Peer(SENDER, ())
+            ):
                 raise SystemExit("the two tables differ")
     finally:
         pipe.send_bytes(b"")

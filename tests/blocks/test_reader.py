@@ -33,6 +33,7 @@ from ralnode.blocks.dag_index import DagIndex
 from ralnode.blocks.finder import BlockFinder
 from ralnode.blocks.holder_ranking import HolderRanking
 from ralnode.blocks.reader import Reader
+from ralnode.core.loop.peer_vectors import PeerVectors
 from ralnode.dag import cid as cids
 from ralnode.dag.profile import Profile
 from ralnode.engine.blockmap.content_set import ContentSet
@@ -181,7 +182,9 @@ async def cluster(attic: Machine) -> Cluster:
         planned[cids.short_key(key)] = [node]
     engine = FakeEngine(attic.files, transport, planned)
     folders = FolderDags(storage, attic.namespace_db)
-    finder = BlockFinder(storage, transport, engine, folders, HolderRanking(engine), silence_seconds=0.01)  # type: ignore[arg-type]
+    finder = BlockFinder(
+        storage, transport, engine, folders, HolderRanking(engine), silence_seconds=0.01, vectors=PeerVectors(transport)
+    )  # type: ignore[arg-type]
     reader = Reader(finder, engine, attic.namespace_db, lambda: attic.now)  # type: ignore[arg-type]
     return Cluster(storage, transport, engine, finder, reader, source, blocks, list(dag.leaves))  # type: ignore[arg-type]
 

@@ -18,6 +18,7 @@ from ralnode.blocks.peer_calls import Method
 from ralnode.core import clock
 from ralnode.engine.cluster.sync_messages import decode_sync, encode_sync
 from ralnode.engine.replication import have
+from ralnode.engine.version_vector import VersionVector
 from ralnode.files.push import messages
 from ralnode.namespace.service import peer_sync
 
@@ -33,13 +34,13 @@ class Questions:
     def __init__(self, node, machine, monkeypatch):
         self._node, self._machine, self._pulled_with = node, machine, {}
         (self._peer,) = (node.engine.peer(each) for each in node.engine.live() if each != node.engine.me.id)
-        decode_request = peer_sync.decode_request
+        offer = peer_sync.NamespaceSync._offer
 
-        def note_request(body):
-            self._pulled_with = decode_request(body)[0]
-            return decode_request(body)
+        def note_request(namespace_sync, peer, vector, **form):
+            self._pulled_with = vector
+            return offer(namespace_sync, peer, vector, **form)
 
-        monkeypatch.setattr(peer_sync, "decode_request", note_request)
+        monkeypatch.setattr(peer_sync.NamespaceSync, "_offer", note_request)
 
     async def begin(self):
         """Wait until both nodes have the same changes, and the peer has synced and announced them."""
@@ -68,7 +69,7 @@ class Questions:
     async def vector_for_a_push(self):
         request = messages.encode_store(messages.StoreRequest())
         body = await self._node.peer_calls.call(self._peer.id, Method.STORE_BLOCKS, request, LIMIT_SECONDS)
-        return is_ahead(messages.decode_store_answer(body).version_vector, self._vector)
+        return is_ahead(messages.decode_store_answer(body, VersionVector()).version_vector, self._vector)
 
     async def confirmation_of_copies(self):
         vector = self._machine.cached.version_vector()
@@ -80,7 +81,7 @@ class Questions:
         return not have.decode_response(body, 1).is_behind
 
     async def _exchange_digests(self):
-        request = self._node.engine._state.anti_entropy._body((), clock.clock())
+        request = self._node.engine._state.anti_entropy._body((), self._peer.id, clock.clock())
         _, _, body = await self._node.transport.sync(self._peer, encode_sync(request))
         return decode_sync(body).names
 

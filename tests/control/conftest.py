@@ -59,6 +59,7 @@ from ralnode.control.fd_receiver import FdReceiver
 from ralnode.control.server import serve_control
 from ralnode.core.config.effective import Config, UseOptions
 from ralnode.core.config.schema import NodeOptions
+from ralnode.core.loop.peer_vectors import PeerVectors
 from ralnode.core.plugins.construction import Named
 from ralnode.core.plugins.finder import Refused
 from ralnode.core.plugins.host import PluginSet
@@ -357,7 +358,14 @@ class ControlNode:
         self.verify_job = VerifyJob(lambda: self.storage)
         self.dag = DagIndex(self.storage)
         self.folders = FolderDags(self.storage, self.namespace_db)
-        self.finder = BlockFinder(self.storage, self.transport, self.engine, self.folders, HolderRanking(self.engine))
+        self.finder = BlockFinder(
+            self.storage,
+            self.transport,
+            self.engine,
+            self.folders,
+            HolderRanking(self.engine),
+            vectors=PeerVectors(self.transport),
+        )
         self.gc_guard = GcGuard()
         self.compat = ControlAdapter()
         self.namespace = NamespaceAccess(

@@ -77,7 +77,7 @@ def talk(asker: Side, other: Side) -> list[int]:
     requests, lengths = [asker.exchange._request(NOW, other.asked)], []
     while requests:
         request = requests.pop()
-        answer = other.exchange.answer(other.take(request.body, asker).body, NOW)
+        answer = other.exchange.answer(other.take(request.body, asker).body, asker.id, NOW)
         back = asker.take(answer, other)
         asker.rounds.answered(other.asked, other.id, NOW.seconds)
         requests += asker.exchange.push(back.body, other.asked, other.id, NOW)
@@ -111,9 +111,9 @@ def test_a_message_has_no_more_records_than_can_be_verified_in_a_moment(sides: t
     for number in range(500):
         side = Side(f"node {number}")
         ann.node_records.merge(side.node_records.delta({}, 1 << 20), NOW)
-    answer = ann.exchange.answer(SyncBody(digest=bob.node_records.digest()), NOW)
+    answer = ann.exchange.answer(SyncBody(digest=bob.node_records.digest()), bob.id, NOW)
     records = decode_sync(answer).records
-    assert 200 < len(records) < 450
+    assert 150 < len(records) < 450
     assert bob.take(answer, ann).merged.nodes, "also when they are as short as can be"
     assert bob.exchange.has_updates(ann.id), "the rest is asked for at once"
     with pytest.raises(PeerError, match="records in one message"):
@@ -123,7 +123,7 @@ def test_a_message_has_no_more_records_than_can_be_verified_in_a_moment(sides: t
 def test_a_malformed_message_changes_nothing(sides: tuple[Side, Side]) -> None:
     ann, bob = sides
     ann.publish(2000)
-    answer = ann.exchange.answer(SyncBody(digest=bob.node_records.digest()), NOW)
+    answer = ann.exchange.answer(SyncBody(digest=bob.node_records.digest()), bob.id, NOW)
     before = bob.node_records.digest()
     with pytest.raises(PeerError, match="malformed"):
         bob.take(answer[:-1], ann)

@@ -11,6 +11,7 @@ from ralnode.engine.blockmap import content_set as files_module
 from ralnode.engine.blockmap import packed_arrays
 from ralnode.engine.blockmap.content_set import HIDDEN, ContentSet
 from ralnode.engine.events import ContentsChanged, NamesChanged
+from ralnode.engine.version_vector import VersionVector
 
 ANN, BOB = b"a" * 32, b"b" * 32
 FILM = Source(b"film", "film", 100, 1, 100, 1, 50, entries=("film",))
@@ -64,7 +65,7 @@ def test_an_entry_has_changed_when_its_content_or_its_copies_have() -> None:
 
 def test_the_changes_of_a_node_are_those_of_all_its_writers() -> None:
     files = ContentSet()
-    files.take(NamesChanged(version_vector={ANN + b"0001": 3, ANN + b"0002": 4, BOB + b"0001": 5}))
+    files.take(NamesChanged(version_vector=VersionVector.of({ANN + b"0001": 3, ANN + b"0002": 4, BOB + b"0001": 5})))
     assert (files.number_of(ANN), files.number_of(BOB), files.number_of(b"?")) == (7, 5, 0)
 
 

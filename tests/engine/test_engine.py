@@ -42,6 +42,7 @@ from ralnode.engine.replication.have import (
     encode_request,
     encode_response,
 )
+from ralnode.engine.version_vector import VersionVector
 from ralnode.testing.authors import Author
 from ralnode.testing.fake_identity import FakeIdentity
 
@@ -120,7 +121,7 @@ class DrivenEngine:
         self.changes += bool(come or gone)
         entries: dict[str, Entry | None] = {each.name: None for each in gone}
         entries |= {each.name: Entry(each.name, each.size_bytes, 1, each.copies, 5, is_folder=False) for each in come}
-        seen, digest = {self.identity.id + b"0000": self.changes}, b"%016d" % self.changes
+        seen, digest = VersionVector.of({self.identity.id + b"0000": self.changes}), b"%016d" % self.changes
         roots = tuple(each.root for each in gone)
         return replace(
             ev.NamesChanged(come, roots, entries=entries, version_vector=seen, vector_digest=digest), **facts

@@ -26,7 +26,9 @@ QUESTION = dagcbor.decode(encode_request(HaveRequest(KEYS, {ANN: 7})))
 ANSWER = dagcbor.decode(encode_response(HaveResponse(np.ones(9, bool), np.ones(9, bool))))
 
 
-@given(st.sets(numbers), st.none() | st.dictionaries(st.binary(min_size=36, max_size=36), numbers, max_size=9))
+@given(
+    st.sets(numbers), st.none() | st.dictionaries(st.binary(min_size=36, max_size=36), numbers.filter(bool), max_size=9)
+)
 def test_a_have_request_survives_encoding(keys: set[int], seen: dict[bytes, int] | None) -> None:
     body = encode_request(HaveRequest(np.array(sorted(keys), np.uint64), seen))
     found = decode_request(body)
@@ -68,7 +70,7 @@ def test_the_most_that_may_be_asked_at_once_is_read_and_one_more_is_not() -> Non
         (3, 7),
         (3, ANN),
         (3, bytes(45)),
-        (3, bytes(44 * (4 * limits.AUTHORS_MAX + 1))),
+        (3, [bytes(16), bytes(16), b""]),  # only the node can read the short form
     ],
 )
 def test_a_malformed_have_request_is_refused(at: int, value: object) -> None:

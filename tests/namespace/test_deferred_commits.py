@@ -13,6 +13,7 @@ from named_files import file
 from waits import LIMIT_SECONDS, NEVER_SECONDS, until, watching
 
 from ralnode.api import LocalError
+from ralnode.engine.version_vector import VersionVector
 from ralnode.namespace.integrity import durability
 from ralnode.namespace.integrity.high_water_mark import HighWaterMarkFile
 from ralnode.namespace.service import flush_gate
@@ -56,7 +57,7 @@ async def test_only_queries_see_a_deferred_commit(attic):
     await attic.namespace_db.change(lambda batch: batch.erase("old"), may_defer=True)
     await attic.namespace_db.compact()
     await attic.namespace_db.gate.flush_to_reach(vector)
-    await attic.namespace_db.gate.flush_to_reach({bytes(36): 1})
+    await attic.namespace_db.gate.flush_to_reach(VersionVector.of({bytes(36): 1}))
     assert await attic.paths() == ["new"]
     assert len(attic.told) == told
     assert await attic.namespace_db.version_vector() == vector
@@ -67,7 +68,7 @@ FLUSHES = {
     "a request": lambda machine: machine.namespace_db.gate.flush(),
     "an empty change": lambda machine: machine.namespace_db.change(lambda _batch: None),
     "a pull": lambda machine: machine.namespace_db.delta_for({}),
-    "a push": lambda machine: machine.namespace_db.small_deltas([{}]),
+    "a push": lambda machine: machine.namespace_db.small_deltas([VersionVector()]),
     "a have request": lambda machine: machine.namespace_db.gate.flush_to_reach(machine.names.version_vector()),
     "loading": lambda machine: machine.namespace_db.load(),
     "a repair": lambda machine: machine.namespace_db.repair(machine.files, print),

@@ -29,7 +29,7 @@ from ralnode.namespace.model.rows import (
     folders_above,
 )
 from ralnode.namespace.store import NamespaceStore
-from ralnode.namespace.sync import delta, merge
+from ralnode.namespace.sync import delta, delta_encoder, merge
 
 PATHS: Final = ("a", "a/b", "a/b/c", "plan.odt", "d/e.txt", ".rc")
 STEPS: Final = st.lists(
@@ -53,6 +53,18 @@ def _allow_late_deltas(monkeypatch: pytest.MonkeyPatch) -> None:
     """Nodes whose clocks differ by so much refuse each other's deltas; here all are to meet."""
     monkeypatch.setattr(delta, "CLOCK_AHEAD_MS_MAX", 1 << 50)
     monkeypatch.setattr(delta, "AHEAD_MS_MAX", 1 << 50)
+
+
+def meaning_of(data, request_vector):
+    """Return all that a merge can learn from a delta, in a form that does not depend on its encoding."""
+    read = delta.read_delta(data, 1 << 60, base=request_vector)
+    counters = {writer: read.vector.counters(writer) for writer in read.vector}
+    new_machines = {
+        each.writer: each.machine for each in read.writers if each.seen and each.writer not in request_vector
+    }
+    entries = [(*entry[:5], read.writers[entry[5]].writer, entry[6]) for entry in read.entries]
+    remaining = None if read.remaining is None else {writer: runs for writer, runs in read.remaining.items() if runs}
+    return counters, new_machines, entries, remaining, list(read.rows()), read.expired, read.latest, read.digest
 
 
 @dataclass
@@ -193,7 +205,10 @@ class World:
         if node is peer:
             return
         before = node.tree()
-        node.names.merge(peer.names.delta_for(node.names.version_vector()), self.now + node.behind_ms)
+        vector = node.names.version_vector()
+        full, short = peer.names.delta_for(vector), peer.names.delta_for(vector, is_short=True)
+        assert meaning_of(short, vector) == meaning_of(full, vector)
+        node.names.merge(short, self.now + node.behind_ms, vector or None)
         node.past |= peer.past
         self.check_trash(node, before.values())
 
@@ -303,7 +318,7 @@ def later_end(one: Row, other: Row) -> Row:
     [
         (merge, "join", later_end, [("delete", 1, 0, 0, 216), ("sync", 1, 0, 0, 0), ("expire", 0, 0, 2, 216)]),
         (merge, "STALE_MS", 1 << 50, [("expire", 0, 0, 0, 216), ("sync", 1, 0, 0, 0)]),
-        (merge.Runs, "pack", staticmethod(lambda numbers: [1, 1 << 40]), [("expire", 0, 0, 4, 216)]),
+        (delta_encoder._Encoder, "_remaining", lambda _encoder: None, [("expire", 0, 0, 4, 216)]),
     ],
     ids=["the later end counts", "removals of long ago take files away", "nobody says what went"],
 )

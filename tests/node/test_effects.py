@@ -13,6 +13,7 @@ from ralnode.api import Address, Instant, SendDatagram
 from ralnode.core.loop.core_loop import CoreLoop
 from ralnode.core.loop.inbox import Inbox
 from ralnode.core.loop.peer_exchange import PeerExchanges
+from ralnode.core.loop.peer_vectors import PeerVectors
 from ralnode.core.loop.state_saver import StateSaver
 from ralnode.engine import events as ev
 from ralnode.namespace.service.peer_sync import NamespaceSync
@@ -27,7 +28,7 @@ class Recorder:
     def __init__(self, bench: Any) -> None:
         self.log: list[str] = []
         self.saver = StateSaver(bench.storage, lambda level, text: self.log.append(text))
-        self.exchanges = PeerExchanges(bench.transport, bench.inbox, bench.tasks)
+        self.exchanges = PeerExchanges(bench.transport, bench.inbox, bench.tasks, PeerVectors(bench.transport))
         self.dispatcher = Dispatcher(
             saver=self.saver,
             exchanges=self.exchanges,
@@ -35,7 +36,7 @@ class Recorder:
             fetches=bench.fetches(),
             inventory=bench.inventory(),
             send=lambda effect: self.log.append(effect.data.decode()),
-            namespace_sync=NamespaceSync(None, bench.transport, bench.inbox, bench.tasks),  # type: ignore[arg-type]
+            namespace_sync=NamespaceSync(None, PeerVectors(bench.transport), bench.inbox, bench.tasks),  # type: ignore[arg-type]
             fail=lambda error: self.log.append(f"{type(error).__name__}: {error}"),
             log=logging.getLogger("ralnode.test"),
         )

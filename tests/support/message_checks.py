@@ -15,13 +15,22 @@ from ralnode.blocks.peer_reads import PeerReads
 from ralnode.blocks.small_blocks import SmallBlocks
 from ralnode.control.protocol.small_files import SmallFile, decode_small_files, encode_small_files
 from ralnode.dag import cid as cids
+from ralnode.engine.version_vector import VersionVector
 from ralnode.files.push import messages
 from ralnode_transport_http.frames import Frame, FrameParser, encode_head
 
 _BLOCK = Block(cids.make(cids.RAW, b"leaf"), b"leaf")
+
+
+def _encode_store_answer(answer):
+    if answer.version_vector is None:  # only a peer that is far from the request's vector answers so
+        return messages._joined([None, answer.bytes_per_second, list(answer.missing)])
+    return messages.encode_store_answer(answer, None)
+
+
 _PUSH_CODECS: Sequence[tuple[Callable[[bytes], Any], Callable[[Any], bytes]]] = (
     (messages.decode_store, messages.encode_store),
-    (messages.decode_store_answer, messages.encode_store_answer),
+    (lambda body: messages.decode_store_answer(body, VersionVector()), _encode_store_answer),
     (messages.decode_names, messages.encode_names),
     (messages.decode_names_answer, lambda had_lease: messages.encode_names_answer(had_lease=had_lease)),
 )
@@ -92,12 +101,13 @@ CHECKS = {"frames": check_frames, "push": check_push, "peer-reads": check_peer_r
 
 def seeds() -> dict[str, list[bytes]]:
     """Return well-formed inputs for each of CHECKS, from which a fuzzer starts."""
-    lease, vector = bytes(messages.LEASE_BYTES), {bytes(12): 7}
+    lease, vector = bytes(messages.LEASE_BYTES), VersionVector.of({bytes(36): 7})
     bodies = [
         messages.encode_store(messages.StoreRequest(lease, [_BLOCK], [_BLOCK.key], True)),
         messages.encode_store(messages.StoreRequest(lease, claimed=[_BLOCK.key])),
-        messages.encode_store_answer(messages.StoreAnswer(vector, 1000, [_BLOCK.key])),
-        messages.encode_names(messages.NamesRequest(lease, 2, vector)),
+        messages.encode_store_answer(messages.StoreAnswer(vector, 1000, [_BLOCK.key]), None),
+        messages.encode_store_answer(messages.StoreAnswer(vector, 1000), VersionVector()),
+        messages.encode_names(messages.NamesRequest(lease, 2, vector.packed())),
         messages.encode_names_answer(had_lease=True),
     ]
     file = SmallFile("a/é", "/home/a", 4, 0, 1, False, 0o644, 2, 3, 4, 5, 6)

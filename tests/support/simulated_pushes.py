@@ -15,6 +15,7 @@ import numpy as np
 
 from ralnode.api import Block, BlockKey, Held, Keys, Liveness, NodeId, RalnodeError, UnavailableError
 from ralnode.blocks.gc_guard import GcGuard, RemovalWatch
+from ralnode.core.loop.peer_vectors import PeerVectors
 from ralnode.dag import cid
 from ralnode.engine import events as ev
 from ralnode.files.push.leases import Leases
@@ -98,9 +99,10 @@ class PushShell:
         self.leases = Leases(self, self.guard, engine, node.send_event, discard)
         shared = {"storage": self, "engine": engine, "namespace_db": self}
         boundary = SimpleNamespace(around=nullcontext)
-        PushReceiver(**shared, leases=self.leases, limit=None, fault_boundary=boundary).register(self)
+        vectors = PeerVectors(None, lambda _peer: True, engine.version_vector)
+        PushReceiver(**shared, vectors=vectors, leases=self.leases, limit=None, fault_boundary=boundary).register(self)
         # Without a planner the owners are not guessed. That needs no thread, and leaves many surplus replicas.
-        targets, recipients = Targets(engine, None), Recipients(self, None)
+        targets, recipients = Targets(engine, None), Recipients(self, None, vectors, engine)
         self.pusher = Pusher(**shared, recipients=recipients, targets=targets, wait_seconds=1, is_overcommitted=bool)
         self.loop.create_task(self.leases.run())
 
@@ -177,8 +179,8 @@ class PushShell:
         if not staged_only:
             self.node.disk.release(keys)
 
-    async def small_deltas(self, vectors: Sequence[Mapping[bytes, int]]) -> list[bytes | None]:
-        return list(map(self.node.names.names.small_delta, vectors))
+    async def small_deltas(self, vectors: Sequence[Mapping[bytes, int]], *, is_short: bool) -> list[bytes | None]:
+        return [self.node.names.names.small_delta(vector, is_short=is_short) for vector in vectors]
 
     async def merge(self, delta: bytes, vector: Mapping[bytes, int], *, may_defer: bool) -> None:
         await self._wait_for_disk()

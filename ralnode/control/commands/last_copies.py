@@ -105,7 +105,7 @@ class _Survey:
         self._engine = engine
         self._finder = finder
         self._siblings = siblings
-        self._version_vector = dict(engine.version_vector())
+        self._version_vector = engine.version_vector()
         self.witnesses = witnesses
         """The peers that have answered every request so far, and know all of this node's changes."""
 

@@ -56,7 +56,7 @@ async def copies(node: ControlAccess, params: parameters.PathParams) -> adds.Cop
     """Ask all machines whether each file at a path has the copies that its own policy wants."""
     path = (await node.namespace.stat(params.path)).path
     wanted = await node.writes.destinations.wanted_copies(path)
-    version_vector = dict(node.engine.version_vector())  # a copy, so that later writes cannot make a peer look behind
+    version_vector = node.engine.version_vector()
     with suppress(TimeoutError):
         async with asyncio.timeout(_CATCH_UP_SECONDS):
             await wait_until_known(path, partial(node.writes.copies.have_all_merged, version_vector))

@@ -22,7 +22,7 @@ _POLL_SECONDS: Final = 0.1
 async def describe_unreached(node: ControlAccess) -> tuple[str, ...]:
     """Urge the live peers to merge this node's changes, and return sentences that name all machines which have not."""
     engine = node.engine
-    live, version_vector = set(engine.live()), dict(engine.version_vector())
+    live, version_vector = set(engine.live()), engine.version_vector()
     pending = live - {engine.me.id}
 
     async def confirm(peer: NodeId) -> None:

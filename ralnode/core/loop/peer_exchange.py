@@ -1,7 +1,7 @@
 """Carries sync messages (anti-entropy and have requests) between the engine and the transport, in both directions.
 
-The engine encodes and decodes the messages. This module only moves the bytes, applies a timeout, and reports the
-outcome as an event.
+The engine encodes and decodes the messages. The exception is the version vector of a have request, which
+peer_vectors.py shortens. This module moves the bytes, applies a timeout, and reports the outcome as an event.
 """
 
 from __future__ import annotations
@@ -12,8 +12,10 @@ import itertools
 from ralnode.api import Address, NodeId, PeerError, RalnodeError, Transport, UnavailableError
 from ralnode.core.limits import SYNC_SECONDS_MAX, SYNC_TASKS_MAX
 from ralnode.core.loop.inbox import Inbox
+from ralnode.core.loop.peer_vectors import PeerVectors
 from ralnode.core.loop.tasks import Tasks
 from ralnode.engine.events import ReplySync, SyncAnswered, SyncFailed, SyncRequested, SyncWith
+from ralnode.engine.replication.have import HaveRequest
 
 
 class PeerExchanges:
@@ -21,7 +23,8 @@ class PeerExchanges:
     requests.
     """
 
-    def __init__(self, transport: Transport, inbox: Inbox, tasks: Tasks) -> None:
+    def __init__(self, transport: Transport, inbox: Inbox, tasks: Tasks, vectors: PeerVectors) -> None:
+        self._vectors = vectors
         self._transport = transport
         self._inbox = inbox
         self._tasks = tasks
@@ -36,7 +39,10 @@ class PeerExchanges:
     async def _exchange(self, effect: SyncWith) -> None:
         try:
             async with self._slots, asyncio.timeout(SYNC_SECONDS_MAX):
-                peer, seen_at, body = await self._transport.sync(effect.peer, effect.body)
+                if isinstance(effect.message, bytes):
+                    peer, seen_at, body = await self._transport.sync(effect.peer, effect.message)
+                else:
+                    peer, seen_at, body = await self._vectors.ask_have(effect.peer, effect.message)
         except TimeoutError:
             reason = f"no answer within {SYNC_SECONDS_MAX:.0f} s"
             await self._inbox.put(SyncFailed(effect.peer, reason, effect.have_request))
@@ -45,7 +51,7 @@ class PeerExchanges:
         else:
             await self._inbox.put(SyncAnswered(effect.peer, peer, seen_at, body, effect.have_request))
 
-    async def answer(self, peer: NodeId, seen_at: Address, body: bytes) -> bytes:
+    async def answer(self, peer: NodeId, seen_at: Address, body: bytes, decoded: HaveRequest | None = None) -> bytes:
         """Pass a peer's request to the engine, and return the engine's reply.
 
         Raise PeerError if the engine refuses the request, or UnavailableError if it does not reply in time.
@@ -55,7 +61,7 @@ class PeerExchanges:
         self._waiting[number] = answered
         try:
             async with asyncio.timeout(SYNC_SECONDS_MAX):
-                await self._inbox.put(SyncRequested(number, peer, seen_at, body))
+                await self._inbox.put(SyncRequested(number, peer, seen_at, body, decoded))
                 return await answered
         except TimeoutError:
             raise UnavailableError(f"this node could not answer within {SYNC_SECONDS_MAX:.0f} s; try again") from None

@@ -122,10 +122,10 @@ class ContentIndex:
         state = self._state
         number, entries = state.content_set.number_of(state.me.id), state.content_set.entries
         before = {name: entries[name] for name in event.entries if name in entries}
-        total_count = sum(state.content_set.version_vector.values())
+        total_count = state.content_set.version_vector.total
         self.contents_changed(event, now)
         own_count = state.content_set.number_of(state.me.id) - number
-        self._follow_burst(1 if own_count else sum(state.content_set.version_vector.values()) - total_count, now)
+        self._follow_burst(1 if own_count else state.content_set.version_vector.total - total_count, now)
         state.log.add_name_changes(before, event, now)
         for note in event.notes[:_LOGGED_NAMES_MAX]:
             state.log.add(now, "warning", note)
@@ -202,7 +202,7 @@ class ContentIndex:
         is_whole = (
             len(state.content_set)
             and not state.content_set.is_lost
-            and (not others or any(state.peer_digests.get(node) == state.content_set.vector_digest for node in others))
+            and (not others or any(state.content_set.has_digest(state.peer_digests.get(node)) for node in others))
         )
         if state.indexer.is_busy or state.interiors.count or not is_whole:
             self.orphan_scan_at = now.seconds + _RETRY_SECONDS

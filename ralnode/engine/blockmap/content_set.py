@@ -22,6 +22,7 @@ from ralnode.engine.blockmap.key_sets import Flags
 from ralnode.engine.blockmap.packed_sources import PackedSources
 from ralnode.engine.blockmap.root_numbers import Numbers, Roots, RootSet
 from ralnode.engine.events import ContentsChanged, GivenKey, NamesChanged
+from ralnode.engine.version_vector import EMPTY_VECTOR, is_short_digest
 
 HIDDEN: Final = RESERVED_PREFIX
 """The prefix of top-level names that users do not see. They hold hidden rows such as access keys, and the parts of
@@ -54,10 +55,12 @@ class ContentSet:
         self.keys: Mapping[str, GivenKey] = {}
         """The access keys for programs, by name."""
         self.users: Mapping[str, User] = {}
-        self.version_vector: Mapping[bytes, int] = {}
+        self.version_vector = EMPTY_VECTOR
         """The namespace's version vector."""
         self.vector_digest = b""
-        """The namespace's vector digest."""
+        """The namespace's vector digest, in the short form."""
+        self._full_digest = b""
+        """The same in the full form, or empty until an earlier release needs it."""
         self.latest_ms = 0
         """The latest time of a change."""
         self.expired_ms = 0
@@ -85,7 +88,6 @@ class ContentSet:
         self._parts: dict[Root, Source] = {}
         self._changed_at: dict[str, int] = {}
         """The `turn` at which each top-level name last gained a content, or a content's replica count changed."""
-        self._numbers: dict[NodeId, int] = {}
 
     @property
     def is_partial(self) -> bool:
@@ -161,13 +163,23 @@ class ContentSet:
         self.latest_ms = changed.latest_ms
         self.expired_ms, self.differing_count = changed.expired_ms, changed.differing_count
         self.is_lost, self.is_all_lost = changed.is_lost or changed.is_incomplete, changed.is_lost
-        self._numbers.clear()
-        for writer, number in self.version_vector.items():
-            self._numbers[writer[:32]] = self._numbers.get(writer[:32], 0) + number
+        self._full_digest = b""
+
+    def full_digest(self) -> bytes:
+        """Return the vector digest for a peer without the feature `short vectors`. It is empty until the names are known."""
+        if self.vector_digest and not self._full_digest:
+            self._full_digest = self.version_vector.full_digest(self.expired_ms)
+        return self._full_digest
+
+    def has_digest(self, digest: bytes | None) -> bool:
+        """Tell whether a peer's vector digest, in either form, shows that it has seen the same changes as this node."""
+        if digest == self.vector_digest:
+            return True
+        return digest is not None and not is_short_digest(digest) and digest == self.full_digest()
 
     def number_of(self, node: NodeId) -> int:
         """Return how many namespace changes by that node are known here."""
-        return self._numbers.get(node, 0)
+        return self.version_vector.node_totals.get(node, 0)
 
     def changed_at(self, entry: str) -> int:
         return self._changed_at.get(entry, 0)

@@ -14,6 +14,7 @@ from typing import Final
 
 from ralnode.api import Address, Gossip, GossipOutput, Instant, NodeId, Peer, PeerError, limits
 from ralnode.engine.blockmap.content_set import ContentSet
+from ralnode.engine.cluster.features import SHORT_VECTORS
 from ralnode.engine.cluster.node_records import MergeResult, NodeRecords
 from ralnode.engine.cluster.sync_messages import SyncBody, decode_sync, encode_sync
 from ralnode.engine.cluster.sync_scheduler import SyncScheduler
@@ -95,10 +96,10 @@ class AntiEntropy:
     def _request(self, now: Instant, peer: Peer, push: Sequence[bytes] = ()) -> SyncWith:
         if peer.id is not None:
             self._has_more.discard(peer.id)
-        return SyncWith(peer, encode_sync(self._body(push, now)))
+        return SyncWith(peer, encode_sync(self._body(push, peer.id, now)))
 
-    def answer(self, body: SyncBody, now: Instant) -> bytes:
-        return encode_sync(self._body(self._node_records.delta(body.digest, _DELTA_BYTES), now))
+    def answer(self, body: SyncBody, peer: NodeId, now: Instant) -> bytes:
+        return encode_sync(self._body(self._node_records.delta(body.digest, _DELTA_BYTES), peer, now))
 
     def introduction(self, now: Instant) -> bytes:
         """Return the reply to a sender that uses this node's own key. It only identifies this process."""
@@ -122,7 +123,8 @@ class AntiEntropy:
         if asked.id is not None:
             self._pushing.discard(asked.id)
 
-    def _body(self, records: Sequence[bytes], now: Instant) -> SyncBody:
+    def _body(self, records: Sequence[bytes], peer: NodeId | None, now: Instant) -> SyncBody:
+        reads_short = peer is not None and SHORT_VECTORS in self._node_records.features_of(peer).supported
         return SyncBody(
             digest=self._node_records.digest(),
             records=tuple(records),
@@ -130,7 +132,7 @@ class AntiEntropy:
             unix_ms=max(0, now.unix_ms),
             run=self.run,
             run_seconds=self.run_seconds(now),
-            names=self._content_set.vector_digest,
+            names=self._content_set.vector_digest if reads_short else self._content_set.full_digest(),
             is_laptop=self._node_records.is_laptop,
         )
 

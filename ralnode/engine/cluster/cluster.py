@@ -42,6 +42,7 @@ from ralnode.engine.placement.space_offer import has_failed
 from ralnode.engine.replication import have
 from ralnode.engine.replication.replicator import Replicator
 from ralnode.engine.state import Change, EngineState
+from ralnode.engine.version_vector import VersionVector
 
 _MAINTAIN_SECONDS: Final = 3600.0
 _TOGETHER_SECONDS: Final = 60
@@ -195,7 +196,7 @@ class Cluster:
                     return self._answer_have_request(event, now)
                 result = self._state.anti_entropy.take(event.body, event.peer, event.seen_at, now)
                 effects += self.apply_gossip(result.gossip, now) + self._apply_sync_result(result, event.peer, now)
-                answer = self._state.anti_entropy.answer(result.body, now)
+                answer = self._state.anti_entropy.answer(result.body, event.peer, now)
         except PeerError as error:
             return [*effects, ev.ReplySync(event.request, b"", refusal=str(error))]
         self._probe_lan_addresses(event.peer, now)
@@ -252,11 +253,11 @@ class Cluster:
         if state.node_records.is_outdated(event.peer):
             raise PeerError(TURNED_AWAY)
         try:
-            request = have.decode_request(event.body)
+            request = event.decoded or have.decode_request(event.body)
         except ValueError as error:
             raise PeerError(f"the question about blocks is malformed: {error}") from error
-        seen = request.version_vector or {}
-        is_behind = any(number > state.content_set.version_vector.get(writer, 0) for writer, number in seen.items())
+        peer_vector = VersionVector.of(request.version_vector or {})
+        is_behind = bool(peer_vector.ahead_of(state.content_set.version_vector))
         if is_behind:
             self.pulls.admit_next(event.peer)
             state.anti_entropy.has_more(event.peer, now)
@@ -322,7 +323,7 @@ class Cluster:
         self.clones.heard(peer, result.body.run, now.seconds)
         effects = self._records_changed(result.merged, now)
         self._state.peer_digests[peer] = result.body.names
-        if result.body.names == self._state.content_set.vector_digest:
+        if self._state.content_set.has_digest(result.body.names):
             self._note_merged(peer, result.body.names)
         if self._state.me.laptop:  # the peer may have its changes now
             self._state.record_schedule.record_soon(now, 1.0)
@@ -363,7 +364,7 @@ class Cluster:
         """
         state = self._state
         digest = state.peer_digests.get(peer, b"")
-        is_different = digest not in (b"", state.content_set.vector_digest)
+        is_different = bool(digest) and not state.content_set.has_digest(digest)
         if not is_different or peer in self._pulling or state.node_records.is_outdated(peer):
             return []
         if state.anti_entropy.has_updates(peer):

@@ -45,7 +45,7 @@ class LaptopReporter:
         before, now_ms = self._latest or state.me.laptop, max(0, now.unix_ms)
         peers = [node for node in state.membership.live_storing() if state.membership.liveness(node) is Liveness.ALIVE]
         change_count = content_set.number_of(state.me.id)
-        is_merged = any(state.peer_digests.get(node) == content_set.vector_digest for node in peers)
+        is_merged = any(content_set.has_digest(state.peer_digests.get(node)) for node in peers)
         has_unsent = not is_merged and (before.has_unsent_changes or change_count != before.change_count)
         held_count = before.held_count if state.indexer.is_checking else self._count_held()
         is_pending = bool(has_unsent or held_count) or any(each.kind in _UNSTORED_KINDS for each in problems)

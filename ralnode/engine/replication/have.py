@@ -7,21 +7,21 @@ that is behind might still delete them for a file that is gone.
 
 from __future__ import annotations
 
-import struct
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 import numpy.typing as npt
 
 from ralnode.api import Keys, limits
 from ralnode.engine.encoding import dagcbor, fields
+from ralnode.engine.encoding.vectors import VectorField, decode_full, encode_full
+from ralnode.engine.version_vector import VersionVector
 
 VERSION: Final = 1
 TYPE_HAVE: Final = 3
 """The message type, which differs from those in engine/cluster/sync_messages.py."""
-_VECTOR_ENTRY: Final = struct.Struct(">36sQ")
 Flags = npt.NDArray[np.bool_]
 
 
@@ -56,18 +56,16 @@ def is_request(body: bytes) -> bool:
     return body[1:3] == bytes([VERSION, TYPE_HAVE])
 
 
-def encode_request(request: HaveRequest) -> bytes:
-    seen = (
-        None
-        if request.version_vector is None
-        else b"".join(_VECTOR_ENTRY.pack(*each) for each in sorted(request.version_vector.items()))
-    )
+def encode_request(request: HaveRequest, vector_field: VectorField | None = None) -> bytes:
+    """Encode a request. Its version vector has the full form, unless `vector_field` gives another encoding of it."""
+    if vector_field is None and request.version_vector is not None:
+        vector_field = encode_full(request.version_vector)
     urgent = [True] if request.is_urgent else []
-    return dagcbor.encode([VERSION, TYPE_HAVE, request.keys.astype(">u8").tobytes(), seen, *urgent])
+    return dagcbor.encode([VERSION, TYPE_HAVE, request.keys.astype(">u8").tobytes(), vector_field, *urgent])
 
 
-def decode_request(body: bytes) -> HaveRequest:
-    """Decode a peer's request. Raise ValueError if it is malformed."""
+def decode_request(body: bytes, read_vector: Callable[[Any], VersionVector] = decode_full) -> HaveRequest:
+    """Decode a peer's request. Raise ValueError if it is malformed, and whatever `read_vector` raises."""
     _, _, packed, seen, *more = fields.array(dagcbor.decode(body), "the question", 4)
     packed = fields.binary(packed, "the keys", 8 * limits.KEYS_MAX)
     if len(packed) % 8:
@@ -75,7 +73,7 @@ def decode_request(body: bytes) -> HaveRequest:
     keys = np.frombuffer(packed, ">u8").astype(np.uint64)
     if (keys[1:] <= keys[:-1]).any():
         raise ValueError("the keys are not in order")
-    return HaveRequest(keys, None if seen is None else _read_version_vector(seen), bool(more) and more[0] is True)
+    return HaveRequest(keys, None if seen is None else read_vector(seen), bool(more) and more[0] is True)
 
 
 def encode_response(answer: HaveResponse) -> bytes:
@@ -96,13 +94,6 @@ def decode_response(body: bytes, count: int) -> HaveResponse:
     if (version, kind) != (VERSION, TYPE_HAVE):
         raise ValueError("that is no answer to a question about blocks")
     return HaveResponse(_flags(copies, count), _flags(there, count), fields.boolean(is_behind, "is_behind"))
-
-
-def _read_version_vector(value: object) -> Mapping[bytes, int]:
-    data = fields.binary(value, "the versions seen", 4 * limits.AUTHORS_MAX * _VECTOR_ENTRY.size)
-    if len(data) % _VECTOR_ENTRY.size:
-        raise ValueError("the versions seen have a wrong length")
-    return dict(_VECTOR_ENTRY.iter_unpack(data))
 
 
 def _flags(value: object, count: int) -> Flags:

@@ -216,7 +216,7 @@ class ReplicaReleaser:
         start = self._rng.randrange(max(0, len(rows) - BATCH_KEYS) + 1)
         rows = rows[start : start + BATCH_KEYS]
         needed, copies = self._needed(rows, others, least), rows.copies.astype(np.int64)
-        request, number = HaveRequest(rows.keys, dict(version_vector)), self._next_number
+        request, number = HaveRequest(rows.keys, version_vector), self._next_number
         self._next_number += 1
         self._batch = _Batch(number, request, copies, needed, np.ones(len(rows), bool), machines, now_seconds)
         self._batch.waiting = {peer.id for peer in peers if peer.id is not None}

@@ -121,7 +121,7 @@ class Replicator:
         for peer, request in asked:
             number, self._next_request_number = self._next_request_number, self._next_request_number + 1
             self._have_requests[number] = (peer, request)
-            effects.append(ev.SyncWith(peer, have.encode_request(request), number))
+            effects.append(ev.SyncWith(peer, request, number))
         return effects
 
     def have_answered(self, event: ev.SyncAnswered, now: Instant) -> None:

@@ -6,7 +6,7 @@ PeerError for a malformed body.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Final, NamedTuple
 
@@ -16,8 +16,9 @@ from ralnode.api import Block, BlockKey, PeerError
 from ralnode.api.limits import BLOCK_BYTES_MAX, MIB
 from ralnode.dag import cid as cids
 from ralnode.engine.blockmap.block_rows import States
-from ralnode.engine.encoding import dagcbor, fields
-from ralnode.namespace.service.peer_sync import pack_vector, unpack_vector
+from ralnode.engine.encoding import dagcbor, fields, vectors
+from ralnode.engine.encoding.vectors import VectorField
+from ralnode.engine.version_vector import VersionVector
 
 KEYS_MAX: Final = 1024
 """The most blocks that one call sends, and the most that it claims."""
@@ -46,10 +47,15 @@ class StoreRequest(NamedTuple):
     """Whether the peer has stored blocks under this lease before. It must then refuse if it has lost the lease."""
     checks_older: bool = False
     """Whether the peer must read its older copies of `blocks` from its disk, and not only compare them."""
+    vector_field: VectorField | None = None
+    """The sender's version vector in the short form, against which the answer encodes the peer's. With None, the answer
+    has the full form.
+    """
 
 
 class StoreAnswer(NamedTuple):
-    version_vector: Mapping[bytes, int]
+    version_vector: VersionVector | None
+    """The peer's version vector, or None if it differs from the request's in too many writers."""
     bytes_per_second: int
     """The peer's bandwidth limit, or 0 if it has none."""
     missing: Sequence[BlockKey] = ()
@@ -62,8 +68,8 @@ class NamesRequest(NamedTuple):
     lease: bytes
     feature_count: int = 0
     """The number of features that are active on the sender. The receiver must have as many."""
-    version_vector: Mapping[bytes, int] = {}
-    """The receiver's version vector, for which the delta was made."""
+    vector_field: VectorField = b""
+    """The receiver's version vector, for which the delta was made, in either form."""
     delta: bytes = b""
     may_defer: bool = False
     """Whether the receiver may answer before the rows are on its disk. Release 0.3.0 neither sends nor reads this."""
@@ -84,13 +90,13 @@ def in_calls(blocks: Sequence[Block]) -> Iterator[Sequence[Block]]:
 def encode_store(request: StoreRequest) -> bytes:
     keys, contents = [block.key for block in request.blocks], [block.data for block in request.blocks]
     head = [request.lease, keys, list(map(len, contents)), list(request.claimed), request.continues_lease]
-    return _joined([*head, request.checks_older], *contents)
+    return _joined([*head, request.checks_older, request.vector_field], *contents)
 
 
 def decode_store(body: bytes) -> StoreRequest:
     """Decode a request, and verify its blocks against their keys."""
-    with _well_formed():
-        (lease, keys, sizes, claimed, continues_lease, *later), start = _split(body, 5, 6)
+    with well_formed():
+        (lease, keys, sizes, claimed, continues_lease, *later), start = _split(body, 5, 7)
         blocks = []
         for key, size_bytes in zip(_keys(keys), fields.array(sizes, "the sizes"), strict=True):
             end = start + fields.integer(size_bytes, "a size", BLOCK_BYTES_MAX)
@@ -103,17 +109,43 @@ def decode_store(body: bytes) -> StoreRequest:
         lease = fields.binary(lease, "the lease", LEASE_BYTES)
         continues_lease = fields.boolean(continues_lease, "the state of the lease")
         checks_older = bool(later) and fields.boolean(later[0], "the flag that asks for a block check")
-        return StoreRequest(lease, blocks, _keys(claimed), continues_lease, checks_older)
+        vector_field = later[1] if len(later) > 1 else None
+        return StoreRequest(lease, blocks, _keys(claimed), continues_lease, checks_older, vector_field)
 
 
-def encode_store_answer(answer: StoreAnswer) -> bytes:
-    return _joined([pack_vector(answer.version_vector), answer.bytes_per_second, list(answer.missing)])
+def encode_store_answer(answer: StoreAnswer, base: VersionVector | None) -> bytes:
+    """Encode the answer to a request with the version vector `base`, or None if the request had no vector."""
+    vector = answer.version_vector
+    assert vector is not None
+    vector_field: VectorField | None
+    if base is None:
+        vector_field = vectors.encode_full(vector)
+    else:
+        vector_field = vectors.encode_short(vector, base) or vectors.encode_short(_with_seen_of(vector, base), base)
+    return _joined([vector_field, answer.bytes_per_second, list(answer.missing)])
 
 
-def decode_store_answer(body: bytes) -> StoreAnswer:
-    with _well_formed():
-        (vector, bytes_per_second, missing), _ = _split(body, 3)
-        return StoreAnswer(unpack_vector(vector), fields.integer(bytes_per_second, "the limit"), _keys(missing))
+def _with_seen_of(vector: VersionVector, base: VersionVector) -> VersionVector:
+    """Return `vector`, but with the `gone` of `base` for each writer of which both have seen the same.
+
+    A large expiry may raise `gone` for thousands of writers on one node first. That must not stop the pushes, and the
+    next pull carries those numbers.
+    """
+    changes = vector.changes_from(base)
+    return base.updated({writer: each for writer, each in changes.items() if each.seen != base.get(writer, 0)})
+
+
+def decode_store_answer(body: bytes, base: VersionVector) -> StoreAnswer:
+    """Decode the answer to a request that was sent when this node had the version vector `base`."""
+    with well_formed():
+        (vector_field, bytes_per_second, missing), _ = _split(body, 3)
+        if vector_field is None:
+            vector = None
+        elif vectors.is_short_form(vector_field):
+            vector = vectors.decode_short(vector_field, base)
+        else:
+            vector = vectors.decode_full(vector_field)
+        return StoreAnswer(vector, fields.integer(bytes_per_second, "the limit"), _keys(missing))
 
 
 def encode_check(keys: Sequence[BlockKey], trusted_seconds: float) -> bytes:
@@ -122,7 +154,7 @@ def encode_check(keys: Sequence[BlockKey], trusted_seconds: float) -> bytes:
 
 
 def decode_check(body: bytes) -> tuple[list[BlockKey], float]:
-    with _well_formed():
+    with well_formed():
         (keys, trusted_ms), _ = _split(body, 2)
         return _keys(keys), fields.integer(trusted_ms, "the trusted time") / 1000
 
@@ -133,7 +165,7 @@ def encode_check_answer(states: States) -> bytes:
 
 def decode_check_answer(body: bytes, key_count: int) -> States:
     """Return how the peer holds the first blocks of a request. It has checked at least one."""
-    with _well_formed():
+    with well_formed():
         (states,), _ = _split(body, 1)
         if not fields.binary(states, "the states", key_count):
             raise ValueError("no block was checked")
@@ -141,18 +173,18 @@ def decode_check_answer(body: bytes, key_count: int) -> States:
 
 
 def encode_names(request: NamesRequest) -> bytes:
-    head = [request.lease, request.feature_count, pack_vector(request.version_vector), request.may_defer]
+    head = [request.lease, request.feature_count, request.vector_field, request.may_defer]
     return _joined(head, request.delta)
 
 
 def decode_names(body: bytes) -> NamesRequest:
-    """Decode a request. Its delta is validated when it is merged."""
-    with _well_formed():
+    """Decode a request. Its version vector and its delta are validated when they are used."""
+    with well_formed():
         (lease, feature_count, vector, *later), start = _split(body, 3, 4)
         lease = fields.binary(lease, "the lease", LEASE_BYTES)
         feature_count = fields.integer(feature_count, "the features")
         may_defer = bool(later) and later[0] is True
-        return NamesRequest(lease, feature_count, unpack_vector(vector), body[start:], may_defer)
+        return NamesRequest(lease, feature_count, vector, body[start:], may_defer)
 
 
 def encode_names_answer(*, had_lease: bool) -> bytes:
@@ -161,7 +193,7 @@ def encode_names_answer(*, had_lease: bool) -> bytes:
 
 def decode_names_answer(body: bytes) -> bool:
     """Return whether the lease had lasted until the delta was merged."""
-    with _well_formed():
+    with well_formed():
         (had_lease,), _ = _split(body, 1)
         return fields.boolean(had_lease, "the state of the lease")
 
@@ -191,7 +223,8 @@ def _keys(value: Any) -> list[BlockKey]:
 
 
 @contextmanager
-def _well_formed() -> Iterator[None]:
+def well_formed() -> Iterator[None]:
+    """Turn a ValueError from the decoding of a message into a PeerError."""
     try:
         yield
     except ValueError as error:

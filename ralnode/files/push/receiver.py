@@ -23,10 +23,13 @@ from ralnode.blocks.block_check import checked_states, drop_damaged
 from ralnode.blocks.block_listing import NO_STATES
 from ralnode.blocks.peer_calls import Method, PeerCalls
 from ralnode.blocks.writer import await_all
+from ralnode.core.loop.peer_vectors import UNKNOWN_BASE, PeerVectors, UnknownBaseError
 from ralnode.dag import cid as cids
 from ralnode.engine.cluster.fault_boundary import PeerFaultBoundary
+from ralnode.engine.encoding.vectors import VectorField
 from ralnode.engine.placement.space_offer import SWAP_BYTES_MIN, has_failed
 from ralnode.engine.pool_view import PoolView
+from ralnode.engine.version_vector import VersionVector
 from ralnode.files.push import messages
 from ralnode.files.push.leases import Leases
 from ralnode.files.push.messages import StoreAnswer, StoreRequest
@@ -47,6 +50,7 @@ class PushReceiver:
     leases: Leases
     limit: BandwidthLimit | None
     fault_boundary: PeerFaultBoundary
+    vectors: PeerVectors
 
     def __post_init__(self) -> None:
         self._running: set[asyncio.Task[bytes]] = set()
@@ -75,6 +79,8 @@ class PushReceiver:
             try:
                 with self.fault_boundary.around():
                     return await handler(peer, body)
+            except UnknownBaseError:
+                return UNKNOWN_BASE
             finally:
                 self._held_bytes -= len(body)
 
@@ -85,18 +91,19 @@ class PushReceiver:
 
     # --- blocks -------------------------------------------------------------------------------------------------------
 
-    async def _preload(self, _peer: NodeId, body: bytes) -> bytes:
-        request = await self._admit(body)
+    async def _preload(self, peer: NodeId, body: bytes) -> bytes:
+        request, peer_vector = await self._admit(peer, body)
         if request.blocks:
             await self.storage.put(request.blocks, staged=True)
             self.leases.note_staged(np.unique(cids.short_keys([block.key for block in request.blocks])))
-        return self._store_answer()
+        return self._store_answer(peer_vector)
 
     async def _store(self, peer: NodeId, body: bytes) -> bytes:
-        request, missing = await self._admit(body), list[BlockKey]()
+        request, peer_vector = await self._admit(peer, body)
+        missing: list[BlockKey] = []
         lease_id, keys = (peer, request.lease), [*(block.key for block in request.blocks), *request.claimed]
         if not keys:
-            return self._store_answer()
+            return self._store_answer(peer_vector)
         if request.continues_lease and lease_id not in self.leases:
             raise UnavailableError("the lease of this write has ended")
 
@@ -110,7 +117,7 @@ class PushReceiver:
             *([self.storage.put(request.blocks)] if request.blocks else []), *([keep()] if request.claimed else [])
         )
         self.leases.note_stored(lease_id, np.unique(cids.short_keys(set(keys).difference(missing))))
-        return self._store_answer(missing)
+        return self._store_answer(peer_vector, missing)
 
     async def _check(self, _peer: NodeId, body: bytes) -> bytes:
         """Check as many blocks as the time allows, so that a slow disk is not taken for a silent peer."""
@@ -124,10 +131,13 @@ class PushReceiver:
                 break
         return messages.encode_check_answer(np.concatenate(states))
 
-    async def _admit(self, body: bytes) -> StoreRequest:
-        """Decode and verify a request. Raise UnavailableError if this node should not take its blocks now."""
+    async def _admit(self, peer: NodeId, body: bytes) -> tuple[StoreRequest, VersionVector | None]:
+        """Decode and verify a request, and return it with its version vector if it has one. Raise UnavailableError if
+        this node should not take its blocks now.
+        """
         is_small = len(body) <= _INLINE_BYTES_MAX
         request = messages.decode_store(body) if is_small else await asyncio.to_thread(messages.decode_store, body)
+        peer_vector = None if request.vector_field is None else self._read_vector(peer, request.vector_field)
         self._check_names()
         if request.blocks or request.claimed:
             size_bytes = sum(len(block.data) for block in request.blocks)
@@ -136,7 +146,11 @@ class PushReceiver:
                 self.limit.receiving.charge(size_bytes)
                 if not self.limit.receiving.allows_now(0):  # several writers together can exceed the limit
                     raise UnavailableError("this node has reached its bandwidth limit")
-        return request
+        return request, peer_vector
+
+    def _read_vector(self, peer: NodeId, vector_field: VectorField) -> VersionVector:
+        with messages.well_formed():
+            return self.vectors.read(peer, vector_field)
 
     def _check_room(self, size_bytes: int) -> None:
         """Refuse blocks that would use space needed for planned replicas or for exchanging blocks."""
@@ -149,19 +163,21 @@ class PushReceiver:
         if free_bytes + usage.cache_bytes - self.engine.table.figures().missing_bytes - size_bytes < SWAP_BYTES_MIN:
             raise UnavailableError("this node has no space to spare")
 
-    def _store_answer(self, missing: Sequence[BlockKey] = ()) -> bytes:
+    def _store_answer(self, peer_vector: VersionVector | None, missing: Sequence[BlockKey] = ()) -> bytes:
         bytes_per_second = self.limit.receiving.bytes_per_second if self.limit is not None else 0
-        return messages.encode_store_answer(StoreAnswer(self.engine.version_vector(), bytes_per_second, missing))
+        answer = StoreAnswer(self.engine.version_vector(), bytes_per_second, missing)
+        return messages.encode_store_answer(answer, peer_vector)
 
     # --- names --------------------------------------------------------------------------------------------------------
 
     async def _merge(self, peer: NodeId, body: bytes) -> bytes:
         request = messages.decode_names(body)
         if request.delta:
+            base = self._read_vector(peer, request.vector_field)
             self._check_names()
             if request.feature_count != len(self.engine.active_features):
                 raise PeerError("the two nodes do not use the same features of the pool yet")
-            await self.namespace_db.merge(request.delta, request.version_vector, may_defer=request.may_defer)
+            await self.namespace_db.merge(request.delta, base, may_defer=request.may_defer)
         lease_id = (peer, request.lease)
         if had_lease := lease_id in self.leases:  # only the lease keeps the blocks until the engine has the rows
             self.namespace_db.gate.after_flush(partial(self.leases.end, lease_id))

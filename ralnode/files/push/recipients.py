@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Sequence
 from functools import partial
 from typing import Final
 
@@ -20,8 +20,12 @@ from ralnode.api.limits import KIB, MIB
 from ralnode.blocks.bandwidth import BandwidthLimit, Pacer
 from ralnode.blocks.block_listing import NO_STATES
 from ralnode.blocks.peer_calls import Method, PeerCalls
+from ralnode.core.loop.peer_vectors import PeerVectors
 from ralnode.engine.blockmap.block_rows import States
 from ralnode.engine.cluster.features import BLOCK_CHECKS
+from ralnode.engine.encoding.vectors import VectorField
+from ralnode.engine.pool_view import PoolView
+from ralnode.engine.version_vector import EMPTY_VECTOR, VersionVector
 from ralnode.files.push import messages
 from ralnode.files.push.messages import NamesRequest, StoreAnswer, StoreRequest
 
@@ -43,7 +47,9 @@ _MERGED_SECONDS: Final = 1.0
 class Recipients:
     """Each sending method raises RalnodeError or TimeoutError if its call fails, and spares the peer."""
 
-    def __init__(self, calls: PeerCalls, limit: BandwidthLimit | None) -> None:
+    def __init__(self, calls: PeerCalls, limit: BandwidthLimit | None, vectors: PeerVectors, engine: PoolView) -> None:
+        self._peer_vectors = vectors
+        self._engine = engine
         self._calls = calls
         self._limit = limit
         self._spared_until: dict[NodeId, float] = {}
@@ -52,7 +58,7 @@ class Recipients:
         self._sending_bytes = Counter[NodeId]()
         self._pacers: dict[NodeId, Pacer | None] = {}
         """The bandwidth limit of each peer that has answered, or None if it has no limit."""
-        self._merged: dict[NodeId, tuple[Mapping[bytes, int], float]] = {}
+        self._merged: dict[NodeId, tuple[VersionVector, float]] = {}
         """The version vector up to which each peer has last merged a push, and the monotonic time of its answer."""
         self.call_seconds = _CALL_SECONDS
         self.counts = Counter[Method]()
@@ -65,6 +71,10 @@ class Recipients:
     def checks_blocks(self, node: NodeId) -> bool:
         """Tell whether a peer is alive and understands `check_blocks`."""
         return self._calls.can_call(node, BLOCK_CHECKS)
+
+    def reads_short(self, node: NodeId) -> bool:
+        """Tell whether a peer understands the short forms of version vectors and deltas."""
+        return self._peer_vectors.reads_short(node)
 
     def is_ready(self, node: NodeId) -> bool:
         """Tell whether a peer takes pushes and is not being spared."""
@@ -94,7 +104,16 @@ class Recipients:
             if node not in self._pacers and size_bytes > _FIRST_CALL_BYTES_MAX:
                 await self.send_blocks(node, Method.STORE_BLOCKS, StoreRequest())
             self._take_bandwidth(node, size_bytes)
-        answer = messages.decode_store_answer(await self._call(node, method, messages.encode_store(request)))
+        own_vector = self._engine.version_vector()
+
+        def send(vector_field: VectorField | None) -> Awaitable[bytes]:
+            return self._call(node, method, messages.encode_store(request._replace(vector_field=vector_field)))
+
+        if self.reads_short(node):
+            body = await self._peer_vectors.request(self._engine.peer(node), own_vector, send)
+        else:
+            body = await send(None)
+        answer = messages.decode_store_answer(body, own_vector)
         pacer, rate = self._pacers.get(node), answer.bytes_per_second
         if pacer is None or pacer.bytes_per_second != rate:
             self._pacers[node] = Pacer(rate) if rate else None
@@ -112,18 +131,27 @@ class Recipients:
             states = np.concatenate([states, messages.decode_check_answer(answer, len(rest))])
         return states
 
-    async def send_names(self, node: NodeId, request: NamesRequest, reached: Mapping[bytes, int]) -> bool:
-        """Have a peer merge a delta, which takes it to the version vector `reached`, and end a lease. Return whether the
-        lease had lasted.
+    async def send_names(
+        self, node: NodeId, request: NamesRequest, base: VersionVector, reached: VersionVector
+    ) -> bool:
+        """Have a peer merge a delta, which takes it from the version vector `base` to `reached`, and end a lease. Return
+        whether the lease had lasted.
         """
-        answer = await self._call(node, Method.MERGE_NAMES, messages.encode_names(request))
+
+        def send(vector_field: VectorField) -> Awaitable[bytes]:
+            body = messages.encode_names(request._replace(vector_field=vector_field))
+            return self._call(node, Method.MERGE_NAMES, body)
+
+        answer = await self._peer_vectors.request(
+            self._engine.peer(node), base if request.delta else EMPTY_VECTOR, send
+        )
         self._merged[node] = reached, time.monotonic()
         return messages.decode_names_answer(answer)
 
-    def just_merged(self, node: NodeId) -> Mapping[bytes, int]:
+    def just_merged(self, node: NodeId) -> VersionVector:
         """Return the version vector that a peer has reached through a recent push, or an empty one."""
-        vector, merged_at = self._merged.get(node, ({}, 0.0))
-        return vector if time.monotonic() < merged_at + _MERGED_SECONDS else {}
+        vector, merged_at = self._merged.get(node, (EMPTY_VECTOR, 0.0))
+        return vector if time.monotonic() < merged_at + _MERGED_SECONDS else EMPTY_VECTOR
 
     def end_lease(self, node: NodeId, lease: bytes) -> None:
         """End a lease without waiting for the answer. If the call is lost, the lease expires."""

@@ -125,7 +125,7 @@ class NamespaceAccess:
         """
         await self.db.gate.flush()
         if not await self._pusher.push_names_to_all():
-            await wait_until_known(path, partial(self.copies.have_all_merged, dict(self._engine.version_vector())))
+            await wait_until_known(path, partial(self.copies.have_all_merged, self._engine.version_vector()))
 
     async def prepare(self, path: str) -> None:
         """Make a path writable, by expanding any folder above it that was added by its CID. Raise the errors of

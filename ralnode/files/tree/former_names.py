@@ -70,7 +70,7 @@ class FormerNames:
 
     async def _is_known_to_all(self) -> bool:
         """Wait until the members that are online have merged all changes so far, and tell whether every member has."""
-        engine, version_vector = self._engine, dict(self._engine.version_vector())
+        engine, version_vector = self._engine, self._engine.version_vector()
         deadline = time.monotonic() + _CONFIRM_TIMEOUT_SECONDS
         unaware = {each.id for each in engine.nodes() if engine.liveness(each.id) is not Liveness.LEFT} - {engine.me.id}
         while unaware.intersection(engine.live()) and time.monotonic() < deadline:

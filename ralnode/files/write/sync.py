@@ -116,7 +116,7 @@ class ReplicaAcks:
             self._has_new_waiter.clear()
             group = _checked(list(self._waiters))
             try:
-                await self._poll_for(group, dict(self._version_vector()))
+                await self._poll_for(group, self._version_vector())
             except Exception as error:
                 for waiter in group:
                     if not waiter.done.done():

@@ -157,8 +157,8 @@ def end_resurrected(batch: WriteBatch) -> None:
         table.set_value(ENDED, 0)
 
 
-def ahead_of(counters: Mapping[Writer, int], vector: Mapping[Writer, int]) -> dict[Writer, int]:
-    """Return the entries of the version vector `counters` that are higher than in `vector`."""
+def _higher_than(counters: Mapping[Writer, int], vector: Mapping[Writer, int]) -> dict[Writer, int]:
+    """Return the entries of `counters` that are higher than in `vector`."""
     return {writer: number for writer, number in counters.items() if number > vector.get(writer, 0)}
 
 
@@ -166,9 +166,9 @@ def require_vector(table: Table, counters: Mapping[Writer, int], *, also_if_reac
     """Record that the table must reach this version vector again. With `also_if_reached`, which is for gaps, numbers that
     it has already reached are recorded too.
     """
-    if new := counters if also_if_reached else ahead_of(counters, table.version_vector()):
+    if new := counters if also_if_reached else _higher_than(counters, table.version_vector()):
         wanted = _wanted(table)
-        table.set_value(WANTED, json.dumps({each.hex(): n for each, n in (wanted | ahead_of(new, wanted)).items()}))
+        table.set_value(WANTED, json.dumps({each.hex(): n for each, n in (wanted | _higher_than(new, wanted)).items()}))
 
 
 def _wanted(table: Table) -> dict[Writer, int]:
@@ -184,7 +184,7 @@ def record_lost_options(table: Table, names: Iterable[str], writers: Mapping[Wri
 
 def end_wait_if_complete(table: Table) -> None:
     """Clear the wanted vector and the list of lost options, if a merge has brought back what they name."""
-    if (wanted := _wanted(table)) and not has_gaps(table) and not ahead_of(wanted, table.version_vector()):
+    if (wanted := _wanted(table)) and not has_gaps(table) and not _higher_than(wanted, table.version_vector()):
         table.set_value(WANTED, 0)
     if table.value(OPTIONS_LOST) and not _has_lost_options(table):
         table.set_value(OPTIONS_LOST, 0)

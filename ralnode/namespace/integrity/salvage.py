@@ -22,6 +22,7 @@ from ralnode.api.database import database_error, database_uri
 from ralnode.api.disk_errors import is_sqlite_io_failure
 from ralnode.api.files import sync_folder
 from ralnode.api.limits import MIB
+from ralnode.engine.version_vector import EMPTY_VECTOR
 from ralnode.namespace.integrity import loss_wait, repair_state
 from ralnode.namespace.integrity.checksums import (
     ENTRIES,
@@ -40,7 +41,7 @@ from ralnode.namespace.integrity.repair_state import DotSet, missing_runs
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import NEVER, WRITER_BYTES, Dot, Row, Runs, Writer, entry_of, join, joined, node_of
 from ralnode.namespace.model.table import FILE, Table
-from ralnode.namespace.sync.delta import Delta, read_entry, read_row
+from ralnode.namespace.sync.delta import Delta, WriterRecord, read_entry, read_row, vector_with
 from ralnode.namespace.sync.merge import is_same_version, merge
 from ralnode.namespace.write.batch import WriteBatch
 
@@ -250,12 +251,14 @@ class _IntactRecords:
         entries = self._entries()
         writers = self._counters(entries, {node_of(own_writer): machine})
         indexes = {each[0]: index for index, each in enumerate(writers)}
-        changed = [(len(writers), 1)]
+        changed = [(own_writer, 1)]
+        records = [*map(WriterRecord._make, writers), WriterRecord(own_writer, machine, 1, 0)]
         times = (time for row in self.rows.values() for time in (row.born, row.ended) if time != NEVER)
         delta = Delta(
             expired=self._meta.get("expired", 0),
             latest=max(self._meta.get("clock", 0), max(times, default=0)),
-            writers=[*writers, (own_writer, machine, 1, 0)],
+            vector=vector_with(EMPTY_VECTOR, records),
+            writers=records,
             entries=[(*each[:5], indexes[writer], each[6]) for each, writer in entries if writer],
             remaining=None,
             rows=lambda _text="": (
@@ -356,6 +359,6 @@ def _row(writer: Writer, number: Any, values: list[Any]) -> Row | None:
     parent, name, *rest = values
     if type(parent) is str and type(name) is str:
         with suppress(ValueError):
-            row, _ = read_row([0, number, joined(parent, name), *rest, []], [(writer, "", 0, 0)])
+            row, _ = read_row([0, number, joined(parent, name), *rest, []], [writer])
             return row if (row.ended == NEVER) == (row.until == NEVER) else None
     return None

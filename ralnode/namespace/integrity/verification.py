@@ -94,9 +94,19 @@ def check_small_table(db: sqlite3.Connection, part: SmallTable) -> None:
     _compare(db, part.number, part.table, ((checksums.checksum(*each[:-1]), each[-1]) for each in found))
 
 
-def remaining_numbers(db: sqlite3.Connection, writers: Iterable[int]) -> list[list[int]]:
-    """Return the numbers of each writer's rows as packed `Runs`. Raises DamagedError unless all rows together match the
-    digest.
+def writers_with_rows(db: sqlite3.Connection) -> Iterator[int]:
+    """Yield the local ids of the writers that have rows, in ascending order and with one lookup for each."""
+    last = 0
+    while found := db.execute("SELECT writer FROM rows WHERE writer > ? ORDER BY writer LIMIT 1", (last,)).fetchone():
+        if type(found[0]) is not int or found[0] <= last:
+            raise DamagedError("a row has a wrong writer")
+        (last,) = found
+        yield last
+
+
+def remaining_numbers(db: sqlite3.Connection) -> dict[int, list[int]]:
+    """Return the numbers of each writer's rows as packed `Runs`, by the writer's local id. Raises DamagedError unless all
+    rows together match the digest.
     """
     digest = 0
 
@@ -109,7 +119,7 @@ def remaining_numbers(db: sqlite3.Connection, writers: Iterable[int]) -> list[li
             digest, last = digest ^ stored, number
             yield number
 
-    remaining = [Runs.pack(numbers(writer)) for writer in writers]
+    remaining = {writer: Runs.pack(numbers(writer)) for writer in writers_with_rows(db)}
     if digest != digest_of(db):
         raise DamagedError("rows are missing")
     return remaining

@@ -79,7 +79,7 @@ def has_more_rows_than(table: Table, limit: int) -> bool:
     """Tell whether the table has more than `limit` rows. Each new row advances the version vector, which gives an upper
     bound that usually saves counting.
     """
-    (numbers,) = table.db.execute("SELECT total(seen) FROM writers").fetchone()
+    numbers = table.version_vector().total
     count, numbers_then = table.row_count_cache
     if count + numbers - numbers_then <= limit:
         return False

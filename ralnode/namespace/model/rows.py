@@ -25,12 +25,12 @@ from ralnode.api.limits import COPIES_MAX, PRIORITY_MAX
 from ralnode.api.paths import PATH_BYTES_MAX as PATH_BYTES_MAX
 from ralnode.api.paths import check_path as check_path
 from ralnode.engine.encoding import dagcbor, fields
+from ralnode.engine.version_vector import WRITER_BYTES as WRITER_BYTES
 from ralnode.namespace.model.encodings import NEVER as NEVER
 from ralnode.namespace.model.encodings import EncodedState
 
 Writer: TypeAlias = bytes
 """A node's id followed by four bytes, which are new whenever the node may have forgotten which numbers it has used."""
-WRITER_BYTES: Final = 36
 
 HOUR_MS: Final = 3_600_000
 DAY_MS: Final = 24 * HOUR_MS

@@ -18,6 +18,7 @@ from ralnode.api import LocalError
 from ralnode.api.database import checkpoint_old_wal, database_uri
 from ralnode.api.migrations import migrate
 from ralnode.engine.cluster.trusted_time import Ages
+from ralnode.engine.version_vector import VersionVector
 from ralnode.namespace.integrity import checksums
 from ralnode.namespace.integrity.checksums import STORED, DamagedError, row_checksum
 from ralnode.namespace.integrity.verification import (
@@ -30,6 +31,7 @@ from ralnode.namespace.integrity.verification import (
 )
 from ralnode.namespace.model.rows import KINDS, NEVER, Content, Dot, Kind, Row, Writer, joined, split
 from ralnode.namespace.model.schema import SCHEMA as SCHEMA
+from ralnode.namespace.model.vector_cache import VectorCache
 
 FILE: Final = "names.db"
 MEMORY: Final = ":memory:"
@@ -103,13 +105,18 @@ class Table:
         is_reader: bool = False,
         defers_check: bool = False,
         report: Callable[[str], None] = lambda _line: None,
+        vectors: VectorCache | None = None,
     ) -> None:
         """Open the database. Unless `is_reader`, also check the whole file and migrate it, passing progress lines to
         `report`.
 
         With `defers_check` and current checksums, checking the rows is left to the caller; see `is_checked`. Raises
         DamagedError, and LocalError if the file cannot be opened or is of a newer version.
+
+        A reader should be given the `vectors` of the writing connection. Otherwise it reads all writers for each vector.
         """
+        self.vectors = vectors or VectorCache()
+        self._is_reader = is_reader
         self.is_checked = True
         """Whether no deferred `check_all` is outstanding. While one is, the node must send no delta and free no
         block.
@@ -148,7 +155,7 @@ class Table:
         """An upper bound of the usage of each folder with a quota, so that few writes have to sum up its rows."""
         self.reserved_quota: dict[str, tuple[str, int]] = {}
         """The path and the bytes of each reservation (write/quota_reservations.py). Any thread may remove one."""
-        self.row_count_cache: tuple[int, float] = (0, 0)
+        self.row_count_cache: tuple[int, int] = (0, 0)
         """The cache of quota.py: the last count of rows, and the sum of the version vector at that time."""
         self.blank_deletions: tuple[int, int] | None = None
         """The cache of quota.py: the last count of blank deletions plus those admitted since, and the time of that
@@ -173,6 +180,7 @@ class Table:
             check_all(self.db)
         checkpoint_old_wal(self.db)
         checksums.install_triggers(self.db)
+        self.vectors.follow(self.db)
         for each in _SCRATCH:
             self.db.execute(f"CREATE TEMP TABLE {each}")
         for each in _COMMON_CONTENTS:
@@ -250,9 +258,9 @@ class Table:
         found = self.db.execute("SELECT machine FROM writers WHERE writer = ?", (writer,)).fetchone()
         return found[0] if found else ""
 
-    def version_vector(self) -> dict[Writer, int]:
+    def version_vector(self) -> VersionVector:
         """Return, for each writer, the number up to which this table has seen all changes."""
-        return dict(self.db.execute("SELECT writer, seen FROM writers WHERE seen > 0"))
+        return self.vectors.for_reader(self.db) if self._is_reader else self.vectors.for_writer(self.db)
 
     # --- rows -------------------------------------------------------------------------------------------------------
 

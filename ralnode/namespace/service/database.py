@@ -29,6 +29,7 @@ from ralnode.api.workers import Workers
 from ralnode.engine.blockmap.content_set import ContentSet
 from ralnode.engine.cluster.trusted_time import Ages
 from ralnode.engine.events import Event, Listed, NamesChanged
+from ralnode.engine.version_vector import VersionVector
 from ralnode.identity.disk.monitor import FileMonitor, FolderMonitor
 from ralnode.namespace.integrity.checksums import DamagedError
 from ralnode.namespace.integrity.durability import rewrite_header
@@ -118,9 +119,10 @@ class NamespaceDb:
     def _open_readers(self) -> None:
         with ExitStack() as on_failure:
             on_failure.callback(self.store.close)
-            reader = on_failure.enter_context(closing(Table(self._folder / FILE, is_reader=True)))
-            self._delta_table = on_failure.enter_context(closing(Table(self._folder / FILE, is_reader=True)))
-            blocking = on_failure.enter_context(closing(Table(self._folder / FILE, is_reader=True)))
+            open_reader = partial(Table, self._folder / FILE, is_reader=True, vectors=self.store.table.vectors)
+            reader = on_failure.enter_context(closing(open_reader()))
+            self._delta_table = on_failure.enter_context(closing(open_reader()))
+            blocking = on_failure.enter_context(closing(open_reader()))
             self._blocking_txn = ReadTransaction(blocking)
             self._txn, self._descriptor = ReadTransaction(reader), os.open(self._folder / FILE, os.O_RDONLY)
             on_failure.pop_all()
@@ -381,7 +383,9 @@ class NamespaceDb:
         await self.write_delta(vector, frames.append)
         return await asyncio.to_thread(b"".join, frames)
 
-    async def write_delta(self, vector: Mapping[bytes, int], write: Callable[[bytes], None]) -> None:
+    async def write_delta(
+        self, vector: Mapping[bytes, int], write: Callable[[bytes], None], *, is_short: bool = False
+    ) -> None:
         """Pass the delta for the version vector `vector` to `write`, frame by frame, in a thread. Changes go on
         meanwhile.
 
@@ -397,35 +401,36 @@ class NamespaceDb:
                 if changed := await self._run_change(partial(self.store.check_peer_vector, vector)):
                     await self.gate.pass_on(changed)
 
+        def send() -> None:
+            self.store.write_delta(vector, self._delta_table, write, is_short=is_short)
+
         async with self.gate.only_flushed():
             await self._shielded(compare())
-            await self._run_read(self._delta_sender, lambda: self.store.write_delta(vector, self._delta_table, write))
+            await self._run_read(self._delta_sender, send)
 
-    async def small_deltas(self, vectors: Sequence[Mapping[bytes, int]]) -> list[bytes | None]:
+    async def small_deltas(self, vectors: Sequence[VersionVector], *, is_short: bool = False) -> list[bytes | None]:
         """Return `NamespaceStore.small_delta` for each version vector. Raises PeerError while the table is being checked
         or repaired.
         """
 
         def work() -> list[bytes | None]:
-            made: list[bytes | None] = []
-            for at, vector in enumerate(vectors):
-                first = vectors.index(vector)
-                made.append(made[first] if first < at else self.store.small_delta(vector))
-            return made
+            distinct = {vector.fingerprint: vector for vector in vectors}
+            made = {key: self.store.small_delta(vector, is_short=is_short) for key, vector in distinct.items()}
+            return [made[vector.fingerprint] for vector in vectors]
 
         async with self.gate.only_flushed(), self._lock:
             if self.is_damaged.is_set():
                 raise PeerError("its list of files is damaged, and is being repaired")
             return await self._in_writer(work)
 
-    async def agrees_with(self, data: bytes | DeltaSpool) -> bool | None:
+    async def agrees_with(self, data: bytes | DeltaSpool, request_vector: VersionVector) -> bool | None:
         """Tell whether the sender of a merged delta has the same rows. Return None if one side has seen more
         changes.
         """
         async with self._lock:
-            return await self._in_writer(partial(self.store.agrees_with, data))
+            return await self._in_writer(partial(self.store.agrees_with, data, request_vector))
 
-    async def version_vector(self) -> Mapping[bytes, int]:
+    async def version_vector(self) -> VersionVector:
         """Return the version vector to send in a request for a delta. It is empty while the table has gaps."""
         async with self._lock:
             return await self._in_writer(self.store.version_vector_for_request)

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import asynccontextmanager, suppress
 from contextvars import Context
 from dataclasses import dataclass, replace
@@ -22,7 +22,7 @@ from typing import Any, Final
 
 from ralnode.api import RalnodeError, Root
 from ralnode.engine.events import NamesChanged
-from ralnode.namespace.integrity.repair_state import ahead_of
+from ralnode.engine.version_vector import VersionVector
 from ralnode.namespace.service.change_feed import PART_CONTENTS_MAX, ChangeFeed
 from ralnode.namespace.store import NamespaceStore
 
@@ -127,10 +127,10 @@ class FlushGate:
             async with asyncio.timeout(FLUSH_SECONDS):
                 await self.flush()
 
-    async def flush_to_reach(self, vector: Mapping[bytes, int]) -> None:
+    async def flush_to_reach(self, vector: VersionVector) -> None:
         """Flush if only deferred commits keep this node behind a version vector. After an error it stays behind."""
-        has_committed = self._withheld is not None and not ahead_of(vector, self._withheld.version_vector)
-        if has_committed and ahead_of(vector, self._store.vector_before_deferring):
+        has_committed = self._withheld is not None and not vector.ahead_of(self._withheld.version_vector)
+        if has_committed and vector.ahead_of(self._store.vector_before_deferring):
             with suppress(RalnodeError):
                 await self.flush()
 

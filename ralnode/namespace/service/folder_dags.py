@@ -26,7 +26,7 @@ from ralnode.dag.build import Built, make_symlink
 from ralnode.dag.profile import V1_2025, Profile
 from ralnode.dag.tree import TreeBuilder
 from ralnode.engine.blockmap.key_sets import distinct, union, within
-from ralnode.engine.replication.have import decode_request, decode_response, encode_response
+from ralnode.engine.replication.have import decode_response, encode_response
 from ralnode.namespace.integrity.checksums import INTACT
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import Kind, decode_facts, joined
@@ -95,9 +95,8 @@ class FolderDags:
         """Return a mask of the keys whose blocks can be rebuilt. The keys need not be sorted."""
         return within(keys, self._rebuildable)
 
-    def extend_have_response(self, request: bytes, response: bytes) -> bytes:
-        """Extend the engine's answer to a have request with the blocks that can be rebuilt."""
-        keys = decode_request(request).keys
+    def extend_have_response(self, keys: Keys, response: bytes) -> bytes:
+        """Extend the engine's answer to a have request for `keys` with the blocks that can be rebuilt."""
         if not self.can_rebuild(keys).any():
             return response
         found = decode_response(response, len(keys))

@@ -2,7 +2,7 @@
 
 The requester sends its version vector. The responder writes the delta into a spool, gives it a number, and returns it
 in pieces. The requester collects the pieces in its own spool and merges them. If the row digests then differ at equal
-version vectors, it pulls all rows.
+version vectors, it pulls all rows. A vector in the short form (core/loop/peer_vectors.py) gets a delta in the short form.
 
 A request ends with `True` if the requester can poll, and an answer does if the delta is not ready yet. Release 636bb0d
 sends neither flag, and ignores the first. An answer that is not ready has the delta's length so far; releases up to 0.4.0
@@ -13,23 +13,25 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-import struct
 import time
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Set
+from collections.abc import Callable, Set
 from contextlib import closing
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final
 
-from ralnode.api import NodeId, Peer, PeerError, RalnodeError, Transport, limits
+from ralnode.api import NodeId, Peer, PeerError, RalnodeError, limits
 from ralnode.core.limits import SYNC_SECONDS_MAX
 from ralnode.core.loop.inbox import Inbox
+from ralnode.core.loop.peer_vectors import PeerVectors
 from ralnode.core.loop.tasks import Tasks
 from ralnode.engine.cluster.features import TURNED_AWAY
 from ralnode.engine.encoding import dagcbor, fields
+from ralnode.engine.encoding.vectors import VectorField, is_short_form
 from ralnode.engine.events import NamesPulled, PullNames
+from ralnode.engine.version_vector import EMPTY_VECTOR, VersionVector
 from ralnode.namespace.model.quota import PEAK_PER_DELTA_BYTE, NamesTooLargeError
-from ralnode.namespace.model.rows import WRITER_BYTES
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.sync.delta_spool import DeltaSpool
 
@@ -54,7 +56,6 @@ _FULL_PULL_SECONDS: Final = 600.0
 """The least time between two pulls of all rows from a peer whose digest differs, since that peer may be the one to
 correct itself. It is also the pause before a delta that did not fit is fetched again.
 """
-_VECTOR_ENTRY: Final = struct.Struct(f">{WRITER_BYTES}sQ")
 
 
 def is_request(body: bytes) -> bool:
@@ -62,27 +63,17 @@ def is_request(body: bytes) -> bool:
     return body[2:3] == bytes([TYPE_NAMES])
 
 
-def encode_request(vector: Mapping[bytes, int], number: int = 0, offset: int = 0, version: int = VERSION) -> bytes:
-    """Encode a request: for a new delta beyond `vector` if `number` is 0, or else for that delta's piece at `offset`."""
-    return dagcbor.encode([version, TYPE_NAMES, pack_vector(vector), number, offset, True])
+def encode_request(vector_field: VectorField, number: int = 0, offset: int = 0, version: int = VERSION) -> bytes:
+    """Encode a request: for a new delta beyond a version vector if `number` is 0, or else for that delta's piece at
+    `offset`.
+    """
+    return dagcbor.encode([version, TYPE_NAMES, vector_field, number, offset, True])
 
 
-def decode_request(body: bytes) -> tuple[Mapping[bytes, int], int, int]:
-    """Return a request's version vector, delta number and offset. Raises ValueError if it is malformed."""
-    _, _, packed, number, offset = fields.array(dagcbor.decode(body), "the request", 5)[:5]
-    return unpack_vector(packed), fields.integer(number, "the number"), fields.integer(offset, "the offset")
-
-
-def pack_vector(vector: Mapping[bytes, int]) -> bytes:
-    return b"".join(_VECTOR_ENTRY.pack(*each) for each in sorted(vector.items()))
-
-
-def unpack_vector(value: Any) -> Mapping[bytes, int]:
-    """Decode a field that `pack_vector` has made. Raises ValueError if it is malformed."""
-    packed = fields.binary(value, "the numbers seen", limits.SYNC_BYTES_MAX)
-    if len(packed) % _VECTOR_ENTRY.size:
-        raise ValueError("the numbers seen have a wrong length")
-    return dict(_VECTOR_ENTRY.iter_unpack(packed))
+def decode_request(body: bytes) -> tuple[Any, int, int]:
+    """Return a request's encoded version vector, delta number and offset. Raises ValueError if it is malformed."""
+    _, _, vector_field, number, offset = fields.array(dagcbor.decode(body), "the request", 5)[:5]
+    return vector_field, fields.integer(number, "the number"), fields.integer(offset, "the offset")
 
 
 def _can_poll(request: bytes) -> bool:
@@ -106,7 +97,7 @@ class NamespaceSync:
     """
 
     _namespace_db: NamespaceDb
-    _transport: Transport
+    _vectors: PeerVectors
     _inbox: Inbox
     _tasks: Tasks
     _active_features: Callable[[], Set[str]] = frozenset
@@ -183,7 +174,7 @@ class NamespaceSync:
                 if agrees is False:
                     if time.monotonic() < self._full_pull_at.get(peer.id, 0.0):
                         return False
-                    agrees = await self._merge_from(peer, {})
+                    agrees = await self._merge_from(peer, EMPTY_VECTOR)
                     self._full_pull_at[peer.id] = time.monotonic() + _FULL_PULL_SECONDS
                 return agrees is not None
         finally:
@@ -196,7 +187,7 @@ class NamespaceSync:
                     return await self._merge_from(peer, vector)
         return await self._merge_from(peer, vector)
 
-    async def _merge_from(self, peer: Peer, vector: Mapping[bytes, int]) -> bool | None:
+    async def _merge_from(self, peer: Peer, vector: VersionVector) -> bool | None:
         if self.too_large() and (refused := self._too_large.get(peer.id)) and time.monotonic() < refused[1]:
             raise NamesTooLargeError(refused[0].needed_bytes, refused[0].capacity_bytes)
         with closing(self._namespace_db.new_spool()) as spool:
@@ -207,17 +198,17 @@ class NamespaceSync:
                 self._too_large[peer.id] = (error.with_traceback(None), time.monotonic() + _FULL_PULL_SECONDS)
                 raise
             self._too_large.pop(peer.id, None)
-            return await self._namespace_db.agrees_with(spool)
+            return await self._namespace_db.agrees_with(spool, vector)
 
-    async def _fetch(self, peer: Peer, vector: Mapping[bytes, int], spool: DeltaSpool) -> None:
+    async def _fetch(self, peer: Peer, vector: VersionVector, spool: DeltaSpool) -> None:
         assert peer.id is not None
         number, deadline = 0, time.monotonic() + _READY_SECONDS_MAX
         prepared_bytes = 0
         self._stalled_since.setdefault(peer.id, time.monotonic())
         while True:
+            encode = partial(encode_request, number=number, offset=len(spool), version=self._version)
             async with asyncio.timeout(SYNC_SECONDS_MAX):
-                request = encode_request({} if number else vector, number, len(spool), self._version)
-                _, _, body = await self._transport.sync(peer, request)
+                _, _, body = await self._vectors.sync(peer, EMPTY_VECTOR if number else vector, encode)
             number, total, piece = _read_answer(body, len(spool))
             if 0 < (capacity_bytes := self._namespace_db.store.capacity_bytes()) < total:
                 raise NamesTooLargeError(PEAK_PER_DELTA_BYTE * total, capacity_bytes)
@@ -237,13 +228,14 @@ class NamespaceSync:
 
     async def answer(self, peer: NodeId, body: bytes) -> bytes:
         """Answer a peer's request with the next piece of its delta. Raises PeerError if the request is malformed, stale
-        or of another version.
+        or of another version, and UnknownBaseError.
         """
         try:
-            vector, number, offset = decode_request(body)
+            vector_field, number, offset = decode_request(body)
+            vector = self._vectors.read(peer, vector_field)
         except ValueError as error:
             raise PeerError(f"the request for names is malformed: {error}") from error
-        offer = self._offers.get(peer) if number else self._offer(peer, vector)
+        offer = self._offers.get(peer) if number else self._offer(peer, vector, is_short=is_short_form(vector_field))
         if offer is None or number not in (0, offer.number):
             raise PeerError("what this request goes on with is not here any more")
         if offer.expiry is not None:
@@ -271,11 +263,11 @@ class NamespaceSync:
             else:
                 offer.expiry = asyncio.get_running_loop().call_later(_ABANDONED_SECONDS, self._drop, peer, offer)
 
-    def _offer(self, peer: NodeId, vector: Mapping[bytes, int]) -> _Offer:
+    def _offer(self, peer: NodeId, vector: VersionVector, *, is_short: bool) -> _Offer:
         if (earlier := peer if peer in self._offers else self._first_to_drop()) is not None:
             self._drop(earlier, self._offers[earlier])
         spool = self._namespace_db.new_spool()
-        fill_task = asyncio.create_task(self._namespace_db.write_delta(vector, spool.append))
+        fill_task = asyncio.create_task(self._namespace_db.write_delta(vector, spool.append, is_short=is_short))
         self._offers[peer] = _Offer(next(self._numbers), spool, fill_task)
         return self._offers[peer]
 

@@ -1,24 +1,22 @@
 """Encodes the delta for a peer: every row that was created or changed beyond its version vector, read from one snapshot.
 
-delta.py describes the encoding.
+delta.py describes the two forms. Every record is verified against its checksum before it is sent.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from functools import partial
-from typing import Any, Final
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import Any, Final, NamedTuple
 
+from ralnode.api.limits import AUTHORS_MAX
 from ralnode.engine.encoding import dagcbor
+from ralnode.engine.version_vector import VersionVector
 from ralnode.namespace.integrity.checksums import ENTRIES, META, WRITERS, DamagedError, digest_of
 from ralnode.namespace.integrity.verification import check_small_table, count_rows, remaining_numbers
-from ralnode.namespace.model.rows import (
-    NEVER,
-    Writer,
-    joined,
-)
+from ralnode.namespace.model.rows import NEVER, Writer, joined
 from ralnode.namespace.model.table import COLUMNS, Table
-from ralnode.namespace.sync.delta import FRAME_ROWS, VERSION, batched
+from ralnode.namespace.sync.delta import FRAME_ROWS, FULL_FORM, SHORT_FORM, WriterRecord, batched
 
 _WITH_CHANGES: Final = f"SELECT {COLUMNS}, (SELECT group_concat(writer || ' ' || number, ' ') FROM changes WHERE row_writer = r.writer AND row_number = r.number) "
 _BORN: Final = f"{_WITH_CHANGES} FROM rows r WHERE r.writer = ? AND r.number > ?"
@@ -28,9 +26,32 @@ _TIMES: Final = f"SELECT coalesce(max(r.born), 0), coalesce(max(iif(r.ended = {N
 _LATEST_BORN: Final = f"{_TIMES} FROM rows r WHERE r.writer = ? AND r.number > ?"
 _LATEST_CHANGED: Final = f"{_TIMES} {_SINCE}"
 _OPTIONS: Final = (
-    f"SELECT name, copies, priority, origin, said, writer, number, require({ENTRIES.checksum('e')} IS {ENTRIES.stored('e')}) "
+    f"SELECT name, copies, priority, origin, said, number, require({ENTRIES.checksum('e')} IS {ENTRIES.stored('e')}) "
     "FROM entries e WHERE writer = ? AND number > ?"
 )
+_WRITER: Final = (
+    f"SELECT id, machine, require({WRITERS.checksum('w')} IS {WRITERS.stored('w')}) FROM writers w WHERE writer = ?"
+)
+_FULL_WRITERS_MAX: Final = 4 * AUTHORS_MAX
+"""The most writers that release 0.4.0 accepts in the full form."""
+_FULL_ENTRIES_MAX: Final = 400_000
+"""The most top-level names that surely fit the head of the full form, which is one frame."""
+
+
+class _NewerWriter(NamedTuple):
+    """A writer with changes that the peer lacks."""
+
+    writer: Writer
+    local_id: int
+    peer_seen: int
+
+
+class _SentRow(NamedTuple):
+    """A verified row, before its writers are replaced by indexes."""
+
+    writer: Writer
+    values: list[Any]
+    changes: list[tuple[Writer, int]]
 
 
 def delta_for(table: Table, vector: Mapping[Writer, int]) -> bytes:
@@ -38,64 +59,178 @@ def delta_for(table: Table, vector: Mapping[Writer, int]) -> bytes:
     return b"".join(frames_for(table, vector))
 
 
-def frames_for(table: Table, vector: Mapping[Writer, int]) -> Iterator[bytes]:
-    """Yield the frames of the delta for a peer with the version vector `vector`.
+def frames_for(table: Table, vector: Mapping[Writer, int], *, is_short: bool = False) -> Iterator[bytes]:
+    """Yield the frames of the delta for a peer with the version vector `vector`. Raises DamagedError and sqlite3.Error.
 
-    Every record is verified against its checksum first. Raises DamagedError and sqlite3.Error.
+    Without `is_short` the delta has the full form, which every release reads, unless it is too large for that form.
     """
-    db = table.db
-    for part in (META, WRITERS):
-        check_small_table(db, part)
-    writers = db.execute("SELECT id, writer, machine, seen, gone FROM writers ORDER BY id").fetchall()
-    indexes = {number: index for index, (number, *_) in enumerate(writers)}
-    since = {number: vector.get(writer, 0) for number, writer, *_ in writers}
-    newer = [(number, since[number]) for number, _, _, last, _ in writers if last > since[number]]
-    latest, entries = 0, list[list[Any]]()
-    for each in newer:
-        times = [time for query in (_LATEST_BORN, _LATEST_CHANGED) for time in db.execute(query, each).fetchone()]
-        latest = max(latest, *(time for time in times if type(time) is int))  # a damaged row is refused below
-        entries += [[*entry[:5], indexes[entry[5]], entry[6]] for entry in db.execute(_OPTIONS, each)]
-    # If rows have expired here whose end the peer has not seen, only the list of remaining rows can tell it so.
-    remaining = None
-    if vector and any(gone > since[number] for number, _, _, _, gone in writers):
-        remaining = remaining_numbers(db, indexes)
-    head = [VERSION, table.value("expired"), latest, [list(writer[1:]) for writer in writers], entries, remaining]
-    yield _framed([*head, digest_of(db)])
-    last = {number: each for number, _, _, each, _ in writers}
-    for frame in batched(_rows_since(table, newer, since, partial(_encode_row, table, indexes, last)), FRAME_ROWS):
-        yield _framed(frame)
+    encoder = _Encoder(table, VersionVector.of(vector))
+    if is_short or not encoder.fits_full_form():
+        yield from encoder.short_frames()
+    else:
+        yield from encoder.full_frames()
 
 
-def _rows_since(
-    table: Table,
-    newer: Sequence[tuple[int, int]],
-    since: Mapping[int, int],
-    encode_row: Callable[[Sequence[Any]], list[Any]],
-) -> Iterator[list[Any]]:
-    """Yield the encoded rows that were created or changed after the numbers in `since`, which are by local
-    writer id.
-    """
-    for each in newer:
-        count, last = 0, each[1]
-        for row in table.db.execute(_BORN, each):
-            yield encode_row(row)
-            count, last = count + (row[0] == each[0] and row[1] > last), row[1]
-        if count != count_rows(table.db, *each):
+class _Encoder:
+    """The delta for one peer. Only `full_frames` reads writers in which the two sides agree."""
+
+    def __init__(self, table: Table, peer_vector: VersionVector) -> None:
+        check_small_table(table.db, META)
+        self._table = table
+        self._db = table.db
+        self._peer_vector = peer_vector
+        self._vector = table.version_vector()
+        self._differing: list[WriterRecord] = []
+        """The writers of this table in which the peer's vector differs."""
+        self._unknown: list[WriterRecord] = []
+        """The writers that only the peer has seen."""
+        self._newer: list[_NewerWriter] = []
+        for writer, counters in self._vector.changes_from(peer_vector).items():
+            if counters.seen:
+                self._add_differing(writer)
+            else:
+                self._unknown.append(WriterRecord(writer, "", 0, 0))
+        self._newer.sort(key=lambda each: each.local_id)  # the order of the rows on the disk
+
+    def _add_differing(self, writer: Writer) -> None:
+        found = self._db.execute(_WRITER, (writer,)).fetchone()
+        if found is None:
+            raise DamagedError("a writer is missing")
+        local_id, machine, _ = found
+        counters = self._vector.counters(writer)
+        self._differing.append(WriterRecord(writer, machine, counters.seen, counters.gone))
+        peer_seen = self._peer_vector.get(writer, 0)
+        if counters.seen > peer_seen:
+            self._newer.append(_NewerWriter(writer, local_id, peer_seen))
+
+    # --- the two forms ------------------------------------------------------------------------------------------------
+
+    def fits_full_form(self) -> bool:
+        query = "SELECT count(*) FROM entries WHERE writer = ? AND number > ?"
+        entry_count = sum(self._table.number(query, (each.local_id, each.peer_seen)) for each in self._newer)
+        return len(self._vector) < _FULL_WRITERS_MAX and entry_count <= _FULL_ENTRIES_MAX
+
+    def full_frames(self) -> Iterator[bytes]:
+        check_small_table(self._db, WRITERS)
+        query = "SELECT writer, machine, seen, gone FROM writers ORDER BY id"
+        writers = [list(record) for record in self._db.execute(query)]
+        indexes = {record[0]: index for index, record in enumerate(writers)}
+        remaining = self._remaining()
+        all_runs = None if remaining is None else [remaining.get(writer, []) for writer in indexes]
+        entries = list(self._entries(indexes))
+        expired_ms = self._table.value("expired")
+        yield _framed([FULL_FORM, expired_ms, self._latest_ms(), writers, entries, all_runs, digest_of(self._db)])
+        for rows in batched(self._rows(), FRAME_ROWS):
+            yield _framed([_with_indexes(row, indexes) for row in rows])
+
+    def short_frames(self) -> Iterator[bytes]:
+        indexes = {record.writer: index for index, record in enumerate(self._differing)}
+        remaining = self._remaining()
+        writer_frames = _pages(list(record) for record in [*self._differing, *self._unknown])
+        entry_frames = _pages(self._entries(indexes))
+        remaining_frames = _pages([writer, runs] for writer, runs in (remaining or {}).items())
+        frame_counts = [len(writer_frames), len(entry_frames), None if remaining is None else len(remaining_frames)]
+        times = [self._table.value("expired"), self._latest_ms()]
+        yield _framed([SHORT_FORM, *times, *frame_counts, digest_of(self._db), self._vector.fingerprint])
+        yield from writer_frames
+        yield from entry_frames
+        yield from remaining_frames
+        for rows in batched(self._rows(), FRAME_ROWS):
+            frame_indexes = _index_writers(rows)
+            yield _framed([list(frame_indexes), [_with_indexes(row, frame_indexes) for row in rows]])
+
+    # --- their parts --------------------------------------------------------------------------------------------------
+
+    def _latest_ms(self) -> int:
+        """Return the latest time at which one of the delta's rows was born or ended."""
+        latest_ms = 0
+        for newer in self._newer:
+            for query in (_LATEST_BORN, _LATEST_CHANGED):
+                times = self._db.execute(query, (newer.local_id, newer.peer_seen)).fetchone()
+                # A time of another type belongs to a damaged row, which `_verified` refuses.
+                latest_ms = max(latest_ms, *(time if type(time) is int else 0 for time in times))
+        return latest_ms
+
+    def _entries(self, indexes: Mapping[Writer, int]) -> Iterator[list[Any]]:
+        """Yield the options of the top-level names that have changed, as they are sent."""
+        for newer in self._newer:
+            for *options, number, _ in self._db.execute(_OPTIONS, (newer.local_id, newer.peer_seen)):
+                yield [*options, indexes[newer.writer], number]
+
+    def _remaining(self) -> dict[Writer, list[int]] | None:
+        """Return the packed numbers of the rows of each writer that has any, or None if the peer does not need them.
+
+        If rows have expired here whose end the peer has not seen, only this list can tell it so.
+        """
+        if not (self._peer_vector and self._vector.has_dropped_beyond(self._peer_vector)):
+            return None
+        remaining = remaining_numbers(self._db)
+        return {self._table.writer_of(local_id): runs for local_id, runs in remaining.items()}
+
+    def _rows(self) -> Iterator[_SentRow]:
+        for newer in self._newer:
+            yield from self._new_rows(newer)
+            if self._peer_vector:
+                yield from self._altered_rows(newer)
+
+    def _new_rows(self, newer: _NewerWriter) -> Iterator[_SentRow]:
+        """Yield the rows that a writer has created beyond the peer's vector. Raises DamagedError if one is missing."""
+        count = 0
+        last_number = newer.peer_seen
+        for row in self._db.execute(_BORN, (newer.local_id, newer.peer_seen)):
+            yield self._verified(row)
+            if row[0] == newer.local_id and row[1] > last_number:
+                count += 1
+            last_number = row[1]
+        if count != count_rows(self._db, newer.local_id, newer.peer_seen):
             raise DamagedError("rows are missing")
-        for row in table.db.execute(_CHANGED, each) if any(since.values()) else ():
-            if row[0] not in since or type(row[1]) is not int or row[1] <= since[row[0]]:  # `encode_row` refuses damage
-                yield encode_row(row)  # newer rows are sent by the loop above
+
+    def _altered_rows(self, newer: _NewerWriter) -> Iterator[_SentRow]:
+        """Yield the rows that the peer has seen, and that a writer has altered beyond the peer's vector."""
+        for row in self._db.execute(_CHANGED, (newer.local_id, newer.peer_seen)):
+            local_id, number = row[:2]
+            is_new = type(number) is int and number > self._peer_vector.get(self._table.writer_of(local_id), 0)
+            if not is_new:
+                yield self._verified(row)
+
+    def _verified(self, row: Sequence[Any]) -> _SentRow:
+        self._table.check_row(row)
+        values = [row[1], joined(row[2], row[3]), *row[4:17]]
+        return _SentRow(self._table.writer_of(row[0]), values, self._changes(row[18]) if row[18] else [])
+
+    def _changes(self, listed: str) -> list[tuple[Writer, int]]:
+        """Return the dots of a row's changes. `changes` has no checksums, so an impossible record is skipped as damage."""
+        tokens = listed.split()
+        changes = []
+        for local_id, number in zip(tokens[::2], tokens[1::2], strict=False):
+            if not (local_id.isdecimal() and number.isdecimal()):
+                continue
+            with suppress(DamagedError, OverflowError):
+                writer = self._table.writer_of(int(local_id))
+                if type(writer) is bytes and 0 < int(number) <= self._vector.get(writer, 0):
+                    changes.append((writer, int(number)))
+        return changes
 
 
-def _encode_row(table: Table, indexes: Mapping[int, int], last: Mapping[int, int], row: Sequence[Any]) -> list[Any]:
-    """Verify a stored row, and return it as it is sent, with the dots of the changes that altered it."""
-    table.check_row(row)
-    tokens, named = row[18].split() if row[18] else [], list[int]()
-    for changer, number in zip(tokens[::2], tokens[1::2], strict=False):
-        # `changes` has no checksums, so an impossible record is skipped as damage.
-        if changer.isdecimal() and number.isdecimal() and int(number) <= last.get(int(changer), -1):
-            named += indexes[int(changer)], int(number)
-    return [indexes[row[0]], row[1], joined(row[2], row[3]), *row[4:17], named]
+def _index_writers(rows: Iterable[_SentRow]) -> dict[Writer, int]:
+    """Number the writers that these rows and their changes name."""
+    indexes: dict[Writer, int] = {}
+    for row in rows:
+        indexes.setdefault(row.writer, len(indexes))
+        for writer, _ in row.changes:
+            indexes.setdefault(writer, len(indexes))
+    return indexes
+
+
+def _with_indexes(row: _SentRow, indexes: Mapping[Writer, int]) -> list[Any]:
+    changes: list[int] = []
+    for writer, number in row.changes:
+        changes += [indexes[writer], number]
+    return [indexes[row.writer], *row.values, changes]
+
+
+def _pages(values: Iterable[list[Any]]) -> list[bytes]:
+    return [_framed(page) for page in batched(values, FRAME_ROWS)]
 
 
 def _framed(value: Any) -> bytes:

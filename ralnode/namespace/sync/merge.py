@@ -9,9 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from ralnode.namespace.integrity.repair_state import DotSet, missing_runs
+from ralnode.namespace.integrity.verification import writers_with_rows
 from ralnode.namespace.model.conflicts import note_paths, resolve_noted
 from ralnode.namespace.model.encodings import ADDED, BLANK, HIDDEN, KEYS, LINKS, POLICIES, RENAMES, USERS
 from ralnode.namespace.model.moved_rights import end_revoked
@@ -29,12 +30,13 @@ from ralnode.namespace.model.rows import (
     join,
 )
 from ralnode.namespace.model.table import within
-from ralnode.namespace.sync.delta import FRAME_ROWS, Delta, batched
+from ralnode.namespace.sync.delta import FRAME_ROWS, ChangedRow, Delta, batched
 from ralnode.namespace.sync.late_writes import move_late_writes
 from ralnode.namespace.sync.outdated_amendments import OutdatedAmendments
 from ralnode.namespace.write.add_wins import AddWinsResolver
 from ralnode.namespace.write.batch import WriteBatch
 
+_RemainingRows: TypeAlias = Mapping[Writer, Sequence[tuple[int, int]]]
 _JOIN: Final = (
     "UPDATE rows SET born = j.born, ended = j.ended, until = j.until, beside = j.beside, "
     f"shown = iif(j.ended = {NEVER}, shown, NULL){{more}} FROM joined j "
@@ -87,12 +89,10 @@ class _Merge:
         self._now_ms = max(self._latest, batch.rows.expired)
         """The current date according to the pool's changes."""
         self._vector = self._table.version_vector()
-        self._writer_ids = [self._table.local_id_of(writer, machine) for writer, machine, _, _ in delta.writers]
+        self._writer_ids = [self._table.local_id_of(each.writer, each.machine) for each in delta.writers]
         self._lost: list[Row] = []
         """The files that were live here, and that the sender removed long ago. They get a new stay in the trash."""
-        self._add_wins = AddWinsResolver(
-            batch, {writer: counter for writer, _, counter, _ in delta.writers}, (row for row, _ in delta.rows(ADDED))
-        )
+        self._add_wins = AddWinsResolver(batch, delta.vector, (row for row, _ in delta.rows(ADDED)))
         self._pending = _PendingWrites()
         self._amendments = OutdatedAmendments(batch, self._vector, (row for row, _ in delta.rows(AMENDMENT)))
         self._policy_paths: set[str] = set()
@@ -129,11 +129,11 @@ class _Merge:
         for note in sorted(self._rename_notes, key=lambda row: row.born):
             move_late_writes(batch, note, self._is_known)
 
-    def _remaining(self) -> Sequence[Sequence[tuple[int, int]]] | None:
+    def _remaining(self) -> _RemainingRows | None:
         return self._delta.remaining
 
     def _is_known(self, row: Dot) -> bool:
-        return row.number <= self._vector.get(row.writer, 0)
+        return row.number <= self._vector.counters(row.writer).seen
 
     def _touch_known(self, where: str, values: Mapping[str, Any]) -> None:
         """Report the contents of the matching rows to the engine, except for rows that this merge has inserted and so
@@ -150,7 +150,7 @@ class _Merge:
         elif row.path.startswith(RENAMES) and not self._is_known(row.id):
             self._rename_notes.append(row)
 
-    def _merge_frame(self, frame: Sequence[tuple[Row, Sequence[tuple[int, int]]]]) -> None:
+    def _merge_frame(self, frame: Sequence[ChangedRow]) -> None:
         known: dict[Writer, list[int]] = {}
         for row, _ in frame:
             if self._is_known(row.id):
@@ -166,7 +166,7 @@ class _Merge:
             taken.add(row.id)
         self._flush()
 
-    def _merge_row(self, mine: Row | None, theirs: Row, changes: Sequence[tuple[int, int]]) -> None:
+    def _merge_row(self, mine: Row | None, theirs: Row, changes: Sequence[tuple[Writer, int]]) -> None:
         if mine is None and self._is_known(theirs.id):
             return  # this node has dropped the row
         self._add_wins.take(mine, theirs)
@@ -177,7 +177,7 @@ class _Merge:
         elif (row := join(mine, theirs)) != mine:
             self._alter(key, mine, row)
         for changer, number in changes:
-            self._pending.changes.append((self._writer_ids[changer], number, *key))
+            self._pending.changes.append((self._table.local_id_of(changer), number, *key))
 
     def _alter(self, key: tuple[int, int], mine: Row, row: Row) -> None:
         batch = self._batch
@@ -206,11 +206,13 @@ class _Merge:
         note_paths(self._table, pending.paths)
         self._batch.rows.drain(self._batch.touched)
 
-    def _drop_missing(self, remaining: Sequence[Sequence[tuple[int, int]]]) -> None:
+    def _drop_missing(self, remaining: _RemainingRows) -> None:
         """Drop the rows whose dots the sender has seen, but which it no longer has."""
         rows = self._batch.rows
         where = f"r.writer = :writer AND r.number BETWEEN :first AND :last ORDER BY r.number LIMIT {FRAME_ROWS}"
-        for writer_id, (_, _, counter, _), runs in zip(self._writer_ids, self._delta.writers, remaining, strict=True):
+        for writer_id in list(writers_with_rows(self._table.db)):
+            writer = self._table.writer_of(writer_id)
+            counter, runs = self._delta.vector.get(writer, 0), remaining.get(writer, ())
             for start, last in missing_runs((run for run in runs if run[0] <= counter), 1, min(counter, NEVER)):
                 first = start
                 while gone := list(self._table.rows(where, writer=writer_id, first=first, last=last)):
@@ -229,13 +231,13 @@ class _Merge:
         count wins.
         """
         table, batch = self._table, self._batch
-        their_counters = dict(zip(self._writer_ids, (each[2] for each in self._delta.writers), strict=True))
         for name, copies, priority, origin, set_ms, index, number in self._delta.entries:
             options = [copies, priority, origin]
-            entry, writer = table.entry(name), self._delta.writers[index][0]
+            entry, writer = table.entry(name), self._delta.writers[index].writer
             query = "SELECT copies, priority, origin, said, writer, number FROM entries WHERE id = ?"
-            *mine, my_set_ms, my_writer, my_number = table.db.execute(query, (entry,)).fetchone()
-            is_later = (set_ms, writer) > (my_set_ms, table.writer_of(my_writer) if my_writer else b"")
+            *mine, my_set_ms, my_writer_id, my_number = table.db.execute(query, (entry,)).fetchone()
+            my_writer = table.writer_of(my_writer_id) if my_writer_id else b""
+            is_later = (set_ms, writer) > (my_set_ms, my_writer)
             if is_later:
                 table.db.execute(
                     "UPDATE entries SET copies = ?, priority = ?, origin = ?, said = ?, writer = ?, number = ? WHERE id = ?",
@@ -246,7 +248,7 @@ class _Merge:
                     self._touch_known("r.entry = :entry", {"entry": entry})
             winner: list[Any] = options if is_later else mine
             most = max(mine[0], copies)
-            is_concurrent = my_number > their_counters.get(my_writer, 0) and number > self._vector.get(writer, 0)
+            is_concurrent = my_number > self._delta.vector.get(my_writer, 0) and number > self._vector.get(writer, 0)
             if is_concurrent and most > winner[0]:  # as a change of its own, which earlier releases follow too
                 batch.set_options(name, most, winner[1], winner[2])
 
@@ -266,7 +268,7 @@ class _FullStateMerge(_Merge):
     def _is_known(self, row: Dot) -> bool:
         return super()._is_known(row) and row not in self._refilled
 
-    def _merge_row(self, mine: Row | None, theirs: Row, changes: Sequence[tuple[int, int]]) -> None:
+    def _merge_row(self, mine: Row | None, theirs: Row, changes: Sequence[tuple[Writer, int]]) -> None:
         runs, number = self._runs.setdefault(theirs.id.writer, []), theirs.id.number
         if runs and runs[-1][1] == number - 1:
             runs[-1] = (runs[-1][0], number)
@@ -300,10 +302,10 @@ class _FullStateMerge(_Merge):
                 self._note(row)
                 rows.insert_copies([(rows.next_key(), row)])
 
-    def _remaining(self) -> Sequence[Sequence[tuple[int, int]]]:
-        return [self._runs.get(each[0], ()) for each in self._delta.writers]
+    def _remaining(self) -> _RemainingRows:
+        return self._runs
 
-    def _drop_missing(self, remaining: Sequence[Sequence[tuple[int, int]]]) -> None:
+    def _drop_missing(self, remaining: _RemainingRows) -> None:
         before = len(self._lost)
         super()._drop_missing(remaining)
         self.differing_count += len(self._lost) - before if self._has_same_vector else 0

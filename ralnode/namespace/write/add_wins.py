@@ -11,11 +11,12 @@ the three kinds of note. Older releases relay notes unread.
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from hashlib import blake2b
 from typing import Final
 
 from ralnode.api import Facts
+from ralnode.engine.version_vector import VersionVector
 from ralnode.namespace.model.amendments import origins_of
 from ralnode.namespace.model.encodings import ADDED, HIDDEN, LATE, REMOVED
 from ralnode.namespace.model.rows import (
@@ -79,7 +80,7 @@ def note_added(batch: WriteBatch, path: str, unchanged: set[Dot]) -> None:
 class AddWinsResolver:
     """Collects the removals in one merge, and then writes again the files that a later add has listed."""
 
-    def __init__(self, batch: WriteBatch, sender_vector: Mapping[Writer, int], coming: Iterable[Row]) -> None:
+    def __init__(self, batch: WriteBatch, sender_vector: VersionVector, coming: Iterable[Row]) -> None:
         """Create the resolver before the merge changes anything. `coming` are rows of the delta, and must include all
         its notes.
         """
@@ -89,8 +90,7 @@ class AddWinsResolver:
         """The time of the latest note. Rows that ended after it need not be remembered."""
         self._batch = batch
         self._sender_vector = sender_vector
-        expired = batch.table.db.execute("SELECT writer, gone FROM writers WHERE gone > 0").fetchall()
-        self._is_sender_late = any(gone > sender_vector.get(writer, 0) for writer, gone in expired)
+        self._is_sender_late = batch.table.version_vector().has_dropped_beyond(sender_vector)
         self._late_notes: list[Row] = []
         self._ended: list[tuple[Row, int]] = []
         self._ended_twice: list[tuple[Dot, int, int]] = []

@@ -8,6 +8,7 @@ import pytest
 from ralnode.api import Address, Peer, PeerError, UnavailableError
 from ralnode.core.loop import peer_exchange as module
 from ralnode.core.loop.peer_exchange import PeerExchanges
+from ralnode.core.loop.peer_vectors import PeerVectors
 from ralnode.engine.events import ReplySync, SyncAnswered, SyncFailed, SyncRequested, SyncWith
 
 HERE = Address("192.0.2.9", 9)
@@ -15,7 +16,7 @@ NODE = bytes(32)
 
 
 def made(bench: Any) -> PeerExchanges:
-    return PeerExchanges(bench.transport, bench.inbox, bench.tasks)
+    return PeerExchanges(bench.transport, bench.inbox, bench.tasks, PeerVectors(bench.transport))
 
 
 async def test_an_exchange_that_this_node_began_comes_back_as_an_event(bench: Any) -> None:

@@ -183,7 +183,9 @@ async def test_a_peer_that_was_late_once_gets_pushes_again_when_it_answers_but_n
 
 async def test_the_deadline_of_a_call_allows_for_the_other_calls_on_its_link():
     deadlines, answer = [], asyncio.get_running_loop().create_future()
-    sender = recipients.Recipients(SimpleNamespace(call=lambda *call: deadlines.append(call[-1]) or answer), None)
+    sender = recipients.Recipients(
+        SimpleNamespace(call=lambda *call: deadlines.append(call[-1]) or answer), None, None, None
+    )
     sending = asyncio.gather(*(sender._call(b"peer", Method.PRELOAD_BLOCKS, bytes(500_000)) for _ in range(3)))
     await until(lambda: len(deadlines) == 3)
     answer.set_result(b"")

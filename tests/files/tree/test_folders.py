@@ -12,7 +12,7 @@ import pytest
 from ralnode.api import Facts, Instant, Keys
 from ralnode.dag import cid as cids
 from ralnode.dag import pb
-from ralnode.engine.replication.have import HaveRequest, HaveResponse, decode_response, encode_request, encode_response
+from ralnode.engine.replication.have import HaveResponse, decode_response, encode_response
 from ralnode.namespace.model.rows import DAY_MS, KEEP_MS, Content, Kind, encode_facts
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.service.folder_dags import FolderDags
@@ -144,7 +144,7 @@ async def test_peers_learn_of_folders_that_can_be_rebuilt(pool) -> None:
     root = await pool.folders.cid_of("photos")
     keys = np.sort(np.concatenate([key_of(root), np.array([1, 2], np.uint64)]))
     nothing = encode_response(HaveResponse(np.zeros(3, bool), np.zeros(3, bool)))
-    answer = decode_response(pool.folders.extend_have_response(encode_request(HaveRequest(keys)), nothing), 3)
+    answer = decode_response(pool.folders.extend_have_response(keys, nothing), 3)
     assert keys[answer.there].tolist() == key_of(root).tolist()
     assert not answer.copies.any(), "nobody may let go of a copy for it"
 

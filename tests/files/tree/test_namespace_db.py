@@ -134,9 +134,9 @@ async def test_changes_go_on_while_a_delta_is_written(attic: Machine, monkeypatc
     await attic.put("film")
     may_end, write_delta = threading.Event(), attic.names.write_delta
 
-    def slow(*arguments: Any) -> None:
+    def slow(*arguments: Any, **form: bool) -> None:
         assert may_end.wait(LIMIT_SECONDS)
-        write_delta(*arguments)
+        write_delta(*arguments, **form)
 
     monkeypatch.setattr(attic.names, "write_delta", slow)
     delta_task = asyncio.create_task(attic.namespace_db.delta_for({}))

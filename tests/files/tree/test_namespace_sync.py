@@ -14,8 +14,10 @@ from waits import LIMIT_SECONDS, until
 
 from ralnode.api import Address, NodeId, Peer, PeerError
 from ralnode.core.loop.inbox import Inbox
+from ralnode.core.loop.peer_vectors import PeerVectors
 from ralnode.core.loop.tasks import Tasks
 from ralnode.engine.encoding import dagcbor
+from ralnode.engine.encoding.vectors import encode_full
 from ralnode.engine.events import NamesPulled, PullNames
 from ralnode.namespace.service import peer_sync as module
 from ralnode.namespace.service.peer_sync import NamespaceSync, decode_request, encode_request, is_request
@@ -41,7 +43,8 @@ class Side:
     def __init__(self, machine: Machine) -> None:
         self.machine, self.wire, self.inbox = machine, Wire(), Inbox()
         self.tasks = Tasks(lambda error: None)
-        self.namespace_sync = NamespaceSync(machine.namespace_db, self.wire, self.inbox, self.tasks)  # type: ignore[arg-type]
+        self.vectors = PeerVectors(self.wire, lambda _peer: True)
+        self.namespace_sync = NamespaceSync(machine.namespace_db, self.vectors, self.inbox, self.tasks)  # type: ignore[arg-type]
 
     async def pull(self) -> str:
         """Pull from the other side, and return the reason for a failure."""
@@ -95,7 +98,7 @@ async def test_pieces_belong_to_one_answer_also_when_the_table_changes_meanwhile
     assert await one.pull() == ""
     assert len(await one.machine.paths()) == 51
     with pytest.raises(PeerError, match="not here any more"):
-        await two.namespace_sync.answer(bytes(32), encode_request({}, 1, 1000))
+        await two.namespace_sync.answer(bytes(32), encode_request(b"", 1, 1000))
 
 
 def answered(*rest: Any) -> bytes:
@@ -231,7 +234,9 @@ async def test_a_delta_may_take_longer_than_a_request(sides: tuple[Side, Side], 
     await two.machine.put("film")
     may_end, write_delta = threading.Event(), two.machine.names.write_delta
     monkeypatch.setattr(
-        two.machine.names, "write_delta", lambda *arguments: may_end.wait(LIMIT_SECONDS) and write_delta(*arguments)
+        two.machine.names,
+        "write_delta",
+        lambda *arguments, **form: may_end.wait(LIMIT_SECONDS) and write_delta(*arguments, **form),
     )
     monkeypatch.setattr(module, "_ANSWER_SECONDS", 0.001)
     of_636bb0d = asyncio.create_task(two.namespace_sync.answer(b"o" * 32, dagcbor.encode([1, 4, b"", 0, 0])))
@@ -264,7 +269,7 @@ async def test_a_new_node_takes_the_whole_table_from_one_peer(sides: tuple[Side,
     requests = []
 
     async def answer(body: bytes) -> bytes:
-        requests.append(decode_request(body)[0])
+        requests.append(two.vectors.read(bytes(32), decode_request(body)[0]))
         return await two.namespace_sync.answer(bytes(32), body)
 
     one.wire.answer = answer
@@ -296,7 +301,7 @@ async def test_a_member_that_sends_bytes_one_by_one_or_never_answers_is_given_up
     "body",
     [
         b"", b"\x85", dagcbor.encode([1, 4]), dagcbor.encode([1, 4, b"short", 0, 0]), dagcbor.encode([1, 4, b"", -1, 0]),
-        dagcbor.encode([1, 4, "", 0, 0]), dagcbor.encode([1, 4, b"", 0, "x"]), encode_request({}, 99, 0),
+        dagcbor.encode([1, 4, "", 0, 0]), dagcbor.encode([1, 4, b"", 0, "x"]), encode_request(b"", 99, 0),
     ],
 )  # fmt: skip
 async def test_malformed_requests_are_refused(sides: tuple[Side, Side], body: bytes) -> None:
@@ -305,7 +310,7 @@ async def test_malformed_requests_are_refused(sides: tuple[Side, Side], body: by
 
 
 def test_a_request_is_known_by_its_first_bytes() -> None:
-    version_vector = {bytes(36): 7, b"x" * 36: 1 << 40}
+    version_vector = encode_full({bytes(36): 7, b"x" * 36: 1 << 40})
     body = encode_request(version_vector, 3, 4)
     assert is_request(body) and decode_request(body) == (version_vector, 3, 4)
     assert not is_request(b"") and not is_request(dagcbor.encode([1, 1, b"", 0, 0]))
@@ -315,7 +320,7 @@ def test_a_request_is_known_by_its_first_bytes() -> None:
 async def test_a_peer_that_does_not_use_a_feature_yet_is_told_to_upgrade_only_if_it_lacks_it(sides, is_outdated):
     one, two = sides
     two.namespace_sync = NamespaceSync(
-        two.machine.namespace_db, two.wire, two.inbox, two.tasks, lambda: {"users"}, lambda _peer: is_outdated
+        two.machine.namespace_db, two.vectors, two.inbox, two.tasks, lambda: {"users"}, lambda _peer: is_outdated
     )
     reason = await one.pull()
     assert "feature" in reason

@@ -1,0 +1,187 @@
+"""`PeerVectors` puts version vectors into requests, and reads those of peers. Pulls, pushes and have requests all use it.
+
+Between nodes with the feature `short vectors`, a request carries only the writers that differ from a *base*: the vector of
+an earlier request that the peer has answered. The peer rebuilds the whole vector, and checks its fingerprint. If it no
+longer has the base, as after a restart, it answers `UNKNOWN_BASE`. The requester then starts again from the empty vector.
+A long difference goes ahead of the request in *pages*, each of which is the base of the next.
+
+An answer encodes its own vector against that of its request. Only the requester therefore has to reach the other node.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import OrderedDict, defaultdict
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import islice
+from typing import Any, Final, TypeAlias
+
+from ralnode.api import Address, NodeId, Peer, PeerError, Transport
+from ralnode.core.limits import SYNC_SECONDS_MAX
+from ralnode.engine.encoding import dagcbor, fields, vectors
+from ralnode.engine.encoding.vectors import VectorField
+from ralnode.engine.replication import have
+from ralnode.engine.version_vector import EMPTY_VECTOR, VersionVector
+
+VERSION: Final = 1
+TYPE_PAGE: Final = 5
+"""The type of the sync message that carries a page, distinct from that in namespace/service/peer_sync.py."""
+UNKNOWN_BASE: Final = dagcbor.encode([VERSION, TYPE_PAGE, False])
+"""The answer to any request whose vector refers to a base that this node lacks. Nothing else of the request was done."""
+_PAGE_TAKEN: Final = dagcbor.encode([VERSION, TYPE_PAGE, True])
+_ATTEMPTS_MAX: Final = 3
+_REMEMBERED_MAX: Final = 16
+"""The most vectors that are kept of each peer. A base stays among them, because every request that uses it renews it."""
+_EXTRA_WRITERS_MAX: Final = 1_000_000
+"""The most writers that a peer's vector may have beyond the count of this node's own, which bounds its memory."""
+
+SendRequest: TypeAlias = Callable[[VectorField], Awaitable[bytes]]
+"""A function that sends a request with this encoding of the vector, and returns the answer."""
+
+
+class UnknownBaseError(Exception):
+    """A peer's vector refers to a base that this node lacks. The handler of the request answers with `UNKNOWN_BASE`."""
+
+
+def is_page(body: bytes) -> bool:
+    """Tell whether a sync message is a page of a version vector."""
+    return body[1:3] == bytes([VERSION, TYPE_PAGE])
+
+
+@dataclass(slots=True)
+class _Link:
+    """What this node and one peer know of each other's vectors."""
+
+    base: VersionVector = EMPTY_VECTOR
+    """The vector that the peer is expected to remember."""
+    request_count: int = 0
+    paging: asyncio.Lock = field(default_factory=asyncio.Lock)
+    remembered: OrderedDict[bytes, VersionVector] = field(default_factory=OrderedDict)
+    """The vectors of the peer's latest requests, by fingerprint, with the most recently used one last."""
+
+
+class PeerVectors:
+    """The encoding of vectors between one node and its peers. It keeps a `_Link` for each member that it has talked to.
+
+    `reads_short` tells whether a peer has the feature, and `own_vector` returns this node's vector. By default, every
+    request has the full form.
+    """
+
+    def __init__(
+        self,
+        transport: Transport,
+        reads_short: Callable[[NodeId], bool] = lambda _peer: False,
+        own_vector: Callable[[], VersionVector] = VersionVector,
+    ) -> None:
+        self._transport = transport
+        self.reads_short = reads_short
+        self._own_vector = own_vector
+        self._links: defaultdict[NodeId, _Link] = defaultdict(_Link)
+
+    # --- this node's requests -----------------------------------------------------------------------------------------
+
+    async def sync(
+        self, peer: Peer, vector: VersionVector, encode: Callable[[VectorField], bytes]
+    ) -> tuple[NodeId, Address, bytes]:
+        """Do what `request` does for a sync message that `encode` makes, and return the result of `Transport.sync`."""
+        results: list[tuple[NodeId, Address, bytes]] = []
+
+        async def send(vector_field: VectorField) -> bytes:
+            results.append(await self._transport.sync(peer, encode(vector_field)))
+            return results[-1][2]
+
+        await self.request(peer, vector, send)
+        return results[-1]
+
+    async def ask_have(self, peer: Peer, request: have.HaveRequest) -> tuple[NodeId, Address, bytes]:
+        """Send a have request, with or without a version vector, and return the result of `Transport.sync`."""
+        if request.version_vector is None:
+            return await self._transport.sync(peer, have.encode_request(request))
+        vector = VersionVector.of(request.version_vector)
+        return await self.sync(peer, vector, partial(have.encode_request, request))
+
+    async def request(self, peer: Peer, vector: VersionVector, send: SendRequest) -> bytes:
+        """Send a request that carries `vector`, and return its answer. `send` is called again if the peer lacks the base.
+
+        Raises RalnodeError, OSError and TimeoutError. Pages that have arrived are not sent again after a failure.
+        """
+        if peer.id is None or not self.reads_short(peer.id):
+            return await send(vectors.encode_full(vector))
+        link = self._links[peer.id]
+        for _ in range(_ATTEMPTS_MAX):
+            base = link.base if vector else EMPTY_VECTOR
+            short_form = vectors.encode_short(vector, base)
+            if short_form is None:
+                base = await self._send_pages(peer, link, vector)
+                short_form = vectors.encode_short(vector, base)
+            if short_form is None:
+                continue
+            link.request_count += 1
+            number = link.request_count
+            answer = await send(short_form)
+            if answer == UNKNOWN_BASE:
+                _forget_base(link, base)
+                continue
+            # After later requests, the peer may already have forgotten this one's vector.
+            if vector and number == link.request_count:
+                link.base = vector
+            return answer
+        raise PeerError("it does not remember the version vector that it was sent")
+
+    async def _send_pages(self, peer: Peer, link: _Link, vector: VersionVector) -> VersionVector:
+        """Move the peer's base toward `vector` until the rest fits a request, or the peer loses it. Return the new base."""
+        async with link.paging:
+            base = link.base
+            changes = vector.changes_from(base)
+            unsent = iter(changes.items())
+            for _ in range(len(changes) // vectors.CHANGES_MAX):
+                page = base.updated(dict(islice(unsent, vectors.CHANGES_MAX))).sharing_with(vector)
+                body = dagcbor.encode([VERSION, TYPE_PAGE, vectors.encode_short(page, base)])
+                async with asyncio.timeout(SYNC_SECONDS_MAX):
+                    _, _, answer = await self._transport.sync(peer, body)
+                if answer != _PAGE_TAKEN:
+                    _forget_base(link, base)
+                    return EMPTY_VECTOR
+                link.base = base = page
+            return base
+
+    # --- the requests of peers ----------------------------------------------------------------------------------------
+
+    def read(self, peer: NodeId, vector_field: Any) -> VersionVector:
+        """Return the whole vector of a peer's request, from either form. Raises UnknownBaseError and ValueError."""
+        if not vectors.is_short_form(vector_field):
+            return vectors.decode_full(vector_field)
+        remembered = self._links[peer].remembered
+        fingerprint = vectors.base_fingerprint(vector_field)
+        if fingerprint == EMPTY_VECTOR.fingerprint:
+            base = EMPTY_VECTOR
+        elif fingerprint in remembered:
+            remembered.move_to_end(fingerprint)
+            base = remembered[fingerprint]
+        else:
+            raise UnknownBaseError
+        own = self._own_vector()
+        vector = vectors.decode_short(vector_field, base).sharing_with(own)
+        if len(vector) > len(own) + _EXTRA_WRITERS_MAX:
+            raise ValueError("the version vector has too many writers")
+        remembered[vector.fingerprint] = vector
+        remembered.move_to_end(vector.fingerprint)
+        if len(remembered) > _REMEMBERED_MAX:
+            remembered.popitem(last=False)
+        return vector
+
+    def answer_page(self, peer: NodeId, body: bytes) -> bytes:
+        """Remember a page as a base. Raises UnknownBaseError, and PeerError if the message is malformed."""
+        try:
+            self.read(peer, fields.array(dagcbor.decode(body), "the page", 3)[2])
+        except ValueError as error:
+            raise PeerError(f"a page of a version vector is malformed: {error}") from error
+        return _PAGE_TAKEN
+
+
+def _forget_base(link: _Link, base: VersionVector) -> None:
+    """Note that the peer lacks `base`, unless another request has already replaced that base."""
+    if link.base is base:
+        link.base = EMPTY_VECTOR
