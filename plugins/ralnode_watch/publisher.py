@@ -29,7 +29,7 @@ from ralnode.internal.format1_seeds import Untouched
 from ralnode.localfs.dag_assembly import DagAssembler
 from ralnode.localfs.file_identity import is_coarse
 from ralnode.localfs.hashing import JOB_BYTES, FileChangedError, Hasher, Span
-from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, IngestedFile, Item
+from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, IngestedFile, Item, Stamp
 from ralnode.localfs.walk import ENTRY_BYTES, text_of
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import Content, Dot, Kind, folders_above, split
@@ -106,7 +106,7 @@ class Publisher:
         is_copied = not can_link or (is_small and await self.node.writes.admission.fits_here(size_bytes + _SPARE_BYTES))
         options = AddOptions(path, link=not is_copied, skips_failed=True, checkpoints_small_files=False)
         items = [each.item for each in group]
-        unchanged = {} if is_small or can_link else await self._find_stored(items)
+        unchanged = {} if is_small or can_link else await self._find_stored(group)
         added = await self.node.ingest.add_items([item for item in items if item not in unchanged], options)
         stored = [*added.files, *(IngestedFile(item, unchanged=content) for item, content in unchanged.items())]
         failures = [_failure(item, error) for item, error in added.failed.items()]
@@ -134,9 +134,9 @@ class Publisher:
         await self._warn_of_outside_links([each.item for each in group if each.item.kind == SYMLINK])
         return failures
 
-    async def _find_stored(self, items: Sequence[Item]) -> dict[Item, Content]:
+    async def _find_stored(self, group: Sequence[Candidate]) -> dict[Item, Content]:
         """Return the files whose content has not changed, and of which the pool has a copy under a live name."""
-        found = await self.disk.run(partial(_find_unchanged, items, self.node.file_index, self.folder.index_key))
+        found = await self.disk.run(partial(_find_unchanged, group, self.node.file_index, self.folder.index_key))
         if not found:
             return {}
         live = await self.node.namespace.read(partial(live_paths, {each.root for each in found.values()}))
@@ -161,8 +161,10 @@ class Publisher:
         inodes = {inode for inode, _ in on_disk} | {each.stamp.inode for each in known.values()}
         for entry in index.with_inodes(key, inodes):
             twins.setdefault(_identity(entry), []).append(entry)
-            if entry.presence is Presence.HERE and entry.path not in known:
+            if entry.path not in known:
                 on_disk.add(_identity(entry))
+        for entry in index.departed_twins(key, _stamps_and_births(group)):
+            twins.setdefault(_identity(entry), []).append(entry)
         files = []
         for ingested in stored:
             item, found = ingested.item, candidates[ingested.item.path]
@@ -280,6 +282,10 @@ def _identity(entry: IndexEntry) -> tuple[int, int]:
     return entry.stamp.inode, entry.birth_ns
 
 
+def _stamps_and_births(group: Sequence[Candidate]) -> list[tuple[Stamp, int]]:
+    return [(each.item.stamp, each.birth_ns) for each in group]
+
+
 def _dag_folders(parents: set[str], names: ReadTransaction) -> list[str]:
     """Return the folders, at or above these, that the pool holds as a single DAG."""
     above = {folder for parent in parents if parent for folder in folders_above(f"{parent}/")}
@@ -295,7 +301,7 @@ def _failure(item: Item, error: LocalError) -> LeftOut:
     return LeftOut(path, Reason.UNREADABLE, getattr(error.__cause__, "strerror", None) or str(error))
 
 
-def _find_unchanged(items: Sequence[Item], index: FileIndex, key: str) -> dict[Item, Content]:
+def _find_unchanged(group: Sequence[Candidate], index: FileIndex, key: str) -> dict[Item, Content]:
     """Return the files that still have the content that the index has for their inode. This blocks while it hashes
     them.
 
@@ -304,8 +310,9 @@ def _find_unchanged(items: Sequence[Item], index: FileIndex, key: str) -> dict[I
     this: it only decides whether an add fits, and the add would still store the blocks that the pool keeps on other
     machines, and need room for them here.
     """
-    files = [item for item in items if item.kind == FILE]
-    indexed = index.with_inodes(key, {item.stamp.inode for item in files})
+    files = [each.item for each in group if each.item.kind == FILE]
+    indexed = index.departed_twins(key, _stamps_and_births(group))
+    indexed += index.with_inodes(key, {item.stamp.inode for item in files})
     digests = {entry.stamp[:3]: entry.digest for entry in indexed}  # by size, modification time and inode
     found = {}
     for item in (each for each in files if each.stamp[:3] in digests):

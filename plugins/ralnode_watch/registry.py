@@ -289,8 +289,8 @@ async def _identify_sources(
         return known
     names = await asyncio.to_thread(_names_in, path)
     if known:
-        indexed = await asyncio.to_thread(node.file_index.children, known.index_key, b"")
-        if names & indexed.keys() or not (names or await asyncio.to_thread(_names_in, known.path)):
+        has_known_name = await asyncio.to_thread(any, (node.file_index.get(known.index_key, name) for name in names))
+        if has_known_name or not (names or await asyncio.to_thread(_names_in, known.path)):
             return replace(known, path=path)
     seeded = set(map(os.fsencode, await load_seeds(node.storage)))
     is_old = is_inherited or bool(seeded & names if names or known else seeded)

@@ -20,7 +20,7 @@ from ralnode.internal.folder_list import WatchedFolder
 from ralnode.localfs.model import DIRECTORY, SYMLINK
 from ralnode.namespace.model.rows import Kind, Row, Writer, decode_facts, folders_above, is_within
 from ralnode.namespace.model.table import Table
-from ralnode.namespace.query.published import live_row_with, live_versions, newest_links, paths_after_moves
+from ralnode.namespace.query.published import live_row_with, live_versions, may_exist, newest_links, paths_after_moves
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode_watch.model import SavedState, accepted_key
 from ralnode_watch.publisher import Publisher
@@ -152,7 +152,7 @@ class _Comparison:
         row = table.by_id(entry.version) if entry.version != NO_VERSION else None
         path = row.path if row and row.path else self.saved.pool_path(self.folder, entry.path)
         ended = row.ended if row else 0
-        if table.exists(path) or any(table.kind_at(each) is Kind.DAG for each in folders_above(path)):
+        if may_exist(table, path):
             yield path
         elif entry.kind == DIRECTORY:
             return

@@ -49,9 +49,9 @@ class ReplicationChecker:
         index, so that they are not checked again.
         """
         index, key = self.node.file_index, self.folder.index_key
-        entries, lost = await self.disk.run(partial(index.unconfirmed, key)), list[LeftOut]()
-        for start in range(0, len(entries), _PAGE_ENTRIES):
-            page = entries[start : start + _PAGE_ENTRIES]
+        after, lost = b"", list[LeftOut]()
+        while page := await self.disk.run(partial(index.page, key, after, _PAGE_ENTRIES, Presence.GONE_UNCONFIRMED)):
+            after = page[-1].path
             stale = {root for root in self._with_blocks(page, LINKED) if await self._drop_references(root)}
             self._dropped.update(stale)
             paths = await self._incomplete(stale | self._with_blocks(page, ABSENT))

@@ -117,7 +117,7 @@ class Scanner:
         paths: list[bytes] = []
         while self.doubted and len(paths) < _DOUBTED_PER_BATCH:
             entries = self.index.children(self.folder.index_key, self.doubted.pop())
-            paths += [path for path, entry in entries.items() if entry.kind == FILE and entry.presence is Presence.HERE]
+            paths += [path for path, entry in entries.items() if entry.kind == FILE]
         return paths
 
     def _examine_paths(self, paths: Iterable[bytes], found: ScanResult) -> None:
@@ -154,7 +154,7 @@ class Scanner:
         for name in names:
             path = join_local(directory, name)
             self._examine(path, entries.pop(path, None), found, recurses=True)
-        found.missing += [path for path, entry in entries.items() if entry.presence is Presence.HERE]
+        found.missing += entries
         return len(names)
 
     def _enter(self, directory: bytes, parent: _Directory | None, found: ScanResult) -> list[bytes]:

@@ -18,6 +18,7 @@ from ralnode_watch.backlog import BATCH_FILES, RETRY_SECONDS, SETTLE_SECONDS, Ba
 from ralnode_watch.events import InotifyMonitor
 from ralnode_watch.files import DiskIdentity
 from ralnode_watch.model import FolderState, LeftOut, Reason
+from ralnode_watch.pruning import IndexPruner
 from ralnode_watch.publisher import Publisher
 from ralnode_watch.removals import RemovalDetector
 from ralnode_watch.replication import ReplicationChecker
@@ -70,6 +71,7 @@ class WatchSession:
         self._scanner = Scanner(self._folder, self.files, self._saved, self._index, self.monitor, excludes)
         self._replication = ReplicationChecker(self._folder, publisher.node, publisher.disk)
         self.removals = RemovalDetector(publisher, clock.seconds)
+        self._pruner = IndexPruner(publisher, clock.seconds())
         self._compare_at = clock.seconds()
         self._gone: set[bytes] = set()
         self._scan_seconds = 0.0
@@ -186,8 +188,8 @@ class WatchSession:
         self._count()
 
     async def _run_idle_checks(self) -> None:
-        """Look for files that were removed from the pool or lack replicas. These checks must wait until the settled
-        files, and so all moves, are published.
+        """Look for files that were removed from the pool or lack replicas, and prune the index. This must wait until
+        the settled files, and so all moves, are published.
         """
         now = self._clock.seconds()
         if self._saved.is_adopting and not self.state.waiting_count and Reason.REFUSED not in self.state.left_out:
@@ -211,6 +213,7 @@ class WatchSession:
         if now >= self._heal_at and (self._publisher.node.engine.is_listed() or now > self._heal_at + RESCAN_SECONDS):
             self.monitor.dirty.update(await self._replication.invalidate_incomplete())
             self._heal_at = now + max(RESCAN_SECONDS, (self._clock.seconds() - now) / _SCAN_SHARE)
+        await self._pruner.prune_if_due(now)
 
     async def _mark_gone(self, paths: Collection[bytes]) -> None:
         if paths:

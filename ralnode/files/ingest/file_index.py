@@ -3,6 +3,9 @@
 Watched folders and repeated adds (previous_adds.py) use it to skip unchanged files. The index is never shared with
 peers, and no block is freed because of it. Without it, files are merely read again, so a damaged index is deleted and
 started anew.
+
+A *departed* entry is one whose file has left the disk. A folder may have very many, so only `page`, `get`, `with_paths`
+and `departed_twins` return them. The watcher deletes them once the pool has nothing of their files.
 """
 
 from __future__ import annotations
@@ -24,19 +27,27 @@ from ralnode.api.database import checkpoint_old_wal, database_error, database_ur
 from ralnode.api.disk_errors import is_damage
 from ralnode.api.migrations import Schema, migrate, run_script
 from ralnode.identity.disk.monitor import FileMonitor, FolderMonitor
+from ralnode.localfs.file_identity import is_coarse
 from ralnode.localfs.model import Stamp
 from ralnode.namespace.integrity.durability import rewrite_header
 from ralnode.namespace.integrity.readability import require_readable
 from ralnode.namespace.model.rows import Dot, Writer
 
 FILE: Final = "files.db"
-_TABLES: Final = """
-CREATE TABLE folders(id INTEGER PRIMARY KEY, key TEXT UNIQUE NOT NULL, state TEXT NOT NULL DEFAULT '{}');
+_DEPARTED_BIRTH: Final = "iif(presence, substr(stamp, length(rtrim(stamp, '-0123456789')) + 1), NULL)"
+_DEPARTED_STAMP: Final = "iif(presence, stamp, NULL)"
+_BY_INODE: Final = f"CREATE INDEX by_inode ON files(inode, {_DEPARTED_BIRTH}, {_DEPARTED_STAMP})"
+"""The index of inodes. A file system gives one inode to many files in turn, so departed entries are told apart by their
+birth time, which is the last number of `stamp`, and by the whole stamp. Releases up to 0.4.0 indexed only the inode, and
+can use this index too.
+"""
+_TABLES: Final = f"""
+CREATE TABLE folders(id INTEGER PRIMARY KEY, key TEXT UNIQUE NOT NULL, state TEXT NOT NULL DEFAULT '{{}}');
 CREATE TABLE files(
     folder INTEGER, parent BLOB, name BLOB, kind TEXT NOT NULL, stamp TEXT NOT NULL, inode INTEGER NOT NULL,
     digest BLOB NOT NULL, writer BLOB NOT NULL, number INTEGER NOT NULL, presence INTEGER NOT NULL,
     PRIMARY KEY(folder, parent, name)) WITHOUT ROWID;
-CREATE INDEX by_inode ON files(inode);
+{_BY_INODE};
 CREATE INDEX unconfirmed ON files(folder) WHERE presence = 2;
 """
 """The schema. `stamp` is text because inodes and nanosecond dates can exceed SQLite's integers."""
@@ -48,6 +59,7 @@ _PRAGMAS: Final = (
     "journal_size_limit = 0",
     "secure_delete = ON",
 )
+_COLUMNS: Final = "parent, name, kind, stamp, digest, writer, number, presence"
 _FOLDER: Final = "folder = (SELECT id FROM folders WHERE key = ?)"
 _INODE_MASK: Final = (1 << 63) - 1
 _BULK_ENTRIES: Final = 4096
@@ -107,8 +119,8 @@ class FileIndex:
         return next(iter(self._select(folder, "parent = ? AND name = ?", *split_local(path))), None)
 
     def children(self, folder: str, parent: bytes) -> dict[bytes, IndexEntry]:
-        """Return the entries directly in a directory, by path."""
-        return {entry.path: entry for entry in self._select(folder, "parent = ?", parent)}
+        """Return the entries that are on the disk directly in a directory, by path."""
+        return {entry.path: entry for entry in self._select(folder, "parent = ? AND presence = 0", parent)}
 
     def with_paths(self, folder: str, paths: Iterable[bytes]) -> dict[bytes, IndexEntry]:
         """Return the entries at these paths, by path. Pass at most a few thousand paths."""
@@ -122,22 +134,39 @@ class FileIndex:
         }
 
     def with_inodes(self, folder: str, inodes: Iterable[int]) -> list[IndexEntry]:
+        """Return the entries that are on the disk and have these inodes."""
         listed = ",".join(str(inode & _INODE_MASK) for inode in inodes)
-        return self._select(folder, f"inode IN ({listed})", source="files INDEXED BY by_inode")
+        where = f"inode IN ({listed}) AND {_DEPARTED_BIRTH} IS NULL"
+        return self._select(folder, where, source="files INDEXED BY by_inode")
+
+    def departed_twins(self, folder: str, files: Iterable[tuple[Stamp, int]]) -> list[IndexEntry]:
+        """Return the departed entries that may be of these files, which are given by their stamps and birth times.
+
+        Such an entry has the file's inode and birth time. If that time is coarse, it has its size and date too.
+        """
+        where = f"inode = ? AND {_DEPARTED_BIRTH} = ? AND {_DEPARTED_STAMP} BETWEEN ? AND ?"
+        query = f"SELECT {_COLUMNS} FROM files INDEXED BY by_inode WHERE {_FOLDER} AND {where}"
+        found: set[IndexEntry] = set()
+        with self._connected() as db:
+            for stamp, birth_ns in files:
+                prefix = f"{stamp.size_bytes} {stamp.mtime_ns} " if is_coarse(birth_ns) else ""
+                values = (folder, stamp.inode & _INODE_MASK, str(birth_ns), prefix, f"{prefix}~")
+                found.update(map(_entry, db.execute(query, values)))
+        return sorted(found)
 
     def with_digests(self, folder: str, digests: Collection[bytes]) -> list[IndexEntry]:
-        """Return the entries with these digests, by one pass over the folder. Pass at most a few thousand."""
-        return self._select(folder, f"digest IN ({','.join('?' * len(digests))})", *digests)
-
-    def unconfirmed(self, folder: str) -> list[IndexEntry]:
-        return self._select(folder, "presence = 2", source="files INDEXED BY unconfirmed")
-
-    def page(self, folder: str, after: bytes, limit: int) -> list[IndexEntry]:
-        """Return the next entries that are still on the disk. `after` is the last path of the previous page, or empty
-        for the first page.
+        """Return the entries that are on the disk and have these digests, by one pass over the folder. Pass at most a
+        few thousand.
         """
-        where = "(parent, name) > (?, ?) AND presence = 0 ORDER BY parent, name LIMIT ?"
-        return self._select(folder, where, *split_local(after), limit)
+        return self._select(folder, f"presence = 0 AND digest IN ({','.join('?' * len(digests))})", *digests)
+
+    def page(self, folder: str, after: bytes, limit: int, presence: Presence = Presence.HERE) -> list[IndexEntry]:
+        """Return the next entries with this presence. `after` is the last path of the previous page, or empty for the
+        first page.
+        """
+        where = f"(parent, name) > (?, ?) AND presence = {presence:d} ORDER BY parent, name LIMIT ?"
+        source = "files INDEXED BY unconfirmed" if presence is Presence.GONE_UNCONFIRMED else "files"
+        return self._select(folder, where, *split_local(after), limit, source=source)
 
     def update(
         self,
@@ -167,6 +196,12 @@ class FileIndex:
                 db.execute(f"{update} AND parent > ? AND parent < ?", (folder, path + b"/", path + b"0"))
                 if not path:
                     db.execute(update, (folder,))
+
+    def forget_departed(self, folder: str, paths: Iterable[bytes]) -> None:
+        """Drop the entries at these paths if they are `GONE`."""
+        delete = f"DELETE FROM files WHERE {_FOLDER} AND parent = ? AND name = ? AND presence = 1"
+        with self._transaction() as db:
+            db.executemany(delete, ((folder, *split_local(path)) for path in paths))
 
     def forget_unseen(self, folder: str, version_vector: Mapping[Writer, int]) -> None:
         """Drop the entries whose rows are not covered by the version vector `version_vector`. The namespace has been lost or
@@ -199,7 +234,7 @@ class FileIndex:
             db.execute(f"DELETE FROM folders WHERE id IN ({unused})", (f"{prefix}*", before_seconds))
 
     def _select(self, folder: str, where: str, *values: object, source: str = "files") -> list[IndexEntry]:
-        query = f"SELECT parent, name, kind, stamp, digest, writer, number, presence FROM {source} WHERE {_FOLDER} AND {where}"
+        query = f"SELECT {_COLUMNS} FROM {source} WHERE {_FOLDER} AND {where}"
         with self._connected() as db:
             return list(map(_entry, db.execute(query, (folder, *values))))
 
@@ -289,6 +324,7 @@ class FileIndex:
             for setting in _PRAGMAS:
                 db.execute(f"PRAGMA {setting}")
             migrate(db, self._path, SCHEMA)
+            _renew_inode_index(db)
             checkpoint_old_wal(db)
         except BaseException:
             db.close()
@@ -315,6 +351,18 @@ def split_local(path: bytes) -> tuple[bytes, bytes]:
 
 def join_local(parent: bytes, name: bytes) -> bytes:
     return parent + b"/" + name if parent and name else parent or name
+
+
+def _renew_inode_index(db: sqlite3.Connection) -> None:
+    """Replace the index of inodes that an earlier release has made. If the disk has no room for that, the old index
+    stays until the next opening, and gives the same answers more slowly.
+    """
+    if db.execute("SELECT sql FROM sqlite_master WHERE name = 'by_inode'").fetchone() == (_BY_INODE,):
+        return
+    with suppress(sqlite3.OperationalError), db:
+        db.execute("BEGIN IMMEDIATE")
+        db.execute("DROP INDEX by_inode")
+        db.execute(_BY_INODE)
 
 
 def _columns(entry: IndexEntry) -> tuple[object, ...]:

@@ -6,16 +6,37 @@ folders and repeated adds look them up here.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Set
 
 from ralnode.api import Root
-from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, Writer, decode_facts
+from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, Writer, decode_facts, folders_above
 from ralnode.namespace.model.table import Table
 
 
 def live_row_with(table: Table, root: Root, born_since: int = 0) -> Row | None:
     """Return any live row that has this content and was written at or after a time, or None."""
     return table.first_with_root(root, f"r.ended = {NEVER} AND r.born >= :since", since=born_since)
+
+
+def has_row_with(table: Table, root: Root) -> bool:
+    """Tell whether a file, an old version or the trash has this content."""
+    return table.first_with_root(root, "1") is not None
+
+
+def may_exist(table: Table, path: str) -> bool:
+    """Tell whether a path exists, or lies in a folder that the pool holds as a single DAG."""
+    return table.exists(path) or any(table.kind_at(each) is Kind.DAG for each in folders_above(path))
+
+
+def dropped_versions(table: Table, versions: Iterable[Dot]) -> set[Dot]:
+    """Return those of the versions that this table has seen, and whose rows have since expired or were erased."""
+    query = (
+        "SELECT 1 FROM writers w WHERE w.writer = :writer AND w.seen >= :number "
+        "AND NOT EXISTS (SELECT 1 FROM rows r WHERE r.writer = w.id AND r.number = :number)"
+    )
+    return {
+        each for each in versions if table.db.execute(query, {"writer": each.writer, "number": each.number}).fetchone()
+    }
 
 
 def live_versions(table: Table, versions: Iterable[Dot]) -> set[Dot]:
@@ -50,3 +71,12 @@ def newest_links(table: Table) -> dict[str, Row]:
     """Return the newest live symbolic link to each target. This reads the whole table, since links have no index."""
     links = table.rows(f"r.kind = {Kind.LINK:d} AND r.ended = {NEVER} ORDER BY r.born")
     return {decode_facts(row.facts).target: row for row in links}
+
+
+def targets_with_links(table: Table, targets: Set[str]) -> set[str]:
+    """Return those of the targets to which a symbolic link leads, live or in the trash. This reads the whole table,
+    unless there are no targets.
+    """
+    links = table.rows(f"r.kind = {Kind.LINK:d}") if targets else ()
+    found = (decode_facts(row.facts).target for row in links)
+    return {target for target in found if target in targets}

@@ -11,6 +11,7 @@ from waits import until, watching
 from watch_lab import watch_lab
 
 from ralnode.engine.blockmap.block_rows import LINKED
+from ralnode.files.ingest.file_index import Presence
 
 
 @pytest.mark.slow_cases(spare=2)
@@ -176,7 +177,8 @@ async def test_a_file_that_was_never_copied_stays_listed_when_its_name_is_reused
         await lab.remove_in_pool(lost)
         await lab.settle()
         assert not lab.left_out()
-        assert lab.node.file_index.children(lab.folder.index_key, b"").keys() <= {b"film", b"other"}
+        pages = [lab.node.file_index.page(lab.folder.index_key, b"", 9, presence) for presence in Presence]
+        assert {entry.path for page in pages for entry in page} <= {b"film", b"other"}
 
 
 @pytest.mark.slow

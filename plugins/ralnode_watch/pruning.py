@@ -1,0 +1,77 @@
+"""This module deletes the index entries of files that have left both a watched folder and the pool.
+
+The entry of a departed file lets the watcher recognise the file if it returns, or if its name is used again. That is of
+use only while the pool has something of the file. The departed entries are thus bounded by the pool's rows, plus those
+that have become useless since the last pass. The watch session runs the passes, one page at a time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+from typing import Final
+
+from ralnode.api.filenames import escape_target
+from ralnode.files.ingest.file_index import NO_VERSION, IndexEntry, Presence
+from ralnode.localfs.model import FILE, SYMLINK
+from ralnode.namespace.integrity.repair_state import has_gaps
+from ralnode.namespace.query import published
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode_watch.publisher import Publisher
+
+FIRST_PASS_SECONDS: Final = 600.0
+"""The time from the start of a session to its first pass, which keeps that work out of the node's start."""
+PASS_SECONDS: Final = 86_400.0
+"""The pause between two passes."""
+_PAGE_ENTRIES: Final = 1024
+
+
+class IndexPruner:
+    """The passes over one folder's departed entries. Times are monotonic seconds."""
+
+    def __init__(self, publisher: Publisher, now: float) -> None:
+        self._publisher = publisher
+        self._due_at = now + FIRST_PASS_SECONDS
+        self._after = b""
+        """The last path that the running pass has examined."""
+
+    async def prune_if_due(self, now: float) -> None:
+        """Examine the next page of entries if a pass is due, and delete those that are of no more use."""
+        if now < self._due_at or not self._are_names_reliable():
+            return
+        node, key, run = self._publisher.node, self._publisher.folder.index_key, self._publisher.disk.run
+        page = await run(partial(node.file_index.page, key, self._after, _PAGE_ENTRIES, Presence.GONE))
+        useless = await node.namespace.read(partial(self._find_useless, page)) if page else []
+        if not self._are_names_reliable():  # a repair has begun meanwhile
+            return
+        if useless:
+            await run(partial(node.file_index.forget_departed, key, useless))
+        if len(page) == _PAGE_ENTRIES:
+            self._after = page[-1].path
+        else:
+            self._after = b""
+            self._due_at = now + PASS_SECONDS
+
+    def _are_names_reliable(self) -> bool:
+        """Tell whether a file that this node's names lack has really left the pool."""
+        node = self._publisher.node
+        is_under_repair = node.namespace_db.is_damaged.is_set() or node.engine.content_set.is_lost
+        may_be_behind = node.catch_up.is_behind() or node.catch_up.contact.is_in_doubt or node.engine.is_away()
+        return not (is_under_repair or may_be_behind)
+
+    def _find_useless(self, entries: Sequence[IndexEntry], names: ReadTransaction) -> list[bytes]:
+        """Return the paths of the entries of which the pool has neither the version, the content nor the name."""
+        table, folder, saved = names.table, self._publisher.folder, self._publisher.saved
+        if has_gaps(table):  # they outlast a loss that the owner has accepted
+            return []
+        dropped = published.dropped_versions(table, (each.version for each in entries))
+        useless = [
+            each
+            for each in entries
+            if (each.version in dropped or each.version == NO_VERSION)
+            and not (each.kind == FILE and published.has_row_with(table, each.digest))
+            and not published.may_exist(table, saved.pool_path(folder, each.path))
+        ]
+        targets = {escape_target(each.digest) for each in useless if each.kind == SYMLINK}
+        kept_targets = published.targets_with_links(table, targets)
+        return [each.path for each in useless if each.kind != SYMLINK or escape_target(each.digest) not in kept_targets]
