@@ -223,7 +223,7 @@ class FolderWatcher:
 
     def _end_session(self) -> None:
         if self._session is not None:
-            self._session.monitor.close()
+            self._session.close()
         self._session, self._failure, self._knows_removed = None, FolderState(), False
 
     def _log_new_warnings(self) -> None:

@@ -12,7 +12,7 @@ from typing import Final
 from ralnode.api.filenames import escape_path, unescape_path
 from ralnode.internal.folder_list import WatchedFolder
 from ralnode.localfs.model import Item
-from ralnode.namespace.model.rows import joined
+from ralnode.namespace.model.rows import is_within, joined
 
 DISPLACED: Final = b"\0"
 """A separator that no real name contains. When a file's name is reused before its replicas are confirmed, its index
@@ -40,11 +40,13 @@ class SavedState:
         top, slash, rest = escape_path(path).partition("/")
         return joined(folder.to, self.top_names.get(top, top) + slash + rest)
 
-    def local_path(self, folder: WatchedFolder, pool_path: str) -> bytes:
-        """Return the local path that belongs at a path within the folder's target."""
+    def local_paths(self, folder: WatchedFolder, pool_path: str) -> set[bytes]:
+        """Return the local paths that may belong at a path of the pool. There are none outside the folder's target."""
+        if pool_path == folder.to or not is_within(pool_path, folder.to):
+            return set()
         top, slash, rest = pool_path[len(folder.to) :].lstrip("/").partition("/")
-        top = next((local for local, name in self.top_names.items() if name == top), top)
-        return unescape_path(top + slash + rest)
+        tops = {top, *(local for local, name in self.top_names.items() if name == top)}
+        return {unescape_path(each + slash + rest) for each in tops}
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass, field, replace
 from functools import partial
 from typing import Final
 
@@ -61,6 +61,8 @@ class Publisher:
     untouched: Untouched
     node: NodeAccess
     disk: Workers
+    indexed_paths: set[bytes] = field(default_factory=set)
+    """The paths whose index entries were written or dropped. The session empties this after each batch."""
 
     async def publish(self, batch: Sequence[Candidate]) -> list[LeftOut]:
         """Publish a batch, and return the entries that have failed, with the reasons."""
@@ -129,6 +131,7 @@ class Publisher:
         await self.disk.run(
             partial(self.node.file_index.update, self.folder.index_key, entries, moved, asdict(self.saved))
         )
+        self.indexed_paths.update((each.path for each in entries), moved)
         if unnamed := [dag for root, dag in dags if self.node.engine.content_set.get(root) is None]:
             await self.node.writes.committer.discard(all_keys(unnamed).short_keys())
         await self._warn_of_outside_links([each.item for each in group if each.item.kind == SYMLINK])

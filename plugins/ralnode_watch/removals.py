@@ -4,99 +4,197 @@ watch session calls it.
 The scanner cannot notice such files, because they still match the index. They are not stored again unasked, or `ralnode
 rm` would undo itself. Instead they are reported until the user stores them again, excludes them or deletes them.
 A removal is *accepted*, and no problem, if a user has confirmed it on the page after being told of the original.
+
+The whole index is compared once in each session. After that, the namespace reports the paths that it changes, the session
+reports the entries that it writes, and only the entries that these concern are compared again.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Iterable, Sequence, Set
 from functools import partial
 from typing import Final
 
-from ralnode.api.filenames import escape_target, unescape_name
-from ralnode.files.ingest.file_index import NO_VERSION, IndexEntry, Presence, split_local
-from ralnode.internal.folder_list import WatchedFolder
-from ralnode.localfs.model import DIRECTORY, SYMLINK
-from ralnode.namespace.model.rows import Kind, Row, Writer, decode_facts, folders_above, is_within
-from ralnode.namespace.model.table import Table
-from ralnode.namespace.query.published import live_row_with, live_versions, may_exist, newest_links, paths_after_moves
+from ralnode.files.ingest.file_index import IndexEntry, Presence, split_local
+from ralnode.localfs.model import DIRECTORY
+from ralnode.namespace.model.rows import folders_above
 from ralnode.namespace.query.queries import ReadTransaction
-from ralnode_watch.model import SavedState, accepted_key
+from ralnode_watch.comparison import Clue, Comparison, digest_of_row
+from ralnode_watch.model import accepted_key
 from ralnode_watch.publisher import Publisher
 from ralnode_watch.scanner import is_within_any
 
 _PAGE_ENTRIES: Final = 2048
+_NOTED_PATHS_MAX: Final = 4096
+"""With more changed paths than this, the whole index is compared instead, which bounds the memory."""
+_COMPLETE_SECONDS: Final = 3600.0
+"""The interval between complete comparisons in a pool that changes. The namespace reports no expiry of its trash. That
+removes no file, but it may change which file counts as the successor of a moved one.
+"""
 _ACCEPTANCE_SECONDS: Final = 600.0
 """The time for which an acceptance waits for its deletion, which may be one of a thousand on another machine."""
 
 
 class RemovalDetector:
-    """Compares the index of one folder with the pool's names."""
+    """Compares the index of one folder with the pool's names. It is a `Watcher` of the namespace until `close`."""
 
     def __init__(self, publisher: Publisher, seconds: Callable[[], float]) -> None:
-        self.paths: list[bytes] = []
-        """The files and links that were removed, as of the last `find`. Some of them may be excluded by now."""
-        self.accepted_paths: list[bytes] = []
-        """The files and links whose removal was accepted. They are not among `paths`."""
-        self._awaited_until: dict[bytes, float] = {}
-        """The deadline of each acceptance whose deletion has not arrived yet."""
+        self._publisher = publisher
         self._seconds = seconds
+        self._absent: set[bytes] = set()
+        """The files and links that the pool does not have, as of the last `find`."""
         self._directories: set[bytes] = set()
         """The indexed directories that the pool does not have."""
-        self._publisher = publisher
-        self._vector: dict[Writer, int] | None = None
+        self._accepted: set[bytes] = set()
+        """The absent files and links whose removal was accepted."""
+        self._awaited_until: dict[bytes, float] = {}
+        """The deadline of each acceptance whose deletion has not arrived yet."""
+        self._dependents: dict[Clue, tuple[bytes, ...]] = {}
+        """The entries that are not simply at their own place in the pool, by each clue that may change their state. A
+        complete comparison builds this anew, which drops the entries that have left the index.
+        """
+        self._changed_in_pool: set[str] = set()
+        self._changed_in_index: set[bytes] = set()
+        self._needs_everything = True
+        self._complete_at = 0.0
+        self._has_pool_changed = False
+        """Whether the namespace has changed in any way since the last complete comparison."""
+        self._top_names: dict[str, str] = {}
+        """The value of `SavedState.top_names` at the last complete comparison."""
+        publisher.node.namespace_db.watchers.add(self)
 
-    def invalidate(self) -> None:
-        """Make the next `find` compare again, because the index has changed."""
-        self._vector = None
+    def close(self) -> None:
+        self._publisher.node.namespace_db.watchers.discard(self)
+
+    @property
+    def paths(self) -> Set[bytes]:
+        """Return the files and links that were removed, as of the last `find`. Some of them may be excluded by now."""
+        return self._absent - self._accepted
+
+    @property
+    def accepted_paths(self) -> Set[bytes]:
+        """Return the files and links whose removal was accepted. They are not among `paths`."""
+        return self._accepted
+
+    def note_changing(self) -> None:
+        """Do nothing, since `note_changed` follows."""
+
+    def note_changed(self, paths: Set[str] | None) -> None:
+        """Note that the rows at these paths of the pool have changed. None stands for any path."""
+        self._has_pool_changed = True
+        if paths is None or len(self._changed_in_pool) > _NOTED_PATHS_MAX:
+            self._needs_everything = True
+        else:
+            self._changed_in_pool |= paths
+
+    def note_indexed(self, paths: Iterable[bytes]) -> None:
+        """Note that the index entries at these paths were written or dropped."""
+        if len(self._changed_in_index) > _NOTED_PATHS_MAX:
+            self._needs_everything = True
+        else:
+            self._changed_in_index.update(paths)
+
+    def note_gone(self, paths: Collection[bytes]) -> None:
+        """Note that these paths, and all below them, have left the disk."""
+        tops = set(paths)
+        self.note_indexed(path for path in self._absent | self._directories if is_within_any(path, tops))
 
     async def find(self) -> bool:
-        """Bring `paths` up to date. Return False if nothing has changed since the last call."""
-        publisher, read_names = self._publisher, self._publisher.node.namespace.read
-        vector = await read_names(lambda names: names.table.version_vector())
-        awaited = {path: until for path, until in self._awaited_until.items() if until > self._seconds()}
-        has_lapsed, self._awaited_until = len(awaited) < len(self._awaited_until), awaited
-        if vector == self._vector and not has_lapsed:
-            return False
-        read_page = partial(publisher.node.file_index.page, publisher.folder.index_key)
-        comparison, after, absent = _Comparison(publisher.folder, publisher.saved), b"", list[IndexEntry]()
-        while page := await publisher.disk.run(partial(read_page, after, _PAGE_ENTRIES)):
-            absent += await read_names(partial(comparison.find_absent, page))
-            after = page[-1].path
-        removed = {each.path: each.digest for each in absent if each.kind != DIRECTORY}
-        accepted = await self._accepted_among(removed)
-        self.paths, self.accepted_paths = [path for path in removed if path not in accepted], sorted(accepted)
-        self._directories = {each.path for each in absent if each.kind == DIRECTORY}
-        self._vector = vector
-        return True
+        """Bring `paths` up to date. Return False if there was nothing to compare."""
+        now, top_names = self._seconds(), self._publisher.saved.top_names
+        lapsed = {path for path, until in self._awaited_until.items() if until <= now}
+        for path in lapsed:
+            del self._awaited_until[path]
+        # The notes are taken before anything is read, so a change during the comparison is left for the next one.
+        in_pool, self._changed_in_pool = self._changed_in_pool, set()
+        in_index, self._changed_in_index = self._changed_in_index, set()
+        is_renamed = bool(in_index) and any(self._top_names.get(top, top) != name for top, name in top_names.items())
+        if self._needs_everything or is_renamed or (self._has_pool_changed and now >= self._complete_at):
+            self._needs_everything = self._has_pool_changed = False
+            self._complete_at = now + _COMPLETE_SECONDS
+            self._top_names = dict(top_names)
+            await self._compare_everything()
+            return True
+        paths = sorted(in_index | lapsed | await self._concerned_by(in_pool))
+        comparison = Comparison(self._publisher.folder, self._publisher.saved)
+        for start in range(0, len(paths), _PAGE_ENTRIES):
+            await self._compare_paths(comparison, paths[start : start + _PAGE_ENTRIES])
+        return bool(paths)
 
-    async def _accepted_among(self, removed: dict[bytes, bytes]) -> set[bytes]:
-        """Return the accepted paths among the removed ones, which are given with their digests.
+    async def _concerned_by(self, changed: set[str]) -> set[bytes]:
+        """Return the local paths whose state may have changed with these paths of the pool."""
+        folder, saved = self._publisher.folder, self._publisher.saved
+        places = changed.union(*map(folders_above, changed))  # a folder may exist only through the files in it
+        paths = {path for place in places for path in saved.local_paths(folder, place)}
+        clues: list[Clue] = list(places)
+        if changed and self._absent:
+            clues += await self._publisher.node.namespace.read(partial(_digests_at, changed))
+        for clue in clues:
+            paths.update(self._dependents.pop(clue, ()))
+        return paths
+
+    async def _compare_everything(self) -> None:
+        publisher, index = self._publisher, self._publisher.node.file_index
+        comparison, after, absent = Comparison(publisher.folder, publisher.saved), b"", list[IndexEntry]()
+        self._dependents = {}
+        while page := await publisher.disk.run(partial(index.page, publisher.folder.index_key, after, _PAGE_ENTRIES)):
+            absent += await self._find_absent(comparison, page)
+            after = page[-1].path
+        digests = {each.path: each.digest for each in absent if each.kind != DIRECTORY}
+        key, after, accepted = accepted_key(publisher.folder), b"", set[bytes]()
+        while page := await publisher.disk.run(partial(index.page, key, after, _PAGE_ENTRIES)):
+            accepted |= await self._review_acceptances(page, digests)
+            after = page[-1].path
+        self._absent, self._accepted = set(digests), accepted
+        self._directories = {each.path for each in absent if each.kind == DIRECTORY}
+
+    async def _compare_paths(self, comparison: Comparison, paths: Sequence[bytes]) -> None:
+        publisher, index = self._publisher, self._publisher.node.file_index
+        keys = (publisher.folder.index_key, accepted_key(publisher.folder))
+        entries, acceptances = await publisher.disk.run(lambda: [index.with_paths(key, paths).values() for key in keys])
+        absent = await self._find_absent(comparison, [each for each in entries if each.presence is Presence.HERE])
+        digests = {each.path: each.digest for each in absent if each.kind != DIRECTORY}
+        accepted = await self._review_acceptances(acceptances, digests)
+        for known in (self._absent, self._accepted, self._directories):
+            known.difference_update(paths)
+        self._absent.update(digests)
+        self._accepted |= accepted
+        self._directories.update(each.path for each in absent if each.kind == DIRECTORY)
+
+    async def _find_absent(self, comparison: Comparison, entries: Sequence[IndexEntry]) -> list[IndexEntry]:
+        """Return the entries that have no counterpart in the pool, and record what the answers depend on."""
+        if not entries:
+            return []
+        absent, dependents = await self._publisher.node.namespace.read(partial(comparison.find_absent, entries))
+        for clue, paths in dependents.items():
+            self._dependents[clue] = tuple({*self._dependents.get(clue, ()), *paths})
+        return absent
+
+    async def _review_acceptances(self, acceptances: Collection[IndexEntry], absent: dict[bytes, bytes]) -> set[bytes]:
+        """Return the paths of the acceptances that apply to an absent file. `absent` has those files' digests.
 
         An acceptance holds for one deletion. It is dropped once its file has returned to the pool, changed or gone.
         """
-        index, key = self._publisher.node.file_index, accepted_key(self._publisher.folder)
-        accepted, after = set[bytes](), b""
-        while page := await self._publisher.disk.run(partial(index.page, key, after, _PAGE_ENTRIES)):
-            accepted.update(each.path for each in page if removed.get(each.path) == each.digest)
-            if outdated := {each.path for each in page}.difference(accepted, self._awaited_until):
-                await self._publisher.disk.run(partial(index.update, key, removed=outdated))
-            after = page[-1].path
-        self._awaited_until = {path: until for path, until in self._awaited_until.items() if path not in accepted}
+        accepted = {each.path for each in acceptances if absent.get(each.path) == each.digest}
+        for path in accepted:
+            self._awaited_until.pop(path, None)
+        if outdated := {each.path for each in acceptances}.difference(accepted, self._awaited_until):
+            index, key = self._publisher.node.file_index, accepted_key(self._publisher.folder)
+            await self._publisher.disk.run(partial(index.update, key, removed=outdated))
         return accepted
 
     async def originals_of(self, pool_paths: set[str]) -> list[IndexEntry]:
         """Return the files and links that would count as removed once these paths of the pool are deleted."""
         node, folder, saved = self._publisher.node, self._publisher.folder, self._publisher.saved
-        comparison, found = _Comparison(folder, saved), dict[bytes, IndexEntry]()
+        comparison, found = Comparison(folder, saved), dict[bytes, IndexEntry]()
         files = await node.namespace.read(
-            lambda names: [(path, _digest_of(row)) for top in pool_paths for path, row in names.below(top)]
+            lambda names: [(path, digest_of_row(row)) for top in pool_paths for path, row in names.below(top)]
         )
         # The index is not read in the watcher's own thread, which may hang on its disk.
         for start in range(0, len(files), _PAGE_ENTRIES):
             page = files[start : start + _PAGE_ENTRIES]
-            paths = [saved.local_path(folder, path) for path, _ in page if is_within(path, folder.to)]
+            paths = [path for place, _ in page for path in saved.local_paths(folder, place)]
             in_place = await asyncio.to_thread(node.file_index.with_paths, folder.index_key, paths)
             digests = {digest for _, digest in page if digest}
             moved = await asyncio.to_thread(node.file_index.with_digests, folder.index_key, digests)
@@ -108,6 +206,7 @@ class RemovalDetector:
         """Record that these entries are about to be removed from the pool on purpose."""
         self._awaited_until |= {each.path: self._seconds() + _ACCEPTANCE_SECONDS for each in entries}
         await asyncio.to_thread(self._publisher.node.file_index.update, accepted_key(self._publisher.folder), entries)
+        self.note_indexed(each.path for each in entries)
 
     async def forget(self, paths: Sequence[bytes]) -> None:
         """Drop removed files and their removed directories from the index, so that the next scan finds them as new."""
@@ -117,60 +216,11 @@ class RemovalDetector:
         directories = [each for each in self._directories if is_within_any(each, parents)]
         index, key = self._publisher.node.file_index, self._publisher.folder.index_key
         await self._publisher.disk.run(partial(index.update, key, removed=[*paths, *directories]))
-        self.paths = []
-        self.invalidate()
+        self._absent.difference_update(paths)
+        self._directories.difference_update(directories)
 
 
-@dataclass(slots=True)
-class _Comparison:
-    """One pass over the index. A file that was moved or edited in the pool does not count as removed."""
-
-    folder: WatchedFolder
-    saved: SavedState
-    _newest_links: dict[str, Row] | None = field(default=None, init=False)
-    """The newest live symbolic link to each target. Links have no database index, so they are read once."""
-
-    def find_absent(self, entries: Sequence[IndexEntry], names: ReadTransaction) -> list[IndexEntry]:
-        """Return the index entries that have no counterpart in the pool."""
-        live = live_versions(names.table, (each.version for each in entries))
-        return [each for each in entries if each.version not in live and not any(self._places(each, names.table))]
-
-    def find_within(
-        self, paths: set[str], entries: Sequence[IndexEntry], names: ReadTransaction
-    ) -> dict[bytes, IndexEntry]:
-        """Return, by path, the files and links on the disk that the pool has within these paths."""
-        found = {}
-        for entry in entries:
-            if entry.kind != DIRECTORY and entry.presence is Presence.HERE:
-                place = next(self._places(entry, names.table), "")
-                if not paths.isdisjoint((*folders_above(place), place)):
-                    found[entry.path] = entry
-        return found
-
-    def _places(self, entry: IndexEntry, table: Table) -> Iterator[str]:
-        """Yield an entry's path if the pool still has it, and otherwise the later names of its content."""
-        row = table.by_id(entry.version) if entry.version != NO_VERSION else None
-        path = row.path if row and row.path else self.saved.pool_path(self.folder, entry.path)
-        ended = row.ended if row else 0
-        if may_exist(table, path):
-            yield path
-        elif entry.kind == DIRECTORY:
-            return
-        elif entry.kind == SYMLINK:
-            if (link := self._newest_link(table, escape_target(entry.digest))) and link.born >= ended:
-                yield link.path
-        elif row is not None and row.content.root == entry.digest:
-            yield from paths_after_moves(table, row)
-        # The row has expired or was erased, so any later file with its content may be its successor.
-        elif successor := live_row_with(table, entry.digest, ended):
-            yield successor.path
-
-    def _newest_link(self, table: Table, target: str) -> Row | None:
-        if self._newest_links is None:
-            self._newest_links = newest_links(table)
-        return self._newest_links.get(target)
-
-
-def _digest_of(row: Row) -> bytes:
-    """Return the digest that the index has for a row's file or link."""
-    return unescape_name(decode_facts(row.facts).target) if row.content.kind is Kind.LINK else row.content.root
+def _digests_at(paths: Iterable[str], names: ReadTransaction) -> list[bytes]:
+    """Return the digests of what the pool shows at these paths."""
+    rows = map(names.table.shown_at, paths)
+    return [digest_of_row(row) for row in rows if row is not None]

@@ -79,6 +79,10 @@ class WatchSession:
         self._retry_at = self._heal_at = self._scanned_at + RETRY_SECONDS  # by then the peers have been heard
         self._may_confirm_at = self._confirm_at = self._heal_at
 
+    def close(self) -> None:
+        self.monitor.close()
+        self.removals.close()
+
     async def step(self) -> float:
         """Scan a little and publish one batch. Return the seconds until more is due."""
         self._queue_timed_scans()
@@ -176,7 +180,8 @@ class WatchSession:
             return
         failures = {each.path: each for each in await self._publisher.publish(batch)}
         self.monitor.drain()
-        self.removals.invalidate()
+        self.removals.note_indexed(self._publisher.indexed_paths)
+        self._publisher.indexed_paths.clear()
         for path in (each.path for each in batch):
             if path in failures:
                 self.backlog.postpone(failures[path], self._clock.seconds())
@@ -218,7 +223,7 @@ class WatchSession:
     async def _mark_gone(self, paths: Collection[bytes]) -> None:
         if paths:
             await self._run(partial(self._index.mark_gone, self._folder.index_key, paths))
-            self.removals.invalidate()
+            self.removals.note_gone(paths)
             self._confirm_at = max(self._may_confirm_at, min(self._confirm_at, self._clock.seconds() + SETTLE_SECONDS))
 
     async def _save(self) -> None:

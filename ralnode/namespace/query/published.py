@@ -6,10 +6,11 @@ folders and repeated adds look them up here.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Iterator, Set
 
 from ralnode.api import Root
-from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, Writer, decode_facts, folders_above
+from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, Writer, decode_facts, folders_above, joined
 from ralnode.namespace.model.table import Table
 
 
@@ -20,7 +21,7 @@ def live_row_with(table: Table, root: Root, born_since: int = 0) -> Row | None:
 
 def has_row_with(table: Table, root: Root) -> bool:
     """Tell whether a file, an old version or the trash has this content."""
-    return table.first_with_root(root, "1") is not None
+    return table.first_with_root(root) is not None
 
 
 def may_exist(table: Table, path: str) -> bool:
@@ -39,30 +40,31 @@ def dropped_versions(table: Table, versions: Iterable[Dot]) -> set[Dot]:
     }
 
 
-def live_versions(table: Table, versions: Iterable[Dot]) -> set[Dot]:
-    """Return those of the versions whose rows are live. Pass at most a few thousand."""
+def shown_paths(table: Table, versions: Iterable[Dot]) -> dict[Dot, str]:
+    """Return the paths of those of the versions whose rows are shown. Pass at most a few thousand."""
     numbers: dict[Writer, list[int]] = {}
     for version in versions:
         numbers.setdefault(version.writer, []).append(version.number)
     query = (
-        "SELECT r.number FROM writers w CROSS JOIN rows r ON r.writer = w.id "
-        f"WHERE w.writer = ? AND r.ended = {NEVER} AND r.number IN "
+        "SELECT r.number, r.parent, r.shown FROM writers w CROSS JOIN rows r ON r.writer = w.id "
+        "WHERE w.writer = ? AND r.shown IS NOT NULL AND r.number IN (SELECT value FROM json_each(?))"
     )
     return {
-        Dot(writer, number)
+        Dot(writer, number): joined(parent, shown)
         for writer, of_writer in numbers.items()
-        for (number,) in table.db.execute(f"{query}({','.join('?' * len(of_writer))})", (writer, *of_writer))
+        for number, parent, shown in table.db.execute(query, (writer, json.dumps(of_writer)))
     }
 
 
-def paths_after_moves(table: Table, row: Row) -> Iterator[str]:
-    """Yield the names under which an ended row goes on. A move ends one row in the instant that it writes the next."""
-    instants, followed = [row.ended], {row.ended}
+def rows_after_moves(table: Table, row: Row) -> Iterator[Row]:
+    """Yield the rows that an ended row has become by one move after another, including those that have ended too. A move
+    ends one row in the instant that it writes the next.
+    """
+    instants, followed = [row.ended], {row.ended, NEVER}
     while instants:
         for each in table.with_root(row.content.root, "r.born = :born", born=instants.pop()):
-            if each.ended == NEVER or table.exists(each.path):
-                yield each.path
-            elif each.ended not in followed:
+            yield each
+            if each.ended not in followed:
                 followed.add(each.ended)
                 instants.append(each.ended)
 
