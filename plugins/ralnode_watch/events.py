@@ -28,6 +28,10 @@ _FROZEN_SECONDS: Final = 2 * MOMENT_SECONDS
 """The pause between two reads of inotify beyond which the process counts as having stalled, as under heavy swapping.
 Events carry no time, so the intervals between those that queued up meanwhile are unknown.
 """
+_PULSE_SECONDS: Final = 1.1
+"""The longest time without a read of inotify, so that `drain` can tell a stalled process from a quiet folder. An idle
+session reads every two seconds, and so needs only one further read in between.
+"""
 _PAUSE_SECONDS: Final = 0.05
 """The pause between two reads of inotify, in which the kernel merges the events of a busy file."""
 _LEFT: Final = int(flags.DELETE | flags.MOVED_FROM)
@@ -70,11 +74,11 @@ class InotifyMonitor:
         except OSError as error:
             self.failure = _explain(error)
         self._drained_at = now()
-        self._timer = self._loop.call_later(MOMENT_SECONDS, self._pulse)
+        self._pulse = self._loop.call_later(_PULSE_SECONDS, self.drain)
         self._listen()
 
     def close(self) -> None:
-        self._timer.cancel()
+        self._pulse.cancel()
         inotify, self._inotify = self._inotify, None
         if inotify is not None:
             self._loop.remove_reader(inotify.fileno())
@@ -118,7 +122,11 @@ class InotifyMonitor:
 
     def drain(self) -> None:
         """Take in the events that the kernel has queued."""
-        events = self._inotify.read(timeout=0) if self._inotify is not None else ()
+        if self._inotify is None:
+            return
+        self._pulse.cancel()
+        self._pulse = self._loop.call_later(_PULSE_SECONDS, self.drain)
+        events = self._inotify.read(timeout=0)
         before, self._drained_at = self._drained_at, self._now()
         earliest = before if self._drained_at - before > _FROZEN_SECONDS else self._drained_at
         moved_within = {event.cookie for event in events if event.mask & flags.MOVED_TO}
@@ -161,11 +169,6 @@ class InotifyMonitor:
         other, self._deleted[kind] = self._deleted.get(kind, path), path
         if other != path and other not in self.arrived:
             self._gone |= {path, other}
-
-    def _pulse(self) -> None:
-        """Read the events every MOMENT_SECONDS, so that `drain` can tell a stalled process from a quiet folder."""
-        self._timer = self._loop.call_later(MOMENT_SECONDS, self._pulse)
-        self.drain()
 
     def _listen(self) -> None:
         if self._inotify is not None:

@@ -6,7 +6,6 @@ no disk fault ends it.
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
 from dataclasses import asdict, replace
 from functools import partial
 from typing import Final
@@ -134,12 +133,21 @@ class FolderWatcher:
             while True:
                 self._woken.clear()
                 if (seconds := await self.step()) > 0:
-                    await asyncio.sleep(GATHER_SECONDS)
-                    with suppress(TimeoutError):
-                        async with asyncio.timeout(seconds - GATHER_SECONDS):
-                            await self._woken.wait()
+                    await self._pause(seconds)
         finally:
             self.close()
+
+    async def _pause(self, seconds: float) -> None:
+        """Wait for this long or until the folder changes, but for at least `GATHER_SECONDS`."""
+        loop = asyncio.get_running_loop()
+        gathered_at = loop.time() + GATHER_SECONDS
+        timer = loop.call_later(max(seconds, GATHER_SECONDS), self._woken.set)
+        try:
+            await self._woken.wait()
+        finally:
+            timer.cancel()
+        if (remaining_seconds := gathered_at - loop.time()) > 0:
+            await asyncio.sleep(remaining_seconds)
 
     def close(self) -> None:
         self._end_session()

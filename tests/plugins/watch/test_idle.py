@@ -1,0 +1,43 @@
+"""An idle watcher sets few timers, and a change still ends its pause."""
+
+import asyncio
+from contextlib import closing
+
+import pytest
+
+from ralnode.internal.folder_list import WatchedFolder
+from ralnode_watch.events import InotifyMonitor
+from ralnode_watch.folder import FolderWatcher
+from ralnode_watch.session import GATHER_SECONDS
+
+
+@pytest.fixture
+async def timers(monkeypatch):
+    """The timers that the code under test sets."""
+    loop, handles = asyncio.get_running_loop(), []
+    call_later = loop.call_later
+    monkeypatch.setattr(loop, "call_later", lambda *given: handles.append(call_later(*given)) or handles[-1])
+    return handles
+
+
+async def test_an_undisturbed_pause_takes_one_timer(tmp_path, timers):
+    with closing(FolderWatcher(WatchedFolder("id", tmp_path), None)) as watcher:
+        await watcher._pause(GATHER_SECONDS + 0.01)
+    assert len(timers) == 1
+
+
+async def test_a_change_ends_a_pause_once_events_have_had_time_to_gather(tmp_path):
+    loop = asyncio.get_running_loop()
+    with closing(FolderWatcher(WatchedFolder("id", tmp_path), None)) as watcher:
+        began = loop.time()
+        loop.call_soon(watcher._woken.set)
+        await watcher._pause(3600)
+    assert loop.time() - began > GATHER_SECONDS / 2
+
+
+async def test_each_read_of_inotify_postpones_the_next_pulse_until_the_monitor_is_closed(timers):
+    with closing(InotifyMonitor(lambda: 0, lambda: None)) as monitor:
+        monitor.drain()
+        assert [timer.cancelled() for timer in timers] == [True, False]
+    monitor.drain()
+    assert [timer.cancelled() for timer in timers] == [True, True]
