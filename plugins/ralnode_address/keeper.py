@@ -20,7 +20,7 @@ from ralnode_address.authority import pem_of
 from ralnode_address.election import Election, Offer
 from ralnode_address.key_files import KeyFiles
 from ralnode_address.messages import NO_KEY, Candidacy
-from ralnode_address.peers import ask_candidacies, version_vector_of
+from ralnode_address.peers import ask_candidacies, vector_for_earlier_releases
 from ralnode_address.record import OWNER, AddressRecord
 from ralnode_address.responder import lan_addresses
 
@@ -127,7 +127,7 @@ class AddressKeeper:
         if not self.election.is_holder:
             obstacle = obstacle or self._conflict()
         held_url = self.address.url if self.election.is_holder else ""
-        return Candidacy(held_url, bool(self.keys.intermediate), obstacle, version_vector_of(self.node))
+        return Candidacy(held_url, bool(self.keys.intermediate), obstacle, vector_for_earlier_releases(self.node))
 
     def alarm(self) -> str:
         """Say why the address needs the owner's help, or return ""."""

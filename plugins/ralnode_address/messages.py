@@ -34,7 +34,7 @@ class Candidacy:
     has_key: bool = False
     obstacle: str = ""
     version_vector: Mapping[str, int] = field(default_factory=dict)
-    """The changes that the node has, by their writer in hexadecimal."""
+    """The changes that the node has, by their writer in hexadecimal. Only release 0.4.0 reads them."""
 
 
 @dataclass(frozen=True, slots=True)

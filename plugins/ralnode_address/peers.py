@@ -11,6 +11,7 @@ from ralnode.api import NodeId, NotFoundError, RalnodeError, UnavailableError
 from ralnode.control.access import ControlAccess
 from ralnode.control.protocol.jsonable import from_jsonable
 from ralnode.control.protocol.wire import decode_answer, encode
+from ralnode.engine.cluster.features import SHORT_VECTORS
 from ralnode_address.messages import Candidacy
 
 _ANSWER_SECONDS: Final = 3.0
@@ -46,17 +47,16 @@ async def ask_candidacies(node: ControlAccess) -> dict[NodeId, Candidacy]:
     return dict(zip(peers, await asyncio.gather(*map(ask, peers)), strict=True))
 
 
-def version_vector_of(node: ControlAccess) -> dict[str, int]:
-    return {writer.hex(): number for writer, number in node.engine.version_vector().items()}
+def vector_for_earlier_releases(node: ControlAccess) -> dict[str, int]:
+    """Return the version vector for a `Candidacy`. It is empty unless some member is old enough to wait for it."""
+    engine = node.engine
+    if all(SHORT_VECTORS in engine.features_of(member.id).supported for member in engine.nodes()):
+        return {}
+    return {writer.hex(): number for writer, number in engine.version_vector().items()}
 
 
 async def catch_up(node: ControlAccess) -> None:
-    """Wait a few seconds for anti-entropy to bring the changes that the reachable peers have now, such as a sign-out."""
+    """Spend a few seconds on pulling the changes that the reachable peers have now, such as a sign-out."""
     with suppress(TimeoutError):
         async with asyncio.timeout(_CATCH_UP_SECONDS):
-            wanted = [pair for each in (await ask_candidacies(node)).values() for pair in each.version_vector.items()]
-            while True:
-                own = version_vector_of(node)
-                if all(own.get(writer, 0) >= number for writer, number in wanted):
-                    return
-                await asyncio.sleep(0.1)
+            await node.catch_up.pull_from_live_peers()

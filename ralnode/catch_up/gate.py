@@ -9,12 +9,12 @@ from contextlib import suppress
 from datetime import datetime
 from typing import Final
 
-from ralnode.api import NodeId, UnavailableError
+from ralnode.api import NodeId, RalnodeError, UnavailableError
 from ralnode.api._ticks import next_tick
 from ralnode.api.problems import NAMES_BEHIND, NAMES_IN_DOUBT, Problem
 from ralnode.catch_up.last_contact import LastContact
 from ralnode.catch_up.members import storing_members
-from ralnode.catch_up.pull_round import PullRound
+from ralnode.catch_up.pull_round import RETRY_SECONDS, PullRound
 from ralnode.core.clock import clock, seconds_since_boot
 from ralnode.core.loop.tasks import Tasks
 from ralnode.engine.pool_view import PoolView
@@ -71,6 +71,17 @@ class CatchUp:
         return not self._is_in_round
 
     # --- for the status and the pool's name ---------------------------------------------------------------------------
+
+    async def pull_from_live_peers(self) -> None:
+        """Merge the changes that the live peers have now, even if this node is not behind. The caller limits the wait."""
+        await asyncio.gather(*map(self._pull_while_live, self._engine.live_others()))
+
+    async def _pull_while_live(self, peer: NodeId) -> None:
+        while peer in self._engine.live_others():
+            with suppress(RalnodeError, OSError):
+                await self._sync.pull(self._engine.peer(peer))
+                return
+            await asyncio.sleep(RETRY_SECONDS)
 
     def seconds_in_doubt(self) -> float | None:
         """Return for how long the running node has been in doubt, or None if it is not.

@@ -21,7 +21,7 @@ STALL_SECONDS: Final = 8.0
 _FAILURES_MIN: Final = 3
 """The failed pulls after which a peer is given up although it answers. A single long pull may break off by chance."""
 _POLL_SECONDS: Final = 0.1
-_RETRY_SECONDS: Final = 0.25
+RETRY_SECONDS: Final = 0.25
 _LATE_RETRY_SECONDS: Final = 5.0
 """The pause between two pulls from a peer that is online, once the round has ended without its names."""
 
@@ -90,7 +90,7 @@ class PullRound:
             except (RalnodeError, OSError, TimeoutError):  # the engine's own pulls report a peer that fails
                 self._failed_at[peer] = time.monotonic()
                 self._failure_counts[peer] += 1
-                await asyncio.sleep(_LATE_RETRY_SECONDS if self.has_ended.is_set() else _RETRY_SECONDS)
+                await asyncio.sleep(_LATE_RETRY_SECONDS if self.has_ended.is_set() else RETRY_SECONDS)
             else:
                 if not self._is_abandoned:
                     self._on_caught_up(peer)

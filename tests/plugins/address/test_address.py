@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 from contextlib import AsyncExitStack
+from types import SimpleNamespace
 from urllib.parse import urlsplit
 
 import pytest
@@ -12,14 +13,16 @@ from home_nodes import Home, add, know_each_other
 from page_client import Client
 from waits import free_port, until
 
-from ralnode.api import NotFoundError, RefusedError, _acceptor
+from ralnode.api import NotFoundError, PeerError, RefusedError, _acceptor
+from ralnode.catch_up import gate
+from ralnode.catch_up.gate import CatchUp
 from ralnode.control.commands.registry import Origin, run
 from ralnode.dag.cid import peer_id
 from ralnode_address import election, keeper, peers, sightings
 from ralnode_address.authority import make_authority
 from ralnode_address.extension import keeper_of
 from ralnode_address.key_files import AUTHORITY_FILE
-from ralnode_address.messages import NO_KEY, Candidacy
+from ralnode_address.messages import NO_KEY
 
 pytestmark = pytest.mark.slow
 
@@ -170,19 +173,24 @@ async def test_a_wrong_clock_yields_the_name_and_a_name_without_a_holder_raises_
 
 
 async def test_a_machine_has_its_peers_changes_before_it_claims_the_name(start, monkeypatch):
-    node, own, looks = await start("attic"), {}, []
+    node, pulls, is_reachable = await start("attic"), [], False
 
-    async def ahead(_node):
-        return {b"peer": Candidacy(version_vector={"ab": 7})}
+    async def pull(peer):
+        pulls.append(peer)
+        if not is_reachable:
+            raise PeerError("its list of files is being checked")
 
+    engine = SimpleNamespace(live_others=lambda: [b"peer"], peer=bytes)
+    with_a_peer = CatchUp(engine, SimpleNamespace(pull=pull), node.catch_up._last_contact, node.tasks)
     monkeypatch.setattr(peers, "_CATCH_UP_SECONDS", 600)
-    monkeypatch.setattr(peers, "ask_candidacies", ahead)
-    monkeypatch.setattr(peers, "version_vector_of", lambda _node: looks.append(1) or own)
+    monkeypatch.setattr(gate, "RETRY_SECONDS", 0.01)
+    monkeypatch.setattr(node.catch_up, "pull_from_live_peers", with_a_peer.pull_from_live_peers)
     await node.api.change_pool_settings("address", {"name": f"{NAME}:{node.settings.page_port}"})
-    await until(lambda: len(looks) > 3 or holders(node))
+    await until(lambda: len(pulls) > 3 or holders(node))
     assert not holders(node)
-    own["ab"] = 7
+    is_reachable = True
     await until(lambda: holders(node))
+    assert peers.vector_for_earlier_releases(node) == {} != node.engine.version_vector()
 
 
 async def test_changes_that_would_break_the_address_are_refused(start, monkeypatch):
