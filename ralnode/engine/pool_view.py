@@ -150,7 +150,7 @@ class PoolView:
     def has_same_names(self, node: NodeId) -> bool:
         """Tell whether a peer is live, and had exactly this node's present namespace at their last exchange."""
         state = self._state
-        return state.membership.is_live(node) and state.peer_digests.get(node) == self.content_set.vector_digest
+        return state.membership.is_live(node) and self.content_set.has_digest(state.peer_digests.get(node))
 
     def holders_of(self, keys: Keys) -> list[list[Peer]]:
         """Return, for each block, the live peers to which the plan assigns it."""

@@ -10,9 +10,12 @@ import pytest
 from ralnode.api import Address, GossipOutput, Instant, NodeId, NodeInfo, Peer, PeerError
 from ralnode.engine.blockmap.content_set import ContentSet
 from ralnode.engine.cluster.anti_entropy import AntiEntropy, SyncResult
+from ralnode.engine.cluster.features import SHORT_VECTORS, SUPPORTED
 from ralnode.engine.cluster.node_records import NodeRecords
 from ralnode.engine.cluster.sync_messages import SyncBody, decode_sync, encode_sync
 from ralnode.engine.cluster.sync_scheduler import RoundOptions, SyncScheduler
+from ralnode.engine.events import NamesChanged
+from ralnode.engine.version_vector import VersionVector
 from ralnode.testing.fake_identity import FakeIdentity
 
 NOW = Instant(100.0, 1_700_000_000_000)
@@ -30,16 +33,17 @@ class NoGossip:
 class Side:
     """One node, as far as exchanges go. It knows only its peer."""
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, features: frozenset[str] = SUPPORTED) -> None:
         self.identity = FakeIdentity(name)
         self.id = self.identity.id
         self.asked = Peer(self.id, (Address("10.0.0.1", 10090),))
         self.others: list[Peer] = []
-        self.node_records = NodeRecords(self.id, self.identity)
+        self.node_records = NodeRecords(self.id, self.identity, features)
+        self.content_set = ContentSet()
         self.name = name
         self.publish(1000)
         self.rounds = SyncScheduler(self.id, self, RoundOptions(1e9, 1e9), Random(1))
-        self.exchange = AntiEntropy(NoGossip(), self.node_records, ContentSet(), self.rounds)  # type: ignore[arg-type]
+        self.exchange = AntiEntropy(NoGossip(), self.node_records, self.content_set, self.rounds)  # type: ignore[arg-type]
 
     def publish(self, capacity_bytes: int) -> None:
         self.node_records.put_node(NodeInfo(self.id, self.name, capacity_bytes), NOW)
@@ -93,6 +97,21 @@ def test_both_know_everything_after_one_exchange_and_the_next_is_short(sides: tu
     lengths = talk(bob, ann)
     assert len(lengths) == 2
     assert max(lengths) < 250
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+def test_each_peer_gets_the_vector_digest_that_it_can_compare(is_old):
+    ann, bob = Side("ann"), Side("bob", SUPPORTED - {SHORT_VECTORS} if is_old else SUPPORTED)
+    ann.others, bob.others = [bob.asked], [ann.asked]
+    talk(ann, bob)
+    earlier = b"never seen here."
+    for number in (1, 2):
+        vector = VersionVector.of({ann.id + b"0000": number})
+        ann.content_set.take(NamesChanged(version_vector=vector, vector_digest=vector.short_digest(5), expired_ms=5))
+        sent = decode_sync(ann.exchange._request(NOW, bob.asked).body).names
+        assert sent == (vector.full_digest(5) if is_old else vector.short_digest(5))
+        assert ann.content_set.has_digest(sent) and not ann.content_set.has_digest(earlier)
+        earlier = sent
 
 
 def test_news_heard_of_a_node_before_it_is_known_to_live_are_kept(sides: tuple[Side, Side]) -> None:

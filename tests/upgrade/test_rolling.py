@@ -9,9 +9,10 @@ from contextlib import contextmanager
 from functools import partial
 
 import pytest
+from aged_pool import past_of
 from mounts import Mount, needs_fuse
 from release_data_0_3 import Visitor
-from releases import FORMAT_1, FORMAT_2, V0_2, V0_3, V0_4, release, write_tree
+from releases import CURRENT, FORMAT_1, FORMAT_2, V0_2, V0_3, V0_4, release, write_tree
 from waits import wait_for
 
 from ralnode import __version__
@@ -251,6 +252,29 @@ def test_a_pool_of_0_4_is_upgraded_one_node_at_a_time_under_its_running_mount(po
     desk.start(old)  # there is a way back
     pool.settle(1)
     compare([attic, desk], {"home": files})
+
+
+def test_an_old_pool_works_with_0_4_beside_nodes_that_shorten_their_vectors(pool):
+    """The vectors are long enough to need pages. Each node writes, and is killed as soon as its write is answered."""
+    old = release(V0_4)
+    machines = [pool.machine(name).start(old) for name in NAMES]
+    pool.settle(0)
+    for machine in machines:
+        machine.stop()
+    with past_of({machine.name: machine.data for machine in machines}) as past:
+        past.add_starts(2500)
+    programs = dict(zip(machines, (CURRENT, CURRENT, old), strict=True))
+    for machine, program in programs.items():
+        machine.start(program)
+    files = {}
+    for machine, program in programs.items():
+        pool.settle(len(files))
+        files[machine.name] = noise(machine.name, 1000)
+        machine.add(machine.name, files[machine.name], "--wait")
+        machine.kill()
+        compare([each for each in machines if each is not machine], files)
+        machine.start(program)
+    pool.settle(len(files))
 
 
 @pytest.mark.needs_plugin("watch")
