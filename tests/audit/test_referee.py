@@ -7,6 +7,7 @@ from contextlib import ExitStack, suppress
 from types import SimpleNamespace
 
 import pytest
+from chaos.household import memory_log
 from chaos.household.doors import Reason, Refusal
 from chaos.household.referee import Referee, Request
 from chaos.household.resources import Resources, Use, growth
@@ -119,6 +120,19 @@ def test_a_process_may_warm_up_but_not_keep_growing():
 def test_a_single_round_shows_a_fast_leak():
     assert "descriptors went from 50 to 200" in next(growth([[Use(80, 50), Use(100, 200)]]))
     assert "peer_connections went from 9 to 60" in next(growth([[Use(80, 50, 9), Use(80, 50, 60)]]))
+
+
+def test_only_growth_in_the_second_hour_of_a_process_that_keeps_running_brings_a_complaint(tmp_path):
+    path = tmp_path / memory_log.FILE
+    with path.open("w") as file:
+        for minute in range(1, 122):
+            file.write(f"{60 * minute}\tlevel\t1\t{100 + min(minute, 50)}\n")
+            file.write(f"{60 * minute}\tleaking\t2\t{100 + minute / 5}\n")
+            file.write(f"{60 * minute}\trestarted\t{10 + minute // 60}\t{100 + minute / 5}\n")
+    assert memory_log.complaints(path) == ["leaking has grown by 12.0 MiB in the second hour"]
+    level, _, restarted = memory_log.figures(path)
+    assert level.endswith("150.0 MiB in each ten minutes up to minute 121; +0.0 MiB in the second hour")
+    assert restarted.startswith("restarted, 2 restarts seen: 100.4 102.4 ")
 
 
 def test_a_connection_to_a_node_counts_as_a_leak_once_that_node_has_closed_it():

@@ -19,11 +19,14 @@ Beside the audit's checks, the test requires the following:
 - One node and both mounts run throughout the test. The rounds after the first are split into two halves. Each process
   may use at most 10 MiB and 4 descriptors more in the second half than in the first. Connections to other nodes are
   counted separately, and may grow by 20. A run of fewer than three rounds shows only fast leaks.
+- In a run of two hours, none of these processes grows by more than 10 MiB in the second hour.
+  tests/support/chaos/household/memory_log.py shows the memory of all nodes while the test runs.
 
 | `RALNODE_HOUSEHOLD_…` | | default |
 |---|---|---|
-| `SEED` | fixes each member's choices and the faults, not their timing | 0 |
+| `SEED` | fixes each member's choices and the faults, not their timing. An odd seed starts from a pool with 6,000 starts and 1,000 deleted names behind it | 0, and 1 in the release check |
 | `MINUTES` | for how long rounds are played. One round is always played to its end | 3, and 30 in the release check |
+| `GO_ON` | `1` plays further rounds after a late or false answer. The test still fails | the round is the last |
 | `RELEASE` | `6f10d071` runs every node and mount from release 0.3.0 | this checkout |
 
 With `RALNODE_FROZEN=dist/ralnode-dir/ralnode`, the nodes, the mounts and the units of SMB are the executable.
@@ -43,7 +46,8 @@ from mounts import needs_fuse
 from releases import V0_3
 from smb_hosts import needs_samba
 
-SEED = int(os.environ.get("RALNODE_HOUSEHOLD_SEED", "0"))
+SEED = os.environ.get("RALNODE_HOUSEHOLD_SEED", "")
+GOES_ON = os.environ.get("RALNODE_HOUSEHOLD_GO_ON") == "1"
 MINUTES = float(os.environ.get("RALNODE_HOUSEHOLD_MINUTES", "0"))
 RELEASE = os.environ.get("RALNODE_HOUSEHOLD_RELEASE", "")
 
@@ -58,9 +62,10 @@ def _needs():
         pytest.skip("network namespaces are not permitted here")
 
 
-def live(minutes, release=RELEASE):
+def live(minutes, default_seed=0, release=RELEASE):
     layout = f"household-{release}" if release else "household"
-    tally = campaign.run([campaign.Plan(SEED, layout, 0, minutes=minutes)], 1)
+    plan = campaign.Plan(int(SEED or default_seed), layout, 0, minutes=minutes, goes_on=GOES_ON)
+    tally = campaign.run([plan], 1)
     counts = [f"{count:6} {what}" for what, count in sorted((tally.requests + tally.audit).items())]
     print("\n".join([*counts, *tally.figures, f"{tally.faults.total()} kills in {tally.seconds:.0f} s"]))
     return tally
@@ -87,13 +92,15 @@ def test_a_household_gets_true_answers_in_time_for_three_minutes():
 @pytest.mark.part("household-long")
 @pytest.mark.timeout(1200 + 60 * (MINUTES or 30))
 def test_a_household_gets_true_answers_in_time_for_thirty_minutes():
-    check(live(MINUTES or 30))
+    tally = live(MINUTES or 30, default_seed=1)
+    check(tally)
+    assert SEED or RELEASE or tally.audit["starts in the pool's past"] >= 6000
 
 
 @pytest.mark.release
 @pytest.mark.timeout(1500)
 def test_the_household_catches_release_0_3_whose_full_node_cannot_free_space():
-    tally = live(3, V0_3)
+    tally = live(3, release=V0_3)
     (complaint,) = tally.complaints
     assert re.search(r"the pool does not settle\..* pi keeps [\d,]+ bytes for a share of", complaint)
     shutil.rmtree(tally.kept[0].parent)

@@ -34,6 +34,8 @@ class Plan:
     """A method of `Trial` that causes the faults in place of the dice."""
     minutes: float = 0
     """If set, the trial is a household, which lives for this long."""
+    goes_on: bool = False
+    """Whether a household plays further rounds after a complaint about an answer."""
 
 
 @dataclass

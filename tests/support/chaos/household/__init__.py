@@ -9,5 +9,6 @@
 | `doors` | A client for each entrance. | Add a class with the verbs that the entrance has. |
 | `referee` | Checks the time and the reason of each answer. | Add a row to `LIMIT_SECONDS`, or a reason. |
 | `resources` | Checks that memory and descriptors level off. | Have `Resources.watch` measure another process. |
+| `memory_log` | Records the memory of all nodes and mounts over time, and judges the second hour. | Add a process to `_pids` in `trial`. |
 | `trial` | Sets the pool up, plays the rounds, and says when the pool has settled. | Add a condition to `_unsettled`. |
 """

@@ -7,10 +7,11 @@ Open connections between nodes are counted separately. The transport keeps idle 
 about twenty with the recent traffic. A leaked one counts as a descriptor once its peer has closed it or has restarted.
 """
 
-import re
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
+
+from chaos.household.memory_log import memory_mib
 
 
 class Use(NamedTuple):
@@ -39,10 +40,9 @@ class Resources:
         """Measure every process. Call this about once a second."""
         for name, process in self._processes.items():
             folder = Path(f"/proc/{process.pid}")
-            kib = re.findall(r"(?:RssAnon|VmSwap):\s*(\d+)", (folder / "status").read_text())
             opened = list(_open_files(folder))
             peer_count = len(set(opened) & set(_connections(folder, self._peer_ports)))
-            use = Use(sum(map(int, kib)) / 1024, len(opened) - peer_count, peer_count)
+            use = Use(memory_mib(process.pid), len(opened) - peer_count, peer_count)
             self._rounds[name].setdefault(round_number, []).append(use)
 
     def complaints(self):

@@ -9,13 +9,15 @@ from contextlib import suppress
 from itertools import count
 from random import Random
 
+from aged_pool import past_of
 from mounts import Mount
 from smb_machines import SmbMachine
+from spawned_node import end_all
 
 from chaos.auditor import COPIES, Complaint, is_green
 from chaos.clocks import History
 from chaos.faults import KILL
-from chaos.household import members, programs
+from chaos.household import members, memory_log, programs
 from chaos.household.doors import Refusal
 from chaos.household.referee import LIMIT_SECONDS, Referee
 from chaos.household.resources import Resources
@@ -33,6 +35,8 @@ _STORING_LOOKS_MAX = 30
 """A file is stored when `close` returns, or else reported within a second. The rest is for a busy machine."""
 _UNPLANNED_BYTES = 50_000
 """Every node keeps the interior nodes of all files, beside its share."""
+_AGED_STARTS = 6000
+_AGED_DELETED_NAMES = 1000
 
 
 class Household(Trial):
@@ -47,6 +51,8 @@ class Household(Trial):
         self.attic, self.nas, self.pi, self.laptop = self.nodes
         self.referee = Referee(self, time.monotonic)
         self._resources = Resources(peer_ports={node.peer_ports["tcp"] for node in self.nodes})
+        self._memory_file = folder / memory_log.FILE
+        self._memory_log = memory_log.MemoryLog(self._memory_file)
         self._mounts = [Mount(self.attic), Mount(self.laptop)]
         self._history = History(self.nodes, lambda path: any(is_within(path, each) for each in _KEPT_FOLDERS))
         self._is_killed = False
@@ -214,7 +220,7 @@ class Household(Trial):
         """Play rounds until the next one would end further from the planned time than this one. Play at least one."""
         ends_at = time.monotonic() + 60 * plan["minutes"]
         self.start()
-        while not self.complaints:
+        while plan["goes_on"] or not self.complaints:
             began, self.round_number = time.monotonic(), self.round_number + 1
             for phase in PHASES:
                 self.note(f"PHASE {phase.__name__}, round {self.round_number}")
@@ -227,9 +233,9 @@ class Household(Trial):
         self.finish()
 
     def start(self):
-        for node in self.nodes:
-            node.launch()
-        self._until(self.are_all_on, "the machines do not find each other")
+        self._launch_all()
+        if self.seed % 2 and not self.attic.is_old:
+            self._age()
         self._activate_groups()
         self._resources.watch("the node on attic", self.attic.process)
         for mount in self._mounts:
@@ -255,6 +261,21 @@ class Household(Trial):
         self._resources.measure(round_number=1)
         self._read_a_missing_file()
 
+    def _launch_all(self):
+        for node in self.nodes:
+            node.launch()
+        self.auditor.statuses = {}  # those of an earlier run would show all machines as on
+        self._until(self.are_all_on, "the machines do not find each other")
+
+    def _age(self):
+        """Give the pool years of starts and deleted names. The audit knows every live file, so none is added."""
+        end_all(self.nodes)
+        with past_of({node.name: node.data for node in self.nodes}) as past:
+            past.add_starts(_AGED_STARTS)
+            past.add_deleted_names(_AGED_DELETED_NAMES)
+        self._launch_all()
+        self.auditor.counts["starts in the pool's past"] = min(len(node.disk.version_vector()) for node in self.nodes)
+
     def _read_a_missing_file(self):
         """Make the node import `multiformats` while it warms up, instead of in whichever round first asks for a
         missing file. The node tries such a path as a CID, and the import takes about 3 MiB.
@@ -275,7 +296,7 @@ class Household(Trial):
 
         self._until(self._is_idle, "requests are not answered")
         self.act("owner", read_all)
-        self.complaints += grown
+        self.complaints += grown + memory_log.complaints(self._memory_file)
         self.complaints += [f"{mount.log} has a traceback" for mount in self._mounts if "Traceback" in mount.read_log()]
         self.complaints += [f"{node.log} has a traceback" for node in self.nodes if "Traceback" in node.read_log()]
         if self.smb and "Traceback" in self.smb.read_logs():
@@ -294,6 +315,7 @@ class Household(Trial):
         longest = self.referee.longest_seconds
         waits = [f"{row}: {longest[row]:.0f} s ({limit} s stated)" for row, limit in LIMIT_SECONDS.items()]
         figures = [f"longest waits: {', '.join(waits)}", *self._resources.figures()]
+        figures += memory_log.figures(self._memory_file)
         versions = [f"{each.name}: {each.most_versions}" for each in self.programs]
         figures.append(f"most versions of one file at rest: {', '.join(versions)}")
         return super().result() | {"requests": self.referee.counts, "figures": figures}
@@ -309,7 +331,7 @@ class Household(Trial):
             if not self._is_killed:
                 self.complain(traceback.format_exc())
 
-    def _attend_to_clients(self, _now):
+    def _attend_to_clients(self, now):
         for complaint in self.referee.check():
             self.complain(complaint)
         for mount in self._mounts:
@@ -317,6 +339,11 @@ class Household(Trial):
                 raise Complaint(f"the mount on {mount.node.name} has exited: {mount.read_log()[-600:]!r}")
         if self.round_number:
             self._resources.measure(self.round_number)
+            self._memory_log.record(now - self._began, self._pids())
+
+    def _pids(self):
+        nodes = {f"the node on {node.name}": node.process.pid for node in self.nodes if node.is_running}
+        return nodes | {f"the mount on {mount.node.name}": mount.process.pid for mount in self._mounts}
 
     def _is_idle(self):
         return self.referee.is_idle and not any(member.turn.locked() for member in self.members.values())
