@@ -28,7 +28,7 @@ from ralnode.core.process.logs import logger
 from ralnode.dag import cid
 from ralnode.namespace.model.table import MEMORY, Table
 
-GROWING_TABLES = {"rows", "changes", "entries"}
+GROWING_TABLES = {"rows", "changes", "writers", "entries"}
 ALLOWED = {
     # A symbolic link has no root, so only a scan finds where it was moved.
     ("query/published.py:newest_links", "rows"),
