@@ -35,7 +35,7 @@ from ralnode.namespace.model.folder_quotas import QuotaExcessError
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.quota import NamespaceQuota, has_more_rows_than, too_many_rows
 from ralnode.namespace.model.rows import AHEAD_MS_MAX, DAY_MS, NEVER, Kind, Writer
-from ralnode.namespace.model.table import FILE, WAL_BYTES_KEPT, Table
+from ralnode.namespace.model.table import FILE, LIVE_BESIDE, WAL_BYTES_KEPT, Table
 from ralnode.namespace.model.users import users_in
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.sync.bounded_delta import bounded_delta
@@ -505,8 +505,8 @@ class NamespaceStore:
             if settings.get("copies", copies) not in (copies, *other_copies) and self.table.exists(path):
                 other_copies.add(settings["copies"])
         conflicts: dict[str, Entry] = {}
-        query = "SELECT shown, size, born, root, kind FROM rows WHERE parent = '' AND name = ? AND shown != name"
-        for shown, size, at, root, kind in self.table.db.execute(query, (name,)):
+        query = f"SELECT shown, size, born, root, kind FROM {self.table.rows_by_state} WHERE {LIVE_BESIDE} AND shown != name"
+        for shown, size, at, root, kind in self.table.db.execute(query, {"parent": "", "name": name}):
             conflicts[shown] = Entry(
                 shown, size, 1, copies, at, is_folder=kind == Kind.DAG, root=root, priority=priority
             )

@@ -25,7 +25,7 @@ from ralnode.namespace.integrity.checksums import (
     digest_of,
     row_checksum,
 )
-from ralnode.namespace.model import schema
+from ralnode.namespace.model import schema, state_index
 from ralnode.namespace.model.rows import Runs
 
 _DAMAGE_TEXTS: Final = ("checksum", "user-defined function")
@@ -84,7 +84,8 @@ def check_version(db: sqlite3.Connection) -> None:
     its tables differ too.
     """
     is_near = (read_user_version(db) % 2**32 ^ schema.VERSION).bit_count() == 1
-    if is_near and _definitions(db) in (_expected(schema.TABLES), _expected(schema.TABLES + checksums.TABLES)):
+    required = frozenset(each for each in _definitions(db) if each[1] != state_index.NAME) if is_near else None
+    if required in (_expected(schema.TABLES), _expected(schema.TABLES + checksums.TABLES)):
         raise DamagedError("its version is wrong")
 
 
@@ -142,7 +143,8 @@ def _compare(db: sqlite3.Connection, part: int, title: str, sums: Iterable[tuple
 
 
 def _check_schema(db: sqlite3.Connection, script: str) -> None:
-    if not _expected(script) <= _definitions(db):
+    is_index_intact = state_index.stored_statement(db) in (None, state_index.STATEMENT)
+    if not (is_index_intact and _expected(script) <= _definitions(db)):
         raise DamagedError("its schema is wrong")
 
 

@@ -11,16 +11,24 @@ from typing import Final
 
 from ralnode.api import Root
 from ralnode.namespace.model.encodings import CONFLICT_COPY
-from ralnode.namespace.model.rows import NEVER, folders_above, joined, shown, split
+from ralnode.namespace.model.rows import folders_above, joined, shown, split
+from ralnode.namespace.model.state_index import LIVE, in_states
 from ralnode.namespace.model.table import Table
 
-_FILE_AND_FOLDER: Final = """
-SELECT DISTINCT t.parent, t.name FROM (SELECT parent, name, iif(parent = '', name, parent || '/' || name) AS path FROM touched) t
-CROSS JOIN rows r ON r.parent = t.parent AND r.name = t.name AND r.ended = :never AND r.kind != 3
-WHERE EXISTS (SELECT 1 FROM rows x WHERE x.shown IS NOT NULL AND x.parent = t.path)
-OR EXISTS (SELECT 1 FROM rows x WHERE x.shown IS NOT NULL AND x.parent >= t.path || '/' AND x.parent < t.path || '0')
+_NOTED_BESIDE: Final = f"r.parent = t.parent AND r.name = t.name AND {in_states(LIVE)}"
+"""Joins the noted paths `t` to their live rows that are not shown under their own names."""
+_CONFLICTS_OF_SHOWN: Final = f"""
+SELECT r.parent, r.name FROM (SELECT parent, name, iif(parent = '', name, parent || '/' || name) AS path FROM touched) t
+CROSS JOIN rows r INDEXED BY by_shown ON r.parent = t.parent AND r.shown = t.name
+WHERE r.name != t.name OR {CONFLICT_COPY}
+OR (SELECT count(*) FROM rows x INDEXED BY by_shown WHERE x.parent = t.parent AND x.shown = t.name AND x.name = t.name) > 1
+OR r.kind != 3 AND (
+    EXISTS (SELECT 1 FROM rows x WHERE x.shown IS NOT NULL AND x.parent = t.path)
+    OR EXISTS (SELECT 1 FROM rows x WHERE x.shown IS NOT NULL AND x.parent >= t.path || '/' AND x.parent < t.path || '0'))
 """
-"""Selects the noted paths that have both a live file and rows below them."""
+"""Selects the paths of the rows that are shown at a noted path, but may have no right to that name: conflict copies,
+several rows under one name, and a file that has rows below it.
+"""
 
 
 def resolve(table: Table, paths: Iterable[str]) -> set[Root]:
@@ -42,14 +50,9 @@ def resolve_noted(table: Table) -> set[Root]:
     reports.
     """
     db = table.db
-    several = (
-        "SELECT t.parent, t.name FROM touched t CROSS JOIN rows r ON r.parent = t.parent AND r.name = t.name AND r.ended = :never "
-        f"GROUP BY t.parent, t.name HAVING count(*) > 1 OR max({CONFLICT_COPY}) OR max(r.shown IS NOT r.name)"
-    )
-    conflicting = {(parent, name) for parent, name in db.execute(several, {"never": NEVER})}
-    conflicting |= set(db.execute(_FILE_AND_FOLDER, {"never": NEVER}))
-    taken = "SELECT r.parent, r.name FROM touched t CROSS JOIN rows r ON r.parent = t.parent AND r.shown = t.name AND r.name != t.name"
-    conflicting |= {(parent, name) for parent, name in db.execute(taken)}
+    beside = f"SELECT t.parent, t.name FROM touched t CROSS JOIN {table.rows_by_state} ON {_NOTED_BESIDE}"
+    conflicting = set(db.execute(beside))
+    conflicting.update(db.execute(_CONFLICTS_OF_SHOWN))
     db.execute("DELETE FROM touched")
     found = set[Root]()
     for parent, name in sorted(conflicting):

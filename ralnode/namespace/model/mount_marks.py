@@ -6,6 +6,7 @@ the earlier ones are *open*. The package `retention` thins out marked rows by ot
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import Final, NamedTuple
 
 from ralnode.namespace.model.rows import Row, decode_facts
@@ -30,8 +31,13 @@ def mark_of(row: Row | None) -> Mark | None:
     """Return the mark of a row, or None if it has none or a malformed one."""
     if row is None or MARK.encode() not in row.facts:
         return None
+    return _decode_mark(row.facts)
+
+
+@lru_cache(maxsize=128)  # Each save looks again at the few dozen versions that its file keeps.
+def _decode_mark(facts: bytes) -> Mark | None:
     try:
-        save_ms, draft = decode_facts(row.facts).meta[MARK].split()
+        save_ms, draft = decode_facts(facts).meta[MARK].split()
         return Mark(int(save_ms, 16), int(draft, 16))
     except (KeyError, ValueError):
         return None

@@ -29,7 +29,8 @@ from ralnode.namespace.integrity.verification import (
     check_version,
     damage_in,
 )
-from ralnode.namespace.model.rows import KINDS, NEVER, Content, Dot, Kind, Row, Writer, joined, split
+from ralnode.namespace.model import state_index
+from ralnode.namespace.model.rows import KINDS, Content, Dot, Kind, Row, Writer, joined, split
 from ralnode.namespace.model.schema import SCHEMA as SCHEMA
 from ralnode.namespace.model.vector_cache import VectorCache
 
@@ -74,10 +75,12 @@ _ANY_BELOW: Final = (
     "SELECT 1 FROM rows WHERE shown IS NOT NULL AND parent >= :path || '/' AND parent < :path || '0' LIMIT 1"
 )
 _EVER_AT: Final = f"SELECT {COLUMNS} FROM rows r WHERE r.parent = ? AND r.name = ?"
-_ANY_USE: Final = (
-    f"SELECT 1 FROM rows WHERE parent = :parent AND name = :name AND ended = {NEVER} "
-    f"UNION ALL SELECT 1 FROM rows WHERE parent = :parent AND shown = :name UNION ALL {_ANY_BELOW}"
+_LIVE_UNDER_OWN_NAME: Final = (
+    "rows r INDEXED BY by_shown WHERE r.parent = :parent AND r.shown = :name AND r.name = :name"
 )
+LIVE_BESIDE: Final = f"{state_index.in_states(state_index.LIVE)} AND r.parent = :parent AND r.name = :name"
+"""Selects in `Table.rows_by_state` the other live rows of a path: its conflict copies, and twins that are not shown."""
+_ANY_SHOWN: Final = f"SELECT 1 FROM rows WHERE parent = :parent AND shown = :name UNION ALL {_ANY_BELOW}"
 
 
 def within(path: str) -> tuple[str, dict[str, str]]:
@@ -138,6 +141,9 @@ class Table:
             self.db.create_function("from_hex", 1, _from_hex, deterministic=True)
             if not is_reader:
                 self._prepare(Path(path), report, defers_check=defers_check)
+            has_index = state_index.stored_statement(self.db) is not None
+            self.rows_by_state = f"rows r INDEXED BY {state_index.NAME}" if has_index else "rows r"
+            """The FROM clause for a condition of `state_index.in_states`."""
             self._page_bytes: int = self.db.execute("PRAGMA page_size").fetchone()[0]
             self.db.execute(f"PRAGMA cache_size = -{4096 if is_reader else 8192}")
         except (sqlite3.Error, UnicodeDecodeError) as error:
@@ -179,6 +185,7 @@ class Table:
         else:
             check_all(self.db)
         checkpoint_old_wal(self.db)
+        state_index.build_if_missing(self.db, path, report)
         checksums.install_triggers(self.db)
         self.vectors.follow(self.db)
         for each in _SCRATCH:
@@ -296,6 +303,11 @@ class Table:
         """Yield every row, including ended and hidden rows."""
         return self.rows("true")
 
+    def rows_in_states(self, where: str, **values: Any) -> list[Row]:
+        """Return the rows that meet `where`, which is as in `rows` and includes a condition of `state_index.in_states`."""
+        found = self.db.execute(f"SELECT {COLUMNS} FROM {self.rows_by_state} WHERE {where}", values).fetchall()
+        return list(map(self.row, found))
+
     def by_id(self, row: Dot) -> Row | None:
         """Return the row with this dot, or None."""
         where = "r.writer = (SELECT id FROM writers WHERE writer = :writer) AND r.number = :number"
@@ -311,8 +323,14 @@ class Table:
     def live_at(self, path: str) -> list[Row]:
         """Return the live rows of exactly this path, whatever names they are shown under."""
         parent, name = split(path)
-        where = "r.parent = :parent AND r.name = :name AND r.ended = :never"
-        return list(self.rows(where, parent=parent, name=name, never=NEVER))
+        found = self.db.execute(self._live_query(COLUMNS), {"parent": parent, "name": name}).fetchall()
+        found.sort(key=lambda columns: columns[:2])
+        return list(map(self.row, found))
+
+    def _live_query(self, columns: str) -> str:
+        """Return the query for these columns of the live `rows r` at `:parent` and `:name`. It reads no ended row."""
+        beside = f"SELECT {columns} FROM {self.rows_by_state} WHERE {LIVE_BESIDE}"
+        return f"SELECT {columns} FROM {_LIVE_UNDER_OWN_NAME} UNION ALL {beside}"
 
     def ever_at(self, path: str) -> list[Row]:
         """Return the rows of exactly this path, including ended rows."""
@@ -320,13 +338,14 @@ class Table:
 
     def live_count(self, path: str) -> int:
         """Return the number of live rows of exactly this path."""
-        query = "SELECT count(*) FROM rows WHERE parent = ? AND name = ? AND ended = ?"
-        return self.number(query, (*split(path), NEVER))
+        parent, name = split(path)
+        return self.number(f"SELECT count(*) FROM ({self._live_query('1')})", {"parent": parent, "name": name})
 
     def is_unused(self, path: str) -> bool:
         """Tell in one query whether no live row has this path, and nothing is shown at or below it."""
         parent, name = split(path)
-        return self.db.execute(_ANY_USE, {"parent": parent, "name": name, "path": path}).fetchone() is None
+        query = f"SELECT 1 FROM {self.rows_by_state} WHERE {LIVE_BESIDE} UNION ALL {_ANY_SHOWN}"
+        return self.db.execute(query, {"parent": parent, "name": name, "path": path}).fetchone() is None
 
     def shown_at(self, path: str) -> Row | None:
         """Return the row that is shown at a path, or None. A folder that contains something may have no row."""
@@ -336,8 +355,8 @@ class Table:
     def shown_path(self, row: Row) -> str:
         """Return the path under which a live row is shown. For a conflict copy it differs from `row.path`."""
         parent, name = split(row.path)
-        query = f"SELECT r.shown, {COLUMNS} FROM rows r WHERE r.parent = ? AND r.name = ? AND r.shown IS NOT NULL"
-        shown = [(each, self.row(columns)) for each, *columns in self.db.execute(query, (parent, name))]
+        found = self.db.execute(self._live_query(f"r.shown, {COLUMNS}"), {"parent": parent, "name": name}).fetchall()
+        shown = [(each, self.row(columns)) for each, *columns in found if each is not None]
         twins = (each for each, other in shown if other.twin_key == row.twin_key)
         return joined(parent, next(twins, name))
 

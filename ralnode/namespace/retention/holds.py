@@ -3,26 +3,28 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from itertools import chain
+from itertools import chain, islice
 from typing import Final, NamedTuple
 
 from ralnode.api import Root
-from ralnode.namespace.model.encodings import HELD, HELD_UNINDEXED, LIVE_OR_HELD
+from ralnode.namespace.model.encodings import LIVE_OR_HELD
 from ralnode.namespace.model.hide_markers import marked_row
 from ralnode.namespace.model.mount_marks import mark_of
 from ralnode.namespace.model.rows import NEVER, Row
-from ralnode.namespace.model.table import Table, within
-from ralnode.namespace.retention.mount_versions import versions_with_content
+from ralnode.namespace.model.state_index import HELD, WITH_CONTENT
+from ralnode.namespace.model.table import Table
+from ralnode.namespace.retention.path_versions import ended_versions, newest_first, rows_within, with_live_versions
 
 _HELD_COUNT_MAX: Final = 10
 """The most versions of one file that stay held while it is unknown which of them have their replicas."""
 
 
 class Hold(NamedTuple):
-    """The held versions of one file, and all its versions that still have content."""
+    """The held versions of one file, and the versions with content that decide about them."""
 
     held: Sequence[Row]
     versions: Sequence[Row]
+    """The held versions, the last version, and all that were born after a held one ended, oldest first."""
     was_moved: bool
     """Whether the last version lives on under another name. That version is then held too, until its replicas are
     confirmed.
@@ -45,7 +47,9 @@ def find_holds(table: Table, paths: Iterable[str] | None = None) -> list[Hold]:
     and is listed only once that row is released.
     """
     by_path: dict[str, list[Row]] = {}
-    held_rows = table.rows(HELD) if paths is None else chain.from_iterable(held_within(table, path) for path in paths)
+    held_rows = (
+        held_within(table, "") if paths is None else chain.from_iterable(held_within(table, path) for path in paths)
+    )
     for row in held_rows:
         marked = marked_row(table, row)
         if marked is None or not marked.is_held:
@@ -55,16 +59,23 @@ def find_holds(table: Table, paths: Iterable[str] | None = None) -> list[Hold]:
 
 def held_within(table: Table, path: str) -> list[Row]:
     """Return the held rows at and below a path, at a cost that does not depend on holds elsewhere."""
-    where, values = within(path)
-    return list(table.rows(f"{HELD_UNINDEXED} AND {where}", **values))
+    return rows_within(table, path, HELD)
 
 
 def _hold(table: Table, path: str, held: Sequence[Row]) -> Hold:
-    versions = versions_with_content(table, path)
+    since_ms = min(_last_born_ms(table, path), *(row.ended for row in held))
+    recent = with_live_versions(table, path, ended_versions(table, path, WITH_CONTENT, since_ms))
+    versions = [row for row in recent if row.born >= since_ms or row.is_held]
     if not versions or (last := versions[-1]).ended == NEVER:
         return Hold(held, versions, was_moved=False)
     later = f"r.root = :root AND r.root != x'' AND r.born >= :ended AND {LIVE_OR_HELD} LIMIT 1"
     return Hold(held, versions, bool(list(table.rows(later, root=last.content.root, ended=last.ended))))
+
+
+def _last_born_ms(table: Table, path: str) -> int:
+    """Return a time, as late as is cheap to find, at or after which a path's last version with content was born."""
+    latest = with_live_versions(table, path, []) or list(islice(newest_first(table, path, WITH_CONTENT), 1))
+    return latest[-1].born if latest else NEVER
 
 
 def find_needless_holds(held: Sequence[Row], uncopied_since_ms: int = NEVER) -> list[Row]:

@@ -11,13 +11,15 @@ from collections import OrderedDict
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from ralnode.namespace.model.encodings import REWRITTEN, until_offset_ms
+from ralnode.namespace.model.encodings import until_offset_ms
 from ralnode.namespace.model.mount_marks import is_same_save, mark_of
-from ralnode.namespace.model.rows import NEVER, Row, split
+from ralnode.namespace.model.rows import NEVER, Row
+from ralnode.namespace.model.state_index import LASTING_REWRITTEN, WITH_CONTENT
 from ralnode.namespace.model.table import Table
-from ralnode.namespace.retention.mount_versions import is_kept_for_full_time, versions_with_content
+from ralnode.namespace.retention.mount_versions import is_kept_for_full_time
+from ralnode.namespace.retention.path_versions import has_version, versions_with_content
 from ralnode.namespace.retention.saves import has_foreign_date, is_repeated_by, is_saved_over, replaces_own_backup
-from ralnode.namespace.retention.thinning import Thinning, thin
+from ralnode.namespace.retention.thinning import Thinning, has_user_keep, thin
 from ralnode.namespace.write.batch import WriteBatch
 
 BRIEF_MS: Final = 60_000
@@ -245,6 +247,8 @@ def _record_of_new_name(batch: WriteBatch, source: Row, created: _Created | None
 
 def _thin_replaced(batch: WriteBatch, row: Row, *, is_open: bool) -> None:
     """Decide the stay of a version that has just been replaced, and thin out the earlier versions of its path."""
+    if has_user_keep(batch.policies, row.path):
+        return
     row = _reread(batch, row)
     if not row.content.root or row.ended == NEVER:
         return
@@ -296,9 +300,7 @@ def _has_lasting_earlier_version(batch: WriteBatch, path: str) -> bool:
     """Tell whether a replaced version of a path stays for its full time. The row with which such a file ends must stay
     too, because nothing else records that the file was deleted or renamed.
     """
-    parent, name = split(path)
-    where = f"r.parent = :parent AND r.name = :name AND +r.root != x'' AND {REWRITTEN} LIMIT 1"
-    return bool(list(batch.table.rows(where, parent=parent, name=name)))
+    return has_version(batch.table, path, LASTING_REWRITTEN & WITH_CONTENT)
 
 
 def _reread(batch: WriteBatch, row: Row) -> Row:

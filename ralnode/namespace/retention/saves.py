@@ -10,8 +10,10 @@ from typing import Final
 
 from ralnode.namespace.model.amendments import origins_of
 from ralnode.namespace.model.mount_marks import mark_of
-from ralnode.namespace.model.rows import Row, decode_mtime, split
+from ralnode.namespace.model.rows import Row, decode_mtime
+from ralnode.namespace.model.state_index import ENDED, WITH_CONTENT
 from ralnode.namespace.model.table import Table
+from ralnode.namespace.retention.path_versions import ended_versions
 
 _DATE_MARGIN_MS: Final = 60_000
 """The most by which the date of a program's save may be off, because of rounding or the clock of an SMB client."""
@@ -34,10 +36,10 @@ def replaces_own_backup(table: Table, source: Row, replaced: Row) -> bool:
 
     That backup came from the source's name, and the history of that name has it as a version that a save has replaced.
     """
-    parent, name = split(source.path)
-    where = "r.parent = :parent AND r.name = :name AND +r.ended = :arrival"
-    moved_away = list(table.rows(where, parent=parent, name=name, arrival=_arrival_ms(table, replaced)))
-    return any(row.was_rewritten and row.content == replaced.content for row in moved_away)
+    arrival_ms = _arrival_ms(table, replaced)
+    states = WITH_CONTENT if replaced.content.root else ENDED
+    ended_then = ended_versions(table, source.path, states, arrival_ms, arrival_ms)
+    return any(row.was_rewritten and row.content == replaced.content for row in ended_then)
 
 
 def has_foreign_date(row: Row, made_since_ms: int) -> bool:

@@ -9,10 +9,12 @@ from collections.abc import Iterable
 from enum import Enum, auto
 from typing import TYPE_CHECKING
 
-from ralnode.namespace.model.encodings import ENDED_PLAINLY, INTERMEDIATE_MS, REWRITTEN
+from ralnode.namespace.model.encodings import INTERMEDIATE_MS
 from ralnode.namespace.model.mount_marks import mark_of
 from ralnode.namespace.model.policy import Policies
-from ralnode.namespace.model.rows import DAY_MS, Row, split
+from ralnode.namespace.model.rows import DAY_MS, Row
+from ralnode.namespace.model.state_index import LASTING_REWRITTEN, PLAIN
+from ralnode.namespace.retention.path_versions import ended_versions
 
 if TYPE_CHECKING:
     from ralnode.namespace.write.batch import WriteBatch
@@ -59,15 +61,16 @@ def thin_gateway_versions(batch: WriteBatch, path: str) -> None:
 
     Call this before a gateway ends the current row, which will then be the day's latest.
     """
+    if has_user_keep(batch.policies, path):
+        return
     table = batch.table
-    parent, name = split(path)
     today_ms = max(batch.clock // DAY_MS * DAY_MS, table.ages(batch.clock).steady_since_ms)
-    values = {"parent": parent, "name": name, "today": today_ms}
-    ended_today = "r.parent = :parent AND r.name = :name AND r.ended >= :today"
-    rewritten = list(table.rows(f"{ended_today} AND {REWRITTEN} ORDER BY r.ended, r.number", **values))
-    if len(rewritten) < 2:
+    rewritten = [row for row in ended_versions(table, path, LASTING_REWRITTEN, today_ms) if row.ended >= today_ms]
+    rewritten.sort(key=lambda row: (row.ended, row.id.number))
+    unmarked = [row for row in rewritten[1:] if mark_of(row) is None]
+    if not unmarked:
         return
     # A row without the rewritten flag would look like a deletion once its successor has gone, so that successor stays.
-    plain_ends = {row.ended for row in table.rows(f"{ended_today} AND {ENDED_PLAINLY}", **values)}
-    between = [row for row in rewritten[1:] if row.born not in plain_ends and mark_of(row) is None]
-    thin(batch, between, Thinning.TO_INTERMEDIATE)
+    since_ms = max(today_ms, min(row.born for row in unmarked))
+    plain_ends = {row.ended for row in ended_versions(table, path, PLAIN, since_ms) if row.ended >= today_ms}
+    thin(batch, [row for row in unmarked if row.born not in plain_ends], Thinning.TO_INTERMEDIATE)

@@ -48,7 +48,7 @@ from ralnode.namespace.model.rows import (
     folders_above,
     split,
 )
-from ralnode.namespace.model.table import BELOW, SUBTREE, Table, within
+from ralnode.namespace.model.table import BELOW, LIVE_BESIDE, SUBTREE, Table, within
 from ralnode.namespace.model.trash import ENDED
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.retention import eviction, mount_versions
@@ -364,9 +364,9 @@ class WriteBatch:
         for path in paths:
             parent, name = split(path)
             found = self.table.db.execute(
-                "SELECT writer, number FROM rows r WHERE parent = ? AND name = ? AND shown IS NOT name AND ended = ? "
+                f"SELECT writer, number FROM {self.table.rows_by_state} WHERE {LIVE_BESIDE} "
                 f"AND NOT {encodings.CONFLICT_COPY} AND kind != {Kind.FOLDER}",  # several rows of a folder are one folder
-                (parent, name, NEVER),
+                {"parent": parent, "name": name},
             ).fetchall()
             self.table.db.executemany(
                 f"UPDATE rows SET {encodings.FLAG_CONFLICT_COPY} WHERE writer = ? AND number = ?", found

@@ -15,9 +15,11 @@ from typing import Final, NamedTuple
 from ralnode.api.policy import QuotaError
 from ralnode.namespace.model import folder_quotas, patches
 from ralnode.namespace.model.name_sizes import name_bytes
-from ralnode.namespace.model.rows import NEVER, Content, Row
+from ralnode.namespace.model.rows import Content, Row
+from ralnode.namespace.model.state_index import WITH_CONTENT
 from ralnode.namespace.model.trash import count_rows
 from ralnode.namespace.retention import mount_versions, thinning
+from ralnode.namespace.retention.path_versions import newest_first
 from ralnode.namespace.write.batch import WriteBatch
 
 AHEAD_PARTS: Final = 8
@@ -97,10 +99,8 @@ def _added_bytes(batch: WriteBatch, version: NewVersion) -> int:
     if current is None or (batch.policies.at(path).keep_seconds and not (version.continues_save and is_thinned)):
         return patches.added_bytes(current, version.content, version.facts)
     leaving = mount_versions.kept_only_by_hold(table, batch.policies, path)
-    staying = [
-        row for row in mount_versions.versions_with_content(table, path) if row.ended != NEVER and row not in leaving
-    ]
-    earlier = staying[-1] if staying else None
+    ended = newest_first(table, path, WITH_CONTENT)
+    earlier = next((row for row in ended if row not in leaving), None)
     is_shared = count_rows(table, current.content.root, path.partition("/")[0], 2) > 1
     freed_bytes = 0 if is_shared else patches.added_bytes(earlier, current.content, current.facts)
     return patches.added_bytes(current if is_shared else earlier, version.content, version.facts) - freed_bytes

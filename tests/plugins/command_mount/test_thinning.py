@@ -9,9 +9,10 @@ from ralnode.engine.cluster.trusted_time import Ages, Skew
 from ralnode.files.tree.item_rows import version_of
 from ralnode.namespace.model import folder_quotas
 from ralnode.namespace.model.rows import DAY_MS, HOUR_MS, encode_facts
-from ralnode.namespace.retention import eviction, mount_versions
+from ralnode.namespace.retention import eviction
 from ralnode.namespace.retention.holds import find_holds, find_needless_holds
 from ralnode.namespace.retention.mount_history import MountHistory, keep_briefly
+from ralnode.namespace.retention.path_versions import versions_with_content
 from ralnode_command_mount.node.transient_versions import next_mark
 
 PATH = "top/file"
@@ -45,12 +46,12 @@ def save(node, *labels, after_ms=1000, is_open=False, is_copied=True, size_bytes
 
 
 def kept(node):
-    return [LABELS[row.content.root] for row in mount_versions.versions_with_content(node.table, PATH)]
+    return [LABELS[row.content.root] for row in versions_with_content(node.table, PATH)]
 
 
 def lasting(node):
     """Return the labels of the ended versions that stay for more than a day."""
-    rows = mount_versions.versions_with_content(node.table, PATH)
+    rows = versions_with_content(node.table, PATH)
     return [LABELS[row.content.root] for row in rows if row.kept_until - row.ended > 2 * DAY_MS]
 
 
