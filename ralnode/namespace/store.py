@@ -550,6 +550,7 @@ class NamespaceStore:
                 raise damage_in(error) or database_error("the table of names cannot be written", error) from error
             raise
         self.table.vectors.note_commit()
+        self.table.change_log.commit()
         self.is_full, self.size_bytes = is_full, size_bytes
         if not self.has_unflushed:
             self._note_flushed()

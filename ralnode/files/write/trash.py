@@ -21,13 +21,15 @@ from ralnode.engine.health.replica_reports import has_disk_problem
 from ralnode.engine.placement.space_offer import fillable_rooms, storable_bytes, unplaceable_bytes
 from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.model import folder_quotas
+from ralnode.namespace.model.change_log import Changes
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import NEVER, Content, Kind, Row, node_of
 from ralnode.namespace.model.trash import largest_trash, trash_advice
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.retention import eviction, mount_versions
 from ralnode.namespace.retention.expiry import TrashExpiry
-from ralnode.namespace.retention.holds import Hold, find_holds, find_needless_holds
+from ralnode.namespace.retention.hold_review import Hosts, ReviewMark, review_holds
+from ralnode.namespace.retention.holds import Hold, find_holds, find_needless_holds, has_held_version
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.batch import WriteBatch
 
@@ -73,6 +75,8 @@ class Trash:
         """The paths whose intermediate versions were held at the last check. A peer may release those holds."""
         self._online_hosts = (-1, 0)
         """The number of storing hosts that are online, and the date since which that number has been seen."""
+        self._review_mark = ReviewMark()
+        self._overdue_mark = eviction.OverdueMark()
 
     async def run(self) -> None:
         """Expire trash, release holds, and evict trash for replicas that lack space, until cancelled."""
@@ -111,8 +115,20 @@ class Trash:
                 await self.namespace_db.run_expiry_task(task)
             self._expiry.done(self.engine.content_set, dates)
         await self.release_holds()
-        if await self.namespace_db.read(lambda txn: eviction.find_overdue(txn.table, now.unix_ms)):
-            await self.namespace_db.remove(lambda batch: batch.evict(eviction.find_overdue(batch.table, now.unix_ms)))
+        await self._evict_overdue(now.unix_ms)
+
+    async def _evict_overdue(self, now_ms: int) -> None:
+        previous = self._overdue_mark
+        changes = self._changes_since(previous.serial)
+        rows, mark = await self.namespace_db.read(
+            lambda txn: eviction.find_newly_overdue(txn.table, now_ms, previous, changes)
+        )
+        if paths := {row.path for row in rows}:
+            await self.namespace_db.remove(lambda batch: batch.evict(eviction.find_overdue(batch.table, now_ms, paths)))
+        self._overdue_mark = mark
+
+    def _changes_since(self, serial: int) -> Changes:
+        return self.namespace_db.store.table.change_log.since(serial)
 
     async def wait_for_release(self, path: str) -> None:
         """Call `expire`, and repeat it for some seconds while a version of this file is held and peers may be
@@ -121,21 +137,43 @@ class Trash:
         deadline = self.clock().seconds + _RELEASE_SECONDS
         await self.expire()
         while self.engine.live_storing() and self.clock().seconds < deadline:
-            if not await self.namespace_db.read(lambda txn: any(row.is_held for row in txn.versions_at(path))):
+            if not await self.namespace_db.read(lambda txn: has_held_version(txn.table, path)):
                 return
             await asyncio.sleep(ROOM_SECONDS)
             await self.expire()
 
     async def release_holds(self, paths: Collection[str] | None = None) -> None:
         """Release the holds that are no longer needed, of all files or of these, and thin out the versions of mounts."""
+        if paths is None:
+            await self._review_holds()
+            return
         holds = await self.namespace_db.read(lambda txn: find_holds(txn.table, paths))
-        if not holds and paths is None:
+        if holds:
+            await self._release(holds)
+        with_intermediate = {row.path for hold in holds for row in hold.held if row.is_intermediate}
+        await self._thin(paths, with_intermediate)
+
+    async def _review_holds(self) -> None:
+        """Do what `release_holds` does, for the files whose holds may have become needless since the last review."""
+        previous, hosts = self._review_mark, self._hosts()
+        changes = self._changes_since(previous.serial)
+        review = await self.namespace_db.read(lambda txn: review_holds(txn.table, previous, changes, hosts))
+        if review.is_any_held:
+            await self._release(review.holds)
+        else:
             self._online_hosts = (-1, 0)  # hosts may come and go unseen until the next hold
-        if holds and (rows := await self._releasable(holds)):
+        unthinned = self._unthinned if review.paths is None else self._unthinned.intersection(review.paths)
+        await self._thin(unthinned, review.with_intermediate)
+        self._review_mark = review.mark
+
+    async def _release(self, holds: Sequence[Hold]) -> None:
+        if rows := await self._releasable(holds):
             await self.namespace_db.remove(lambda batch: batch.release(rows))
-        held = {row.path for hold in holds for row in hold.held if row.is_intermediate}
-        checked = held.union(self._unthinned if paths is None else paths)
-        self._unthinned = (self._unthinned - checked) | held
+
+    async def _thin(self, paths: Collection[str], with_intermediate: set[str]) -> None:
+        """Thin out the versions of mounts at `paths`, and at the paths that have just had held intermediate versions."""
+        checked = with_intermediate.union(paths)
+        self._unthinned = (self._unthinned - checked) | with_intermediate
 
         def find_unthinned(txn: ReadTransaction) -> list[str]:
             policies, now_ms = Policies(txn.table), self.clock().unix_ms
@@ -144,24 +182,26 @@ class Trash:
         if checked and (found := await self.namespace_db.read(find_unthinned)):
             await self.namespace_db.remove(lambda batch: list(map(batch.thin_mount_versions, found)))
 
-    async def _releasable(self, holds: Sequence[Hold]) -> list[Row]:
-        """Return the held versions whose successors have all their replicas, or as many as the pool has hosts, online
-        or not. Add the versions of this node's mounts whose holds protect nothing.
-        """
+    def _hosts(self) -> Hosts:
         engine = self.engine
         count = engine.machines().count
         storing = {
             each.id for each in engine.nodes() if each.takes_copies and engine.liveness(each.id) is not Liveness.LEFT
         }
-        members, online = count(storing), count(storing.intersection(engine.live()))
+        return Hosts(count(storing), count(storing.intersection(engine.live())), count(engine.live()))
+
+    async def _releasable(self, holds: Sequence[Hold]) -> list[Row]:
+        """Return the held versions whose successors have all their replicas, or as many as the pool has hosts, online
+        or not. Add the versions of this node's mounts whose holds protect nothing.
+        """
+        engine, hosts = self.engine, self._hosts()
+        online = hosts.online
         if online != self._online_hosts[0]:
             self._online_hosts = online, max(self.clock().unix_ms, engine.content_set.latest_ms)
         online_since_ms = self._online_hosts[1]
         sources = (engine.content_set.get(row.content.root) for hold in holds for row in hold.versions)
-        wanted = {source.root: max(1, min(source.copies, members)) for source in sources if source}
-        confirmed = await self.confirm(
-            {root: copies for root, copies in wanted.items() if copies <= count(engine.live())}
-        )
+        wanted = {source.root: hosts.wanted(source.copies) for source in sources if source}
+        confirmed = await self.confirm({root: copies for root, copies in wanted.items() if copies <= hosts.live})
         found: list[Row] = []
         for hold in holds:
             released = {row.id: row for row in hold.released_by(confirmed)}

@@ -30,6 +30,7 @@ from ralnode.namespace.integrity.verification import (
     damage_in,
 )
 from ralnode.namespace.model import state_index
+from ralnode.namespace.model.change_log import ChangeLog
 from ralnode.namespace.model.rows import KINDS, Content, Dot, Kind, Row, Writer, joined, split
 from ralnode.namespace.model.schema import SCHEMA as SCHEMA
 from ralnode.namespace.model.vector_cache import VectorCache
@@ -157,6 +158,8 @@ class Table:
         self._writer_of: dict[int, Writer] = {}
         self.policy_cache: tuple[int, dict[str, dict[str, dict[str, int]]]] = (-1, {})
         """The cache of policy.py: a revision, and that revision's settings by top-level name and path."""
+        self.change_log = ChangeLog()
+        """The paths that this connection has lately changed."""
         self.usage_bounds: dict[str, int] = {}
         """An upper bound of the usage of each folder with a quota, so that few writes have to sum up its rows."""
         self.reserved_quota: dict[str, tuple[str, int]] = {}

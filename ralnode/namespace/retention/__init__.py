@@ -31,4 +31,7 @@ of the change. Neither advances the trash date, which is the pool-wide date up t
 
 `WriteBatch`, the mount and files/write/trash.py apply these rules. model/folder_quotas.py chooses among the trash of
 rule 7 for a quota. model/encodings.py explains how holds and intermediate versions are stored.
+
+A file may have thousands of versions, so a write reads only those in the states that its rule needs (path_versions.py).
+The periodic passes read only the paths that have changed or fallen due (hold_review.py, eviction.py).
 """

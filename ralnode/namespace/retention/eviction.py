@@ -5,17 +5,26 @@ This module only reads. `WriteBatch.evict` blanks the chosen rows.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import NamedTuple
+from collections.abc import Collection, Mapping, Sequence
+from typing import Final, NamedTuple
 
 from ralnode.api import Root
-from ralnode.namespace.model.encodings import HELD
+from ralnode.namespace.model.change_log import Changes
 from ralnode.namespace.model.mount_marks import mark_of
 from ralnode.namespace.model.policy import Policies
-from ralnode.namespace.model.rows import DAY_MS, NEVER, STALE_MS, Dot, Row
+from ralnode.namespace.model.rows import DAY_MS, NEVER, STALE_MS, Row, entry_of, is_within, joined
+from ralnode.namespace.model.state_index import HELD, WITH_CONTENT
 from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.model.trash import ENDED, count_rows
+from ralnode.namespace.retention.path_versions import ended_versions, has_version, rows_within
 from ralnode.namespace.retention.thinning import has_user_keep
+
+_EVICTABLE: Final = WITH_CONTENT - HELD
+_ENDED_BETWEEN: Final = (
+    "SELECT DISTINCT r.parent, r.name FROM rows r INDEXED BY by_entry_end "
+    f"WHERE r.entry = (SELECT id FROM entries WHERE name = :entry) AND r.ended > :after AND r.ended <= :until AND {ENDED}"
+)
+"""Selects the paths of the trash of a top-level name that ended within a period."""
 
 
 class Victim(NamedTuple):
@@ -26,26 +35,61 @@ class Victim(NamedTuple):
     rows: Sequence[Row]
 
 
-def find_overdue(table: Table, now_ms: int) -> list[Row]:
-    """Return the rows that have outlived a `keep` of less than a day. The trash date moves in whole days, so it cannot
-    expire them in time.
+class OverdueMark(NamedTuple):
+    """The point at which a search for overdue rows has left off. Pass it on only if the found rows were then evicted."""
+
+    serial: int = 0
+    """The `Changes.serial` up to which changes were looked at."""
+    due_dates: Mapping[str, int] = {}
+    """For each path with a short `keep`, the latest end that was overdue."""
+
+
+def find_overdue(table: Table, now_ms: int, paths: Collection[str] | None = None) -> list[Row]:
+    """Return the rows that have outlived a `keep` of less than a day, in the whole pool or at exactly these paths. The
+    trash date moves in whole days, so it cannot expire them in time.
     """
     policies = Policies(table)
-    found: dict[Dot, Row] = {}
-    for path, settings in policies.within("").items():
-        if settings.get("keep_seconds", NEVER) * 1000 < DAY_MS:
-            where, values = within(path)
-            ages, keep_ms = table.ages(now_ms), settings["keep_seconds"] * 1000
-            since_ms = ages.date_before(keep_ms + ages.skew_ms(keep_ms)) if keep_ms else NEVER
-            for row in table.rows(f"{ENDED} AND r.ended <= :since AND {where}", since=since_ms, **values):
-                if not row.is_held and policies.at(row.path).set_at["keep_seconds"] == path:
-                    found[row.id] = row
-    if not found:
-        return []
+    found: list[Row] = []
+    for folder, due_ms in _due_dates(table, now_ms).items():
+        if paths is None:
+            rows = rows_within(table, folder, _EVICTABLE, due_ms)
+        else:
+            inside = [path for path in paths if is_within(path, folder)]
+            rows = [row for path in inside for row in ended_versions(table, path, _EVICTABLE, 0, due_ms)]
+        found += [row for row in rows if policies.at(row.path).set_at["keep_seconds"] == folder]
     # The rows that followed a held one stay, because their replicas release it. An imported folder that has been
-    # expanded since is known only by such a row. The query's order leaves the earliest end of each path.
-    held_since = {row.path: row.ended for row in table.rows(f"{HELD} ORDER BY r.ended DESC")}
-    return [row for row in found.values() if row.born < held_since.get(row.path, NEVER) or mark_of(row)]
+    # expanded since is known only by such a row.
+    return [row for row in found if mark_of(row) or not has_version(table, row.path, HELD, row.born)]
+
+
+def find_newly_overdue(
+    table: Table, now_ms: int, previous: OverdueMark, changes: Changes
+) -> tuple[list[Row], OverdueMark]:
+    """Return what `find_overdue` does, and the mark for the next search. Only the paths that have changed since the
+    previous search are read, and those of the rows that have fallen due since.
+    """
+    due_dates = _due_dates(table, now_ms)
+    mark = OverdueMark(changes.serial, due_dates)
+    if changes.paths is None or due_dates.keys() != previous.due_dates.keys():
+        return find_overdue(table, now_ms), mark
+    paths = set(changes.paths)
+    for folder, due_ms in due_dates.items():
+        values = {"entry": entry_of(folder), "after": previous.due_dates[folder], "until": due_ms}
+        paths.update(joined(parent, name) for parent, name in table.db.execute(_ENDED_BETWEEN, values))
+    return find_overdue(table, now_ms, paths), mark
+
+
+def _due_dates(table: Table, now_ms: int) -> dict[str, int]:
+    """Return, for each path with a `keep` of less than a day, the latest end of a row that is overdue there."""
+    found: dict[str, int] = {}
+    for path, settings in Policies(table).within("").items():
+        keep_ms = settings.get("keep_seconds", NEVER) * 1000
+        if keep_ms == 0:
+            found[path] = NEVER
+        elif keep_ms < DAY_MS:
+            ages = table.ages(now_ms)
+            found[path] = ages.date_before(keep_ms + ages.skew_ms(keep_ms))
+    return found
 
 
 def would_shorten(table: Table, path: str, keep_seconds: int) -> bool:

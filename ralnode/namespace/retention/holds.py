@@ -7,13 +7,19 @@ from itertools import chain, islice
 from typing import Final, NamedTuple
 
 from ralnode.api import Root
-from ralnode.namespace.model.encodings import LIVE_OR_HELD
+from ralnode.namespace.model import encodings
 from ralnode.namespace.model.hide_markers import marked_row
 from ralnode.namespace.model.mount_marks import mark_of
 from ralnode.namespace.model.rows import NEVER, Row
 from ralnode.namespace.model.state_index import HELD, WITH_CONTENT
 from ralnode.namespace.model.table import Table
-from ralnode.namespace.retention.path_versions import ended_versions, newest_first, rows_within, with_live_versions
+from ralnode.namespace.retention.path_versions import (
+    ended_versions,
+    has_version,
+    newest_first,
+    rows_within,
+    with_live_versions,
+)
 
 _HELD_COUNT_MAX: Final = 10
 """The most versions of one file that stay held while it is unknown which of them have their replicas."""
@@ -34,12 +40,12 @@ class Hold(NamedTuple):
         """Return the held rows that may be released: a later version's content is in `confirmed`, or no later version
         is left.
         """
-        last_born_ms = max((row.born for row in self.versions), default=0)
+        newest_ms = max((row.born for row in self.versions), default=0)
         # A mount's version that has been released may lose its content at any moment, so it makes no other one safe.
-        reliable = (row for row in self.versions if row.is_held or row.born == last_born_ms or not mark_of(row))
+        reliable = (row for row in self.versions if row.is_held or row.born == newest_ms or not mark_of(row))
         safe_born_ms = max((row.born for row in reliable if row.content.root in confirmed), default=0)
-        is_waiting = self.was_moved and safe_born_ms < last_born_ms
-        return [row for row in self.held if row.ended <= safe_born_ms or (row.ended > last_born_ms and not is_waiting)]
+        is_waiting = self.was_moved and safe_born_ms < newest_ms
+        return [row for row in self.held if row.ended <= safe_born_ms or (row.ended > newest_ms and not is_waiting)]
 
 
 def find_holds(table: Table, paths: Iterable[str] | None = None) -> list[Hold]:
@@ -48,13 +54,21 @@ def find_holds(table: Table, paths: Iterable[str] | None = None) -> list[Hold]:
     """
     by_path: dict[str, list[Row]] = {}
     held_rows = (
-        held_within(table, "") if paths is None else chain.from_iterable(held_within(table, path) for path in paths)
+        table.rows(encodings.HELD) if paths is None else chain.from_iterable(held_within(table, path) for path in paths)
     )
-    for row in held_rows:
+    for row in without_waiting_markers(table, held_rows):
+        by_path.setdefault(row.path, []).append(row)
+    return [hold_of(table, path, held) for path, held in by_path.items()]
+
+
+def without_waiting_markers(table: Table, held: Iterable[Row]) -> list[Row]:
+    """Return these held rows except the hide markers whose rows are still held."""
+    found = []
+    for row in held:
         marked = marked_row(table, row)
         if marked is None or not marked.is_held:
-            by_path.setdefault(row.path, []).append(row)
-    return [_hold(table, path, held) for path, held in by_path.items()]
+            found.append(row)
+    return found
 
 
 def held_within(table: Table, path: str) -> list[Row]:
@@ -62,20 +76,26 @@ def held_within(table: Table, path: str) -> list[Row]:
     return rows_within(table, path, HELD)
 
 
-def _hold(table: Table, path: str, held: Sequence[Row]) -> Hold:
-    since_ms = min(_last_born_ms(table, path), *(row.ended for row in held))
+def has_held_version(table: Table, path: str) -> bool:
+    """Tell whether a file has a held version with content."""
+    return has_version(table, path, HELD & WITH_CONTENT)
+
+
+def hold_of(table: Table, path: str, held: Sequence[Row]) -> Hold:
+    """Return the `Hold` for these held rows of a path, of which there must be at least one."""
+    since_ms = min(last_born_ms(table, path), *(row.ended for row in held))
     recent = with_live_versions(table, path, ended_versions(table, path, WITH_CONTENT, since_ms))
     versions = [row for row in recent if row.born >= since_ms or row.is_held]
     if not versions or (last := versions[-1]).ended == NEVER:
         return Hold(held, versions, was_moved=False)
-    later = f"r.root = :root AND r.root != x'' AND r.born >= :ended AND {LIVE_OR_HELD} LIMIT 1"
+    later = f"r.root = :root AND r.root != x'' AND r.born >= :ended AND {encodings.LIVE_OR_HELD} LIMIT 1"
     return Hold(held, versions, bool(list(table.rows(later, root=last.content.root, ended=last.ended))))
 
 
-def _last_born_ms(table: Table, path: str) -> int:
-    """Return a time, as late as is cheap to find, at or after which a path's last version with content was born."""
+def last_born_ms(table: Table, path: str) -> int:
+    """Return the birth of a path's newest live version with content, or else of its newest ended one, or else 0."""
     latest = with_live_versions(table, path, []) or list(islice(newest_first(table, path, WITH_CONTENT), 1))
-    return latest[-1].born if latest else NEVER
+    return latest[-1].born if latest else 0
 
 
 def find_needless_holds(held: Sequence[Row], uncopied_since_ms: int = NEVER) -> list[Row]:

@@ -165,6 +165,7 @@ class RowWriter:
         )
         self._number += db.execute("SELECT coalesce(max(place), 0) FROM moving").fetchone()[0]
         self.table.usage_bounds.clear()
+        self.table.change_log.note_everything()
 
     def update_where(
         self, where: str, values: Mapping[str, Any], assignments: str, also: set[Root] | None = None
@@ -182,6 +183,7 @@ class RowWriter:
         count, found = 0, self.table.db.execute(f"SELECT r.root, r.entry FROM rows r WHERE {where}", values)
         while some := found.fetchmany(_FETCHED_AT_ONCE):
             count += len(some)
+            self.table.change_log.note_everything()
             roots = [root for root, _ in some if root]
             self.touched.add_roots(roots)
             self.touched.entries.update(entry for _, entry in some)
@@ -194,6 +196,8 @@ class RowWriter:
         keys = [self.key(row) for row in rows]
         self.table.db.executemany(f"UPDATE rows SET {assignments} WHERE writer = ? AND number = ?", keys)
         self.changed.update(keys)
+        for row in rows:
+            self.table.change_log.note(row.path)
 
     def shorten(self, rows: Iterable[Row], kept_ms: int) -> None:
         """Limit the stay of these rows in the trash to `kept_ms` after their end. Holds stay."""
@@ -202,6 +206,7 @@ class RowWriter:
 
     def drop(self, rows: Sequence[RowKey]) -> None:
         """Delete rows and their records in `changes`, leaving no tombstone."""
+        self.table.change_log.note_everything()
         self.table.db.executemany("DELETE FROM changes WHERE row_writer = ? AND row_number = ?", rows)
         self.table.db.executemany("DELETE FROM rows WHERE writer = ? AND number = ?", rows)
 
@@ -212,7 +217,8 @@ class RowWriter:
         self.table.db.execute("UPDATE writers SET gone = ? WHERE id = ?", (number, writer_id))
 
     def touch(self, path: str, root: Root) -> int:
-        """Note a path's top-level name and a content as affected. Return the id of that name in `entries`."""
+        """Note a path, its top-level name and a content as affected. Return the id of that name in `entries`."""
+        self.table.change_log.note(path)
         name = entry_of(path)
         if name not in self._entries:
             self._entries[name] = self.table.entry(name)

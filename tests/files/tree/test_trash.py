@@ -47,6 +47,7 @@ class Bench:
         )
         self.engine = engine
         self.table = engine.table
+        vars(engine).update(machines=lambda: SimpleNamespace(count=len), nodes=list, live=list)
         self.trash = Trash(machine.namespace_db, engine, lambda: machine.now, None)  # type: ignore[arg-type]
 
     def pass_days(self, days: float, *, running: float | None = None) -> None:

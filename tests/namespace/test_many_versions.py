@@ -1,0 +1,118 @@
+"""A write, its merge and the periodic passes take as many of SQLite's steps beside many versions as beside few."""
+
+from contextlib import closing
+
+import pytest
+from name_tables import content
+from rewriting_machines import Pool
+
+PATH = "top/file"
+FEW, MANY = 15, 40
+"""Beyond the latest ten, which a mount keeps. Reading the other 25 even once would take at least 75 steps."""
+TOLERATED_STEPS = 40
+
+
+def upload(machine, number):
+    machine.upload(PATH, number)
+
+
+def upload_to_the_top(machine, number):
+    machine.upload("file", number)
+
+
+def add(machine, number):
+    machine.add(PATH, number)
+
+
+def save_in_place(machine, number):
+    machine.save(PATH, number)
+    machine.save(PATH, f"more {number}", is_open=True)
+
+
+def save_by_rename(machine, number):
+    machine.save("top/new", number)
+    machine.rename("top/new", PATH)
+
+
+def save_with_backup(machine, number):
+    machine.save("top/new", number)
+    machine.rename(PATH, "top/old")
+    machine.rename("top/new", PATH)
+
+
+def delete_and_save(machine, number):
+    machine.unlink(PATH)
+    machine.save(PATH, number)
+    machine.save(PATH, f"again {number}")
+
+
+def upload_then_save(machine, number):
+    """Upload many versions, and then a few through a mount."""
+    (save_in_place if machine.pool.is_near_end else upload)(machine, number)
+
+
+async def count_steps(pool, work):
+    """Return the steps that `work` takes on each machine."""
+    steps = [[] for _ in pool.machines]
+    for machine, taken in zip(pool.machines, steps, strict=True):
+        machine.table.db.set_progress_handler(lambda taken=taken: taken.append(1), 1)
+    await work()
+    for machine in pool.machines:
+        machine.table.db.set_progress_handler(None, 1)
+    return [len(taken) for taken in steps]
+
+
+async def steps_of_last_write(write, count, keep_seconds, online_count):
+    with closing(Pool()) as pool:
+        pool.online_count = online_count
+        writer, peer = pool.machines
+        writer.change(lambda batch: batch.set_policy("top", {"keep_seconds": keep_seconds}))
+
+        async def write_merge_and_tend():
+            pool.now_ms += 10_000
+            write(writer, pool.now_ms)
+            peer.merge(writer.delta_for(peer))
+            await writer.trash.expire()
+            await peer.trash.expire()
+
+        for number in range(count):
+            pool.is_near_end = number >= count - 4
+            await write_merge_and_tend()
+        return await count_steps(pool, write_merge_and_tend)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("write", "keep_seconds", "online_count"),
+    [
+        *((write, None, 2) for write in (upload_to_the_top, add, save_with_backup, delete_and_save, upload_then_save)),
+        *((write, keep, 2) for write in (upload, save_in_place, save_by_rename) for keep in (None, 30 * 86_400)),
+        (upload, 0, 2),
+        (upload, 3600, 2),
+        (upload, None, 1),
+        (save_in_place, None, 1),
+    ],
+)
+async def test_a_write_takes_no_more_steps_after_many_versions(write, keep_seconds, online_count):
+    few = await steps_of_last_write(write, FEW, keep_seconds, online_count)
+    many = await steps_of_last_write(write, MANY, keep_seconds, online_count)
+    assert many == pytest.approx(few, abs=TOLERATED_STEPS)
+
+
+@pytest.mark.parametrize("online_count", [1, 2], ids=["holds that wait for a machine", "trash that is not due"])
+async def test_a_periodic_pass_reads_no_file_that_has_neither_changed_nor_fallen_due(online_count):
+    async def steps_beside(count):
+        with closing(Pool()) as pool:
+            pool.online_count = online_count
+            machine = pool.machines[0]
+            machine.change(lambda batch: batch.set_policy("top", {"keep_seconds": 3600}))
+            for version in range(2):
+                files = {f"top/{number}": content((version, number)) for number in range(count)}
+                machine.change(lambda batch, files=files: [batch.put(*file) for file in files.items()])
+            for _ in range(2):
+                await machine.trash.expire()
+            pool.now_ms += 15_000
+            machine.upload("top/unrelated", "unrelated")
+            return await count_steps(pool, machine.trash.expire)
+
+    assert await steps_beside(MANY) == pytest.approx(await steps_beside(FEW), abs=TOLERATED_STEPS)
