@@ -32,6 +32,7 @@ from ralnode.localfs.model import Stamp
 from ralnode.namespace.integrity.durability import rewrite_header
 from ralnode.namespace.integrity.readability import require_readable
 from ralnode.namespace.model.rows import Dot, Writer
+from ralnode.namespace.model.value_lists import value_list
 
 FILE: Final = "files.db"
 _DEPARTED_BIRTH: Final = "iif(presence, substr(stamp, length(rtrim(stamp, '-0123456789')) + 1), NULL)"
@@ -127,17 +128,18 @@ class FileIndex:
         names: dict[bytes, list[bytes]] = {}
         for parent, name in map(split_local, paths):
             names.setdefault(parent, []).append(name)
-        return {
-            entry.path: entry
-            for parent, inner in names.items()
-            for entry in self._select(folder, f"parent = ? AND name IN ({','.join('?' * len(inner))})", parent, *inner)
-        }
+        found: dict[bytes, IndexEntry] = {}
+        for parent, inner in names.items():
+            marks, values = value_list(inner)
+            entries = self._select(folder, f"parent = ? AND name IN {marks}", parent, *values)
+            found.update((entry.path, entry) for entry in entries)
+        return found
 
     def with_inodes(self, folder: str, inodes: Iterable[int]) -> list[IndexEntry]:
         """Return the entries that are on the disk and have these inodes."""
-        listed = ",".join(str(inode & _INODE_MASK) for inode in inodes)
-        where = f"inode IN ({listed}) AND {_DEPARTED_BIRTH} IS NULL"
-        return self._select(folder, where, source="files INDEXED BY by_inode")
+        listed = json.dumps([inode & _INODE_MASK for inode in inodes])
+        where = f"inode IN (SELECT value FROM json_each(?)) AND {_DEPARTED_BIRTH} IS NULL"
+        return self._select(folder, where, listed, source="files INDEXED BY by_inode")
 
     def departed_twins(self, folder: str, files: Iterable[tuple[Stamp, int]]) -> list[IndexEntry]:
         """Return the departed entries that may be of these files, which are given by their stamps and birth times.
@@ -158,7 +160,8 @@ class FileIndex:
         """Return the entries that are on the disk and have these digests, by one pass over the folder. Pass at most a
         few thousand.
         """
-        return self._select(folder, f"presence = 0 AND digest IN ({','.join('?' * len(digests))})", *digests)
+        marks, values = value_list(digests)
+        return self._select(folder, f"presence = 0 AND digest IN {marks}", *values)
 
     def page(self, folder: str, after: bytes, limit: int, presence: Presence = Presence.HERE) -> list[IndexEntry]:
         """Return the next entries with this presence. `after` is the last path of the previous page, or empty for the

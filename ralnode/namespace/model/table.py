@@ -33,6 +33,7 @@ from ralnode.namespace.model import state_index
 from ralnode.namespace.model.change_log import ChangeLog
 from ralnode.namespace.model.rows import KINDS, Content, Dot, Kind, Row, Writer, joined, split
 from ralnode.namespace.model.schema import SCHEMA as SCHEMA
+from ralnode.namespace.model.value_lists import value_list
 from ralnode.namespace.model.vector_cache import VectorCache
 
 FILE: Final = "names.db"
@@ -320,8 +321,9 @@ class Table:
         """Return the existing rows of a writer among these numbers. Pass at most 500 numbers. Registers the writer if
         it is new.
         """
-        query = f"SELECT {COLUMNS} FROM rows r WHERE r.writer = ? AND r.number IN ({','.join('?' * len(numbers))})"
-        return map(self.row, self.db.execute(query, (self.local_id_of(writer), *numbers)).fetchall())
+        marks, values = value_list(numbers)
+        query = f"SELECT {COLUMNS} FROM rows r WHERE r.writer = ? AND r.number IN {marks}"
+        return map(self.row, self.db.execute(query, (self.local_id_of(writer), *values)).fetchall())
 
     def live_at(self, path: str) -> list[Row]:
         """Return the live rows of exactly this path, whatever names they are shown under."""

@@ -9,6 +9,7 @@ from ralnode.api import Root
 from ralnode.namespace.model.encodings import HIDDEN, HIDDEN_ROW
 from ralnode.namespace.model.rows import NEVER, Kind, Row, joined
 from ralnode.namespace.model.table import Table
+from ralnode.namespace.model.value_lists import value_list
 
 
 class ShownFile(NamedTuple):
@@ -39,10 +40,11 @@ def row_before_move(table: Table, row: Row) -> Row | None:
 
 def shown_files(table: Table, roots: Sequence[Root]) -> list[ShownFile]:
     """List the files that users see with these contents, sorted by path. Pass at most 500 contents."""
+    marks, values = value_list(roots)
     rows = table.db.execute(
         "SELECT parent, shown, root, size, kind FROM rows INDEXED BY by_root "
-        f"WHERE root != x'' AND shown IS NOT NULL AND root IN ({', '.join('?' * len(roots))})",
-        roots,
+        f"WHERE root != x'' AND shown IS NOT NULL AND root IN {marks}",
+        values,
     )
     files = (ShownFile(joined(parent, name), root, size, kind == Kind.DAG) for parent, name, root, size, kind in rows)
     return sorted(file for file in files if not file.path.startswith(HIDDEN))

@@ -13,6 +13,7 @@ from ralnode.namespace.model.encodings import HIDDEN_ROW
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import Kind, folders_above, split
 from ralnode.namespace.model.table import BELOW, SUBTREE, Table
+from ralnode.namespace.model.value_lists import value_list
 
 _HAS_NO_BYTES: Final = f"(r.kind = {Kind.LINK:d} OR (r.kind = {Kind.FILE:d} AND r.size = 0))"
 """The SQL condition for symbolic links and empty files, which are safe as soon as another machine knows their rows."""
@@ -79,11 +80,12 @@ def keep_times(table: Table, path: str) -> tuple[int, ...]:
 def count_by_content(table: Table, roots: Sequence[Root]) -> Counter[str]:
     """Count the rows with these contents: `file` and `folder` count live files and imported folders, `old` the trash."""
     category = f"CASE WHEN r.shown IS NULL THEN 'old' WHEN r.kind = {Kind.DAG:d} THEN 'folder' ELSE 'file' END"
+    marks, values = value_list(roots)
     rows = table.db.execute(
         f"SELECT {category}, count(*) FROM rows AS r INDEXED BY by_root "
-        f"WHERE r.root != x'' AND r.root IN ({', '.join('?' * len(roots))}) "
+        f"WHERE r.root != x'' AND r.root IN {marks} "
         f"AND NOT {HIDDEN_ROW} AND NOT {_HAS_NO_BYTES} GROUP BY 1",
-        roots,
+        values,
     )
     return Counter(dict(rows.fetchall()))
 
