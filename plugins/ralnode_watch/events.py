@@ -18,6 +18,7 @@ from typing import Final
 
 from inotify_simple import INotify, flags
 
+from ralnode.api._ticks import seconds_to_tick
 from ralnode.files.ingest.file_index import join_local, split_local
 
 MOMENT_SECONDS: Final = 1.0
@@ -27,10 +28,6 @@ leaves the name free for milliseconds.
 _FROZEN_SECONDS: Final = 2 * MOMENT_SECONDS
 """The pause between two reads of inotify beyond which the process counts as having stalled, as under heavy swapping.
 Events carry no time, so the intervals between those that queued up meanwhile are unknown.
-"""
-_PULSE_SECONDS: Final = 1.1
-"""The longest time without a read of inotify, so that `drain` can tell a stalled process from a quiet folder. An idle
-session reads every two seconds, and so needs only one further read in between.
 """
 _PAUSE_SECONDS: Final = 0.05
 """The pause between two reads of inotify, in which the kernel merges the events of a busy file."""
@@ -74,11 +71,11 @@ class InotifyMonitor:
         except OSError as error:
             self.failure = _explain(error)
         self._drained_at = now()
-        self._pulse = self._loop.call_later(_PULSE_SECONDS, self.drain)
+        self._timer = self._loop.call_later(seconds_to_tick(MOMENT_SECONDS), self._pulse)
         self._listen()
 
     def close(self) -> None:
-        self._pulse.cancel()
+        self._timer.cancel()
         inotify, self._inotify = self._inotify, None
         if inotify is not None:
             self._loop.remove_reader(inotify.fileno())
@@ -122,11 +119,7 @@ class InotifyMonitor:
 
     def drain(self) -> None:
         """Take in the events that the kernel has queued."""
-        if self._inotify is None:
-            return
-        self._pulse.cancel()
-        self._pulse = self._loop.call_later(_PULSE_SECONDS, self.drain)
-        events = self._inotify.read(timeout=0)
+        events = self._inotify.read(timeout=0) if self._inotify is not None else ()
         before, self._drained_at = self._drained_at, self._now()
         earliest = before if self._drained_at - before > _FROZEN_SECONDS else self._drained_at
         moved_within = {event.cookie for event in events if event.mask & flags.MOVED_TO}
@@ -169,6 +162,11 @@ class InotifyMonitor:
         other, self._deleted[kind] = self._deleted.get(kind, path), path
         if other != path and other not in self.arrived:
             self._gone |= {path, other}
+
+    def _pulse(self) -> None:
+        """Read the events every MOMENT_SECONDS, so that `drain` can tell a stalled process from a quiet folder."""
+        self._timer = self._loop.call_later(seconds_to_tick(MOMENT_SECONDS), self._pulse)
+        self.drain()
 
     def _listen(self) -> None:
         if self._inotify is not None:

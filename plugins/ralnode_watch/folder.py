@@ -11,6 +11,7 @@ from functools import partial
 from typing import Final
 
 from ralnode.api import RalnodeError
+from ralnode.api._ticks import seconds_to_tick
 from ralnode.api.filenames import escape_path
 from ralnode.api.workers import Workers
 from ralnode.core.process.logs import logger
@@ -139,6 +140,8 @@ class FolderWatcher:
 
     async def _pause(self, seconds: float) -> None:
         """Wait for this long or until the folder changes, but for at least `GATHER_SECONDS`."""
+        if seconds == MOUNT_SECONDS:  # only the next look at the disk is due
+            seconds = seconds_to_tick(MOUNT_SECONDS)
         loop = asyncio.get_running_loop()
         gathered_at = loop.time() + GATHER_SECONDS
         timer = loop.call_later(max(seconds, GATHER_SECONDS), self._woken.set)

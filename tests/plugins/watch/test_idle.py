@@ -8,7 +8,7 @@ import pytest
 from ralnode.internal.folder_list import WatchedFolder
 from ralnode_watch.events import InotifyMonitor
 from ralnode_watch.folder import FolderWatcher
-from ralnode_watch.session import GATHER_SECONDS
+from ralnode_watch.session import GATHER_SECONDS, MOUNT_SECONDS
 
 
 @pytest.fixture
@@ -35,9 +35,13 @@ async def test_a_change_ends_a_pause_once_events_have_had_time_to_gather(tmp_pat
     assert loop.time() - began > GATHER_SECONDS / 2
 
 
-async def test_each_read_of_inotify_postpones_the_next_pulse_until_the_monitor_is_closed(timers):
-    with closing(InotifyMonitor(lambda: 0, lambda: None)) as monitor:
-        monitor.drain()
-        assert [timer.cancelled() for timer in timers] == [True, False]
-    monitor.drain()
-    assert [timer.cancelled() for timer in timers] == [True, True]
+async def test_an_idle_watcher_wakes_together_with_the_other_periodic_tasks(tmp_path, timers, monkeypatch):
+    loop = asyncio.get_running_loop()
+    with monkeypatch.context() as patch, closing(FolderWatcher(WatchedFolder("id", tmp_path), None)) as watcher:
+        patch.setattr(loop, "time", lambda: 100.25)
+        InotifyMonitor(lambda: 0, lambda: None).close()
+        pause = asyncio.create_task(watcher._pause(MOUNT_SECONDS))
+        await asyncio.sleep(0)
+        pause.cancel()
+        await asyncio.wait([pause])
+    assert [timer.when() for timer in timers] == [101, 102]
