@@ -6,6 +6,8 @@ import pytest
 from name_tables import content
 from rewriting_machines import Pool
 
+from ralnode.namespace.write.version_delete import add_deletion
+
 PATH = "top/file"
 FEW, MANY = 15, 40
 """Beyond the latest ten, which a mount keeps. Reading the other 25 even once would take at least 75 steps."""
@@ -44,6 +46,11 @@ def delete_and_save(machine, number):
     machine.unlink(PATH)
     machine.save(PATH, number)
     machine.save(PATH, f"again {number}")
+
+
+def delete_in_s3_and_upload(machine, number):
+    machine.change(lambda batch: add_deletion(batch, PATH))
+    machine.upload(PATH, number)
 
 
 def upload_then_save(machine, number):
@@ -87,6 +94,7 @@ async def steps_of_last_write(write, count, keep_seconds, online_count):
     [
         *((write, None, 2) for write in (upload_to_the_top, add, save_with_backup, delete_and_save, upload_then_save)),
         *((write, keep, 2) for write in (upload, save_in_place, save_by_rename) for keep in (None, 30 * 86_400)),
+        (delete_in_s3_and_upload, None, 2),
         (upload, 0, 2),
         (upload, 3600, 2),
         (upload, None, 1),

@@ -341,6 +341,11 @@ class Table:
         """Return the rows of exactly this path, including ended rows."""
         return [self.row(found) for found in self.db.execute(_EVER_AT, split(path))]
 
+    def has_rows_at(self, path: str) -> bool:
+        """Tell whether exactly this path has any row, live or ended."""
+        query = "SELECT 1 FROM rows WHERE parent = ? AND name = ? LIMIT 1"
+        return self.db.execute(query, split(path)).fetchone() is not None
+
     def live_count(self, path: str) -> int:
         """Return the number of live rows of exactly this path."""
         parent, name = split(path)

@@ -15,8 +15,9 @@ from typing import Final, NamedTuple
 
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.hide_markers import DELETION, END, VERSION, hidden_parts, is_hidden_sql, original_of
-from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, joined, split
+from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, joined
 from ralnode.namespace.model.table import Table
+from ralnode.namespace.retention.path_versions import last_ended
 
 _KEPT: Final = (
     f"FROM rows r INDEXED BY by_place WHERE kind = {Kind.FILE} AND (root != x'' OR facts = x'{DELETION.hex()}') "
@@ -69,10 +70,7 @@ def deletion(table: Table, path: str) -> Step | None:
     """Return the first step of a timeline if it is a deletion, usually without reading the other steps."""
     if path.startswith(HIDDEN) or table.kind_at(path) is Kind.FILE:
         return None
-    parent, name = split(path)
-    past = f"parent = :parent AND name = :name AND kind = {Kind.FILE} AND +ended < {NEVER}"
-    rows = table.rows(f"{past} AND +ended = (SELECT max(ended) FROM rows WHERE {past})", parent=parent, name=name)
-    last = max(rows, key=lambda row: (row.born, row.id), default=None)
+    last = last_ended(table, path, Kind.FILE) if table.has_rows_at(path) else None
     if last and (END in hidden_parts(table, last) or not (last.content.root or _is_deletion(last))):
         return next(iter(timeline(table, path)), None)
     return Step(last, True) if last else None

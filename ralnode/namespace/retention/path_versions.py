@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from functools import cache
 from typing import Final
 
-from ralnode.namespace.model.rows import NEVER, Row, split
-from ralnode.namespace.model.state_index import DATE, WITH_CONTENT, States, in_states
+from ralnode.namespace.model.rows import NEVER, Kind, Row, split
+from ralnode.namespace.model.state_index import DATE, ENDED, WITH_CONTENT, States, in_states
 from ralnode.namespace.model.table import SUBTREE, Table
 
 _AT_PATH: Final = "r.parent = :parent AND r.name = :name"
@@ -55,6 +55,17 @@ def newest_first(table: Table, path: str, states: States, since_ms: int = 0, unt
         while waiting and waiting[0].born >= end_ms:
             yield waiting.pop(0)
     yield from waiting
+
+
+def last_ended(table: Table, path: str, kind: Kind) -> Row | None:
+    """Return the row of this kind that has ended last at a path, or None. Of several, it is the one born last."""
+    end_ms = _latest_end_ms(table, path, ENDED, NEVER)
+    while end_ms >= 0:
+        rows = [row for row in ended_versions(table, path, ENDED, end_ms, end_ms) if row.content.kind is kind]
+        if rows:
+            return max(rows, key=lambda row: (row.born, row.id))
+        end_ms = _latest_end_ms(table, path, ENDED, end_ms)
+    return None
 
 
 def _latest_end_ms(table: Table, path: str, states: States, before_ms: int) -> int:
