@@ -13,13 +13,14 @@ from pathlib import Path
 
 import pytest
 from interop_tools import TOOLS
-from releases import RELEASES, release
+from releases import RELEASES, V0_3, V0_4, release
 
 HERE = Path(__file__).parent
 BENCHMARKS = sorted(HERE.glob("bench_*.py"))
 SECONDS_MAX = 540
 MARKS = {
     "bench_watch": pytest.mark.needs_plugin("watch"),
+    "bench_years": pytest.mark.needs_plugin("watch"),
     "bench_pool": pytest.mark.needs_plugin("watch"),  # the demo's first node has a sources_dir
     "bench_libp2p": pytest.mark.needs_plugin("import"),
 }
@@ -57,6 +58,9 @@ def run_small(script, folder):
 def test_the_benchmark_runs_and_prints_figures(script, tmp_path):
     if script.stem == "bench_release":
         release(RELEASES[-1])  # only this process can leave the private network to install it
+    if script.stem == "bench_years":
+        release(V0_3)
+        release(V0_4)
     figures, left_out = run_small(script, tmp_path)
     if left_out:
         pytest.skip(f"{script.name} gave {len(figures)} figures, and left out {'; '.join(left_out)}")
