@@ -29,13 +29,6 @@ from ralnode.dag import cid
 from ralnode.namespace.model.table import MEMORY, Table
 
 GROWING_TABLES = {"rows", "changes", "writers", "entries"}
-ALLOWED = {
-    # A symbolic link has no root, so only a scan finds where it was moved.
-    ("query/published.py:newest_links", "rows"),
-    ("query/published.py:targets_with_links", "rows"),
-    ("query/trash_summary.py:list_deleted", "rows"),
-}
-"""The functions that may scan a table, each with that table."""
 CONFIG = """
 [gateway.s3]
 port = {s3}
@@ -208,6 +201,7 @@ async def change_watched_files(home):
     await home.peer.tree.move("watcher-top/renamed", "elsewhere")
     await home.peer.namespace.change(lambda batch: batch.delete("watcher-top/link"))
     await home.wait_for_merge()
+    await asyncio.to_thread(home.ask, "log", path="watcher-top/link")
     (top / "last").write_bytes(b"last")
     await until(lambda: has("watcher-top/last"))
 
@@ -238,9 +232,6 @@ async def test_no_write_merge_or_lookup_scans_a_table(monkeypatch):
     files = {each.caller.partition(":")[0] for each in statements}
     assert files >= {"sync/merge.py", "write/row_writer.py", "query/published.py", "query/past_folders.py"}
     scans = [
-        f"{each.caller} scans {table}: {each.sql}"
-        for each in statements
-        for table in each.scanned & GROWING_TABLES
-        if (each.caller, table) not in ALLOWED
+        f"{each.caller} scans {table}: {each.sql}" for each in statements for table in each.scanned & GROWING_TABLES
     ]
     assert not scans, "\n".join(sorted(scans))

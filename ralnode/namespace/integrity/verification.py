@@ -25,9 +25,10 @@ from ralnode.namespace.integrity.checksums import (
     digest_of,
     row_checksum,
 )
-from ralnode.namespace.model import schema, state_index
+from ralnode.namespace.model import link_index, schema, state_index
 from ralnode.namespace.model.rows import Runs
 
+_OPTIONAL_INDEXES: Final = {state_index.NAME: state_index.STATEMENT, link_index.NAME: link_index.STATEMENT}
 _DAMAGE_TEXTS: Final = ("checksum", "user-defined function")
 """Parts of the error messages that the checksum triggers and SQL functions cause."""
 _TOTALS: Final = """
@@ -84,7 +85,7 @@ def check_version(db: sqlite3.Connection) -> None:
     its tables differ too.
     """
     is_near = (read_user_version(db) % 2**32 ^ schema.VERSION).bit_count() == 1
-    required = frozenset(each for each in _definitions(db) if each[1] != state_index.NAME) if is_near else None
+    required = frozenset(each for each in _definitions(db) if each[1] not in _OPTIONAL_INDEXES) if is_near else None
     if required in (_expected(schema.TABLES), _expected(schema.TABLES + checksums.TABLES)):
         raise DamagedError("its version is wrong")
 
@@ -143,8 +144,9 @@ def _compare(db: sqlite3.Connection, part: int, title: str, sums: Iterable[tuple
 
 
 def _check_schema(db: sqlite3.Connection, script: str) -> None:
-    is_index_intact = state_index.stored_statement(db) in (None, state_index.STATEMENT)
-    if not (is_index_intact and _expected(script) <= _definitions(db)):
+    definitions = _definitions(db)
+    is_index_altered = any(_OPTIONAL_INDEXES.get(each[1], each[-1]) != each[-1] for each in definitions)
+    if is_index_altered or not _expected(script) <= definitions:
         raise DamagedError("its schema is wrong")
 
 

@@ -29,7 +29,7 @@ from ralnode.namespace.integrity.verification import (
     check_version,
     damage_in,
 )
-from ralnode.namespace.model import state_index
+from ralnode.namespace.model import link_index, state_index
 from ralnode.namespace.model.change_log import ChangeLog
 from ralnode.namespace.model.rows import KINDS, Content, Dot, Kind, Row, Writer, joined, split
 from ralnode.namespace.model.schema import SCHEMA as SCHEMA
@@ -190,6 +190,7 @@ class Table:
             check_all(self.db)
         checkpoint_old_wal(self.db)
         state_index.build_if_missing(self.db, path, report)
+        link_index.build_if_missing(self.db, report)
         checksums.install_triggers(self.db)
         self.vectors.follow(self.db)
         for each in _SCRATCH:

@@ -70,13 +70,13 @@ def rows_after_moves(table: Table, row: Row) -> Iterator[Row]:
 
 
 def newest_links(table: Table) -> dict[str, Row]:
-    """Return the newest live symbolic link to each target. This reads the whole table, since links have no index."""
+    """Return the newest live symbolic link to each target. This reads all links."""
     links = table.rows(f"r.kind = {Kind.LINK:d} AND r.ended = {NEVER} ORDER BY r.born")
     return {decode_facts(row.facts).target: row for row in links}
 
 
 def targets_with_links(table: Table, targets: Set[str]) -> set[str]:
-    """Return those of the targets to which a symbolic link leads, live or in the trash. This reads the whole table,
+    """Return those of the targets to which a symbolic link leads, live or in the trash. This reads all links,
     unless there are no targets.
     """
     links = table.rows(f"r.kind = {Kind.LINK:d}") if targets else ()

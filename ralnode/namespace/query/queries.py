@@ -322,9 +322,9 @@ class ReadTransaction:
 
 
 class LinkMoves:
-    """Finds the other name of a symbolic link that was moved. A link has no root, so no index can find it.
+    """Finds the other name of a symbolic link that was moved. A link has no root by which to find it.
 
-    An instance serves one query. It scans all rows once, when it is first asked about a link.
+    An instance serves one query. It reads all links once, when it is first asked about a link.
     """
 
     def __init__(self, table: Table) -> None:

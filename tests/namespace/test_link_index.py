@@ -1,0 +1,36 @@
+"""The optional index of symbolic links. test_query_plans.py shows that the lookups of links use it."""
+
+import sqlite3
+from contextlib import closing
+
+import pytest
+
+from ralnode.namespace.integrity import salvage
+from ralnode.namespace.integrity.checksums import DamagedError
+from ralnode.namespace.model import link_index
+from ralnode.namespace.model.table import FILE, Table
+
+
+def column_count(db):
+    return len(db.execute("PRAGMA index_xinfo(by_link)").fetchall())
+
+
+def test_a_full_disk_postpones_the_index_until_the_next_start(tmp_path):
+    lines = []
+    with closing(Table(tmp_path / FILE)) as table:
+        table.db.executescript("DROP INDEX by_link; VACUUM; PRAGMA max_page_count = 1")
+        link_index.build_if_missing(table.db, lines.append)
+        assert column_count(table.db) == 0
+    assert ["no room for an index" in line for line in lines] == [True]
+    with closing(Table(tmp_path / FILE)) as table:
+        assert column_count(table.db) > 0
+        assert (False, column_count(table.db)) not in (salvage._ROW, salvage._SUM, salvage._PAIR)
+
+
+def test_a_changed_definition_of_the_index_counts_as_damage(tmp_path):
+    Table(tmp_path / FILE).close()
+    change = "UPDATE sqlite_master SET sql = replace(sql, 'kind = 2', 'kind = 3') WHERE name = 'by_link'"
+    with closing(sqlite3.connect(tmp_path / FILE)) as db:
+        db.executescript(f"PRAGMA writable_schema = ON; {change}")
+    with pytest.raises(DamagedError, match="its schema is wrong"):
+        Table(tmp_path / FILE)
