@@ -129,7 +129,26 @@ class _Reader:
         self.values_left -= number * (major - 3)  # two for each key of a map
         if self.values_left < 0 or (number and not depth):
             raise DagError("the document has too many values, or is too many levels deep")
-        return [self.value(depth - 1) for _ in range(number)] if major == 4 else self._map(number, depth)
+        return self._list(number, depth) if major == 4 else self._map(number, depth)
+
+    def _list(self, count: int, depth: int) -> Value:
+        """Decode the elements of a list. Small numbers and short strings are most of them, and need no call here."""
+        data, at, size_bytes = self.data, self.at, len(self.data)
+        found: list[Value] = []
+        for _ in range(count):
+            head = data[at] if at < size_bytes else 0xFF
+            if head < 24:
+                found.append(head)
+                at += 1
+            elif 0x40 <= head < 0x80 and head & 31 < 24 and (end := at + 1 + (head & 31)) <= size_bytes:
+                found.append(data[at + 1 : end] if head < 0x60 else data[at + 1 : end].decode())
+                at = end
+            else:
+                self.at = at
+                found.append(self.value(depth - 1))
+                at = self.at
+        self.at = at
+        return found
 
     def _number(self, low: int) -> int:
         if low not in _WIDTHS:

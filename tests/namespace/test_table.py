@@ -663,3 +663,9 @@ def test_the_log_of_a_large_change_is_given_back(tmp_path: Path) -> None:
         assert (tmp_path / f"{FILE}-wal").stat().st_size > 3 * WAL_BYTES_KEPT
         table.set_value("small", 1)
         assert (tmp_path / f"{FILE}-wal").stat().st_size <= WAL_BYTES_KEPT
+
+
+def test_a_caller_that_changes_decoded_facts_changes_nobody_elses():
+    data = encode_facts(Facts(1, content_type="text/plain", meta={"colour": "red"}, mode=0o600))
+    decode_facts(data).meta["colour"] = "blue"
+    assert decode_facts(data) == Facts(1, content_type="text/plain", meta={"colour": "red"}, mode=0o600)

@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import IntEnum
+from functools import lru_cache
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from ralnode.api import NO_FACTS, Facts, NodeId, Root, with_remark
@@ -93,6 +94,10 @@ class Content:
     interior_bytes: int = 0
 
 
+_TIME_ONLY_BYTES: Final = 10
+"""The size of facts that have only a time of modification. They decode faster than a cache could find them."""
+
+
 def clamp_time(unix_ms: int) -> int:
     """Return the nearest time within the years 1 to 9999, which is the range that clients can be given as a date."""
     return min(max(unix_ms, -62_135_596_800_000), 253_402_300_799_000)
@@ -127,7 +132,21 @@ def encode_mtime_facts(mtime_ms: int) -> bytes:
 
 def decode_facts(data: bytes) -> Facts:
     """Decode the facts that are stored in a row. Raises ValueError if they are malformed."""
-    return _facts_of(fields.array(dagcbor.decode(data), "the facts", 1)) if data else NO_FACTS
+    if not data:
+        return NO_FACTS
+    if not _TIME_ONLY_BYTES < len(data) <= FACTS_BYTES_MAX:
+        return _decode_facts(data)
+    known = _decode_recent_facts(data)
+    meta = dict(known.meta)  # plugins get these facts, and might change theirs
+    return Facts(known.mtime_ms, known.is_executable, known.target, known.content_type, known.etag, meta, known.mode)
+
+
+def _decode_facts(data: bytes) -> Facts:
+    return _facts_of(fields.array(dagcbor.decode(data), "the facts", 1))
+
+
+_decode_recent_facts: Final = lru_cache(maxsize=64)(_decode_facts)
+"""One change decodes the same few facts many times over."""
 
 
 def decode_mtime(data: bytes) -> int:
