@@ -6,13 +6,14 @@ written.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Container, Sequence
+from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from ralnode.api import BlockKey, StorageFullError
+from ralnode.api import Block, BlockKey, StorageFullError
 from ralnode_storage_sqlite import carfile
 from ralnode_storage_sqlite.changes import Change, CompactBlocks, LinkFile, PutBlocks
+from ralnode_storage_sqlite.index import FEW_KEYS, Entry
 from ralnode_storage_sqlite.parts import Parts
 from ralnode_storage_sqlite.space_account import Cost
 
@@ -64,14 +65,28 @@ class Admission:
         batch does not fit beside them, take nothing and return False: the caller asks again after the commit. If
         `written` is empty, fail the changes that do not fit and return True.
         """
-        await self._deduplicate(batch, written)
+        puts = [entry.change for entry in batch if isinstance(entry.change, PutBlocks)]
+        offered = {block.key: block for put in puts for block in put.offered}
+        is_small = not written and 0 < len(offered) <= FEW_KEYS
+        if is_small:
+            entries = await self._threads.write(self._look_up_and_measure, sorted(offered))
+        else:
+            entries = await self._index.entries(sorted(offered))
+        await self._deduplicate(puts, offered, entries, written)
         if any(_takes_room(entry.change) for entry in batch):
-            free_bytes = await self._free_bytes(is_fresh=not written)
+            free_bytes = self._last_free_bytes if is_small else await self._free_bytes(is_fresh=not written)
             if written and not self._try_admit_all(batch, free_bytes):
                 return False
             if not written:
                 self._admit_each(batch, free_bytes)
         return True
+
+    def _look_up_and_measure(self, keys: Sequence[BlockKey]) -> dict[BlockKey, Entry]:
+        """Return the entries of a few blocks, and measure the free disk space. This blocks, and is one call because a
+        trip to a thread costs more than either step.
+        """
+        self._last_free_bytes, _ = self._dir.free_bytes()
+        return self._index.few_entries(keys)
 
     async def _free_bytes(self, *, is_fresh: bool) -> int:
         """Return the free disk space: measured now if `is_fresh`, else the lower of the last readings taken here and by
@@ -95,15 +110,18 @@ class Admission:
             change.reservation.refund(entry.reservation_bytes)
             entry.reservation_bytes = 0
 
-    async def _deduplicate(self, batch: Sequence[PendingChange], written: Sequence[Container[BlockKey]]) -> None:
+    async def _deduplicate(
+        self,
+        puts: Sequence[PutBlocks],
+        offered: Mapping[BlockKey, Block],
+        entries: Mapping[BlockKey, Entry],
+        written: Sequence[Container[BlockKey]],
+    ) -> None:
         """Leave in each put only the blocks that are not in a segment, in `written`, or in an earlier put of the batch.
 
-        `written` was taken before the index is queried, so a commit in between does no harm. Blocks that are already
+        `written` was taken before the index gave `entries`, so a commit in between does no harm. Blocks that are already
         stored are read back and compared, because the caller may delete its own copy as soon as the put returns.
         """
-        puts = [entry.change for entry in batch if isinstance(entry.change, PutBlocks)]
-        offered = {block.key: block for put in puts for block in put.offered}
-        entries = await self._index.entries(sorted(offered))
         linked = {key: entry.place for key, entry in entries.items() if entry.place.is_linked}
         stored = [(entry.place, offered[key]) for key, entry in entries.items() if key not in linked]
         damaged = await self._threads.write(self._segments.damaged, stored) if stored else set()
