@@ -233,9 +233,8 @@ class Table:
         return tuple(self.db.execute(query, keys).fetchone())
 
     def set_value(self, key: str, value: Any) -> None:
-        self.db.execute(
-            "INSERT INTO meta VALUES(?, ?) ON CONFLICT(key) DO UPDATE SET value = excluded.value", (key, value)
-        )
+        update = "UPDATE SET value = excluded.value WHERE value IS NOT excluded.value"
+        self.db.execute(f"INSERT INTO meta VALUES(?, ?) ON CONFLICT(key) DO {update}", (key, value))
 
     # --- writers ----------------------------------------------------------------------------------------------------
 

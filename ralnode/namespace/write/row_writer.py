@@ -252,9 +252,9 @@ class RowWriter:
 
     def _delete_due(self, due: str, values: Mapping[str, int]) -> None:
         db = self.table.db
-        self._forget_folders(due, values)
         if not self.touch_where(due, values):
             return
+        self._forget_folders(due, values)
         entries = db.execute(f"SELECT DISTINCT +entry FROM rows r WHERE {due}", values).fetchall()
         theirs = f"FROM rows r CROSS JOIN changes c ON c.row_writer = r.writer AND c.row_number = r.number WHERE {due}"
         last = db.execute(f"SELECT max(c.number), c.writer {theirs} GROUP BY c.writer", values).fetchall()
