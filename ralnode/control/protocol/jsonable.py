@@ -14,15 +14,18 @@ from collections.abc import Mapping
 from enum import StrEnum
 from functools import lru_cache
 from math import isfinite
-from typing import Any, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import Any, Final, TypeVar, Union, get_args, get_origin, get_type_hints
 
 from ralnode.api.errors import PeerError
 
 T = TypeVar("T")
+_PLAIN_TYPES: Final = frozenset((str, int, bool, type(None)))
 
 
 def to_jsonable(value: Any) -> Any:
     """Convert a value to lists, dicts, strings, numbers, booleans and None. Infinity and NaN become None."""
+    if type(value) in _PLAIN_TYPES:
+        return value
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return {field.name: to_jsonable(getattr(value, field.name)) for field in dataclasses.fields(value)}
     if isinstance(value, StrEnum):
@@ -53,12 +56,19 @@ def _hints(cls: type) -> Mapping[str, Any]:
     return get_type_hints(cls)
 
 
+@lru_cache(maxsize=1024)
+def _shape(annotation: Any) -> tuple[bool, Any, tuple[Any, ...]]:
+    """Return whether an annotation is a dataclass, and its origin and arguments."""
+    is_dataclass = dataclasses.is_dataclass(annotation) and isinstance(annotation, type)
+    return is_dataclass, get_origin(annotation), get_args(annotation)
+
+
 def _convert(data: Any, annotation: Any, where: str) -> Any:
     if annotation is Any or type(data) is annotation:
         return data
-    if dataclasses.is_dataclass(annotation) and isinstance(annotation, type):
+    is_dataclass, origin, arguments = _shape(annotation)
+    if is_dataclass:
         return _dataclass(data, annotation, where)
-    origin, arguments = get_origin(annotation), get_args(annotation)
     if origin in (Union, types.UnionType):
         return None if data is None else _convert(data, next(a for a in arguments if a is not type(None)), where)
     if origin is tuple:
