@@ -37,6 +37,8 @@ PART_SIZES: Final = f"{_PARTS}sizes"
 PART_CHECKSUMS: Final = f"{_PARTS}checksums"
 _UNDATED: Final = f"{_RESERVED_PREFIX}no mtime"
 """The entry that records the modification time which the gateway chose because the client gave none."""
+_ADDITIONS: Final = (_RESERVED_PREFIX + CHECKSUM, _PARTS, _UNDATED)
+"""The prefixes of the entries that the gateway adds, and drops when room is short."""
 _TOKEN: Final = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]+")
 _XATTRS: Final = "posix xattr "
 """The prefix of a mount's extended attributes, which may have room of their own."""
@@ -75,7 +77,7 @@ def check_facts_size(facts: Facts) -> None:
     """Raise S3Error if the facts cannot fit even without the gateway's additions. This estimate allows a refusal before
     the body is read; the tree makes the exact check.
     """
-    meta = _without(shorter(facts)[-1], _XATTRS).meta
+    meta = {name: value for name, value in facts.meta.items() if not name.startswith((*_ADDITIONS, _XATTRS))}
     text = facts.content_type + "".join(name + value for name, value in meta.items())
     size_bytes = len(text.encode("utf-8", "replace")) + _PAIR_BYTES * len(meta)
     if size_bytes > _FACTS_BYTES_MAX:
@@ -90,7 +92,7 @@ def shorter(facts: Facts) -> tuple[Facts, Facts]:
     """Return two smaller forms of the facts: one without the parts' checksums, and one without any of the gateway's
     additions.
     """
-    return _without(facts, PART_CHECKSUMS), _without(facts, _RESERVED_PREFIX + CHECKSUM, _PARTS, _UNDATED)
+    return _without(facts, PART_CHECKSUMS), _without(facts, *_ADDITIONS)
 
 
 def _without(facts: Facts, *beginnings: str) -> Facts:
