@@ -66,7 +66,7 @@ class DagIndexer:
         """
         if self._content_set.is_partial and not self._content_set.is_loading:
             self._ask_in_key_order(taken.new)
-        else:
+        elif self._content_set.is_loading or not self._are_all_among(taken.new, known):
             self.ask(taken.new)
         self.take(known, is_certain=True)
         if len(taken.altered):
@@ -76,6 +76,12 @@ class DagIndexer:
                 self._table.drop(gone, is_erased=is_erased)
                 self._interiors.has(gone)
                 self._end(gone)
+
+    def _are_all_among(self, numbers: Numbers, files: Sequence[Listed]) -> bool:
+        """Tell whether these contents have come with their block lists, as those of a small write on this node do."""
+        if len(numbers) > len(files):
+            return False
+        return {each.root for each in files}.issuperset(self._content_set.roots.at(numbers))
 
     def ask(self, numbers: Numbers, *, is_old: bool = False) -> None:
         """Queue these contents for listing. `is_old` says that they were known before the start."""

@@ -43,6 +43,10 @@ class ChangeFeed:
         """Send a committed change to the engine. Its version vector goes last, because peers take that as proof that
         this node knows the whole change.
         """
+        is_streamed = bool(changed.streamed or changed.streamed_erased)
+        if not (is_streamed or self.has_failed) and len(changed.blocks) <= 1:
+            self._emit_event(changed)
+            return
         await self.emit_contents(changed.streamed, changed.streamed_erased)
         blocks = changed.blocks
         if len(parts := list(_in_parts(blocks))) > 1:
