@@ -427,6 +427,7 @@ def _open_pushes(node: Node, stack: AsyncExitStack) -> None:
     receiver = PushReceiver(
         storage=node.storage, engine=node.engine, namespace_db=node.namespace_db, leases=node.leases,
         limit=node.bandwidth, fault_boundary=node.fault_boundary, vectors=node.peer_vectors,
+        note_merged=node.namespace_sync.note_push,
     )  # fmt: skip
     receiver.register(node.peer_calls)
     _on_close(stack, "the pushes of peers", receiver.close, limits.TASKS_STOP_SECONDS)

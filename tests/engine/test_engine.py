@@ -207,6 +207,20 @@ def test_who_has_lost_its_table_of_names_keeps_all_copies_until_it_has_it_again(
     assert let_go.keys.tolist() == [77]
 
 
+@pytest.mark.parametrize(
+    ("number", "is_incomplete", "pull_count"), [(3, False, 0), (3, True, 1), (1, False, 1)], ids=["on", "gaps", "back"]
+)
+def test_a_peer_that_is_merely_behind_is_not_pulled_from(number: int, is_incomplete: bool, pull_count: int) -> None:
+    driven = DrivenEngine()
+    meet_ann(driven)
+    for seen, digest, lacks_rows in ((2, b"1" * 16, False), (number, b"2" * 16, is_incomplete)):
+        vector = VersionVector.of({ANN.id + bytes(4): seen})
+        driven.send_event(ev.NamesChanged(version_vector=vector, vector_digest=digest, is_incomplete=lacks_rows))
+    body = encode_sync(SyncBody(run=1, names=b"1" * 16))
+    effects = driven.send_event(ev.SyncRequested(1, ANN.id, Address("10.0.0.2", 5), body))
+    assert len(driven.of(ev.PullNames, effects)) == pull_count
+
+
 def test_tables_that_differ_are_fetched_once_at_a_time_and_equal_ones_never() -> None:
     driven = DrivenEngine()
     meet_ann(driven)

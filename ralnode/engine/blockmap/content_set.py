@@ -24,6 +24,8 @@ from ralnode.engine.blockmap.root_numbers import Numbers, Roots, RootSet
 from ralnode.engine.events import ContentsChanged, GivenKey, NamesChanged
 from ralnode.engine.version_vector import EMPTY_VECTOR, is_short_digest
 
+_FORMER_DIGESTS_MAX: Final = 1024
+"""A peer lags by a second or two, in which a fast machine makes some hundred commits."""
 HIDDEN: Final = RESERVED_PREFIX
 """The prefix of top-level names that users do not see. They hold hidden rows such as access keys, and the parts of
 unfinished adds. A part is a file of its own until the add ends, so that peers take replicas meanwhile.
@@ -61,6 +63,8 @@ class ContentSet:
         """The namespace's vector digest, in the short form."""
         self._full_digest = b""
         """The same in the full form, or empty until an earlier release needs it."""
+        self._former_digests: dict[bytes, None] = {}
+        """The last `_FORMER_DIGESTS_MAX` short digests of states whose changes this node still has, oldest first."""
         self.latest_ms = 0
         """The latest time of a change."""
         self.expired_ms = 0
@@ -159,11 +163,25 @@ class ContentSet:
             self.keys = changed.keys
         if changed.users is not None:
             self.users = changed.users
+        self._note_former_digest(changed)
         self.version_vector, self.vector_digest = changed.version_vector, changed.vector_digest
         self.latest_ms = changed.latest_ms
         self.expired_ms, self.differing_count = changed.expired_ms, changed.differing_count
         self.is_lost, self.is_all_lost = changed.is_lost or changed.is_incomplete, changed.is_lost
         self._full_digest = b""
+
+    def _note_former_digest(self, changed: NamesChanged) -> None:
+        has_gone_back = changed.expired_ms < self.expired_ms or self.version_vector.ahead_of(changed.version_vector)
+        if has_gone_back or changed.is_lost or changed.is_incomplete:
+            self._former_digests.clear()
+        elif changed.version_vector != self.version_vector:
+            self._former_digests[self.vector_digest] = None
+            if len(self._former_digests) > _FORMER_DIGESTS_MAX:
+                del self._former_digests[next(iter(self._former_digests))]
+
+    def has_had_digest(self, digest: bytes) -> bool:
+        """Tell whether a peer with this vector digest is known to be merely behind, so that it has nothing to offer."""
+        return digest in self._former_digests and not self.is_lost
 
     def full_digest(self) -> bytes:
         """Return the vector digest for a peer without the feature `short vectors`. It is empty until the names are known."""

@@ -359,13 +359,16 @@ class Cluster:
         return not records.version(peer) or not self._record.members_without_feature(LAPTOPS)
 
     def _pull(self, peer: NodeId, now: Instant) -> list[Effect]:
-        """Pull from a peer whose vector digest differs. The digest does not show which side is behind, so both sides
-        pull, unless `PullSchedule` puts that off.
+        """Pull from a peer whose vector digest differs. Both sides pull unless one recognises a former digest of its
+        own, or `PullSchedule` puts the pull off.
         """
         state = self._state
         digest = state.peer_digests.get(peer, b"")
         is_different = bool(digest) and not state.content_set.has_digest(digest)
         if not is_different or peer in self._pulling or state.node_records.is_outdated(peer):
+            return []
+        if state.content_set.has_had_digest(digest):
+            self._note_merged(peer, digest)
             return []
         if state.anti_entropy.has_updates(peer):
             self.pulls.admit_next(peer)

@@ -25,6 +25,7 @@ from ralnode.blocks.peer_calls import Method, PeerCalls
 from ralnode.blocks.writer import await_all
 from ralnode.core.loop.peer_vectors import UNKNOWN_BASE, PeerVectors, UnknownBaseError
 from ralnode.dag import cid as cids
+from ralnode.engine.blockmap.key_sets import distinct
 from ralnode.engine.cluster.fault_boundary import PeerFaultBoundary
 from ralnode.engine.encoding.vectors import VectorField
 from ralnode.engine.placement.space_offer import SWAP_BYTES_MIN, has_failed
@@ -51,6 +52,8 @@ class PushReceiver:
     limit: BandwidthLimit | None
     fault_boundary: PeerFaultBoundary
     vectors: PeerVectors
+    note_merged: Callable[[NodeId], None] = lambda _peer: None
+    """A function that is called with each peer whose pushed delta has been merged."""
 
     def __post_init__(self) -> None:
         self._running: set[asyncio.Task[bytes]] = set()
@@ -110,13 +113,13 @@ class PushReceiver:
         async def keep() -> None:
             missing.extend(await self.storage.keep(request.claimed))
 
-        await self.leases.protect(lease_id, np.unique(cids.short_keys(keys)))
+        await self.leases.protect(lease_id, distinct(cids.short_keys(keys)))
         if request.checks_older:
             await drop_damaged(self.storage, [block.key for block in request.blocks])
         await await_all(
             *([self.storage.put(request.blocks)] if request.blocks else []), *([keep()] if request.claimed else [])
         )
-        self.leases.note_stored(lease_id, np.unique(cids.short_keys(set(keys).difference(missing))))
+        self.leases.note_stored(lease_id, distinct(cids.short_keys(set(keys).difference(missing))))
         return self._store_answer(peer_vector, missing)
 
     async def _check(self, _peer: NodeId, body: bytes) -> bytes:
@@ -178,6 +181,7 @@ class PushReceiver:
             if request.feature_count != len(self.engine.active_features):
                 raise PeerError("the two nodes do not use the same features of the pool yet")
             await self.namespace_db.merge(request.delta, base, may_defer=request.may_defer)
+            self.note_merged(peer)
         lease_id = (peer, request.lease)
         if had_lease := lease_id in self.leases:  # only the lease keeps the blocks until the engine has the rows
             self.namespace_db.gate.after_flush(partial(self.leases.end, lease_id))

@@ -51,6 +51,11 @@ requesters.
 """
 _ABANDONED_SECONDS: Final = 2 * SYNC_SECONDS_MAX
 """The time after which a delta that nobody has asked for is dropped."""
+_PUSH_PAUSE_SECONDS: Final = 0.3
+"""Pushes that follow each other within this time form a run. Each brings all that its sender has, as a pull would."""
+_PUSH_RUN_SECONDS_MAX: Final = 5.0
+"""The longest that a pull waits for the end of such a run."""
+_NO_PUSHES: Final = (float("-inf"), float("-inf"))
 _SPOOLS_MAX: Final = 8
 _FULL_PULL_SECONDS: Final = 600.0
 """The least time between two pulls of all rows from a peer whose digest differs, since that peer may be the one to
@@ -116,6 +121,8 @@ class NamespaceSync:
         """A lock for each peer that was ever pulled from. A second pull would make the peer drop the delta of the first."""
         self._stalled_since: dict[NodeId, float] = {}
         """For each peer that owes an answer, the monotonic time since which it has made no progress."""
+        self._pushed_at: dict[NodeId, tuple[float, float]] = {}
+        """For each peer that has ever pushed names, the monotonic times of its last two pushes."""
         self._too_large: dict[NodeId | None, tuple[NamesTooLargeError, float]] = {}
         """The error and the monotonic time of the next try, for each peer whose last delta did not fit."""
 
@@ -150,8 +157,24 @@ class NamespaceSync:
         """Start the pull that the engine requests. The engine gets a `NamesPulled` event when it ends."""
         self._tasks.spawn("names", self._pull(effect.peer))
 
+    def note_push(self, peer: NodeId) -> None:
+        """Note that a delta which a peer has pushed is merged."""
+        _, last_at = self._pushed_at.get(peer, _NO_PUSHES)
+        self._pushed_at[peer] = (last_at, time.monotonic())
+
+    async def _wait_for_pause_in_pushes(self, peer: NodeId) -> None:
+        """Wait while a peer keeps pushing its changes, because a pull would bring nothing that the next push does not."""
+        deadline = time.monotonic() + _PUSH_RUN_SECONDS_MAX
+        while True:
+            earlier_at, last_at = self._pushed_at.get(peer, _NO_PUSHES)
+            seconds = min(last_at + _PUSH_PAUSE_SECONDS, deadline) - time.monotonic()
+            if seconds <= 0 or last_at > earlier_at + _PUSH_PAUSE_SECONDS:
+                return
+            await asyncio.sleep(seconds)
+
     async def _pull(self, peer: Peer) -> None:
         assert peer.id is not None
+        await self._wait_for_pause_in_pushes(peer.id)
         reason = ""
         try:
             await self.pull(peer)
