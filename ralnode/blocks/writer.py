@@ -196,6 +196,10 @@ async def await_all(*work: Awaitable[None]) -> None:
     """Wait for all the work even if some of it fails, so that nothing keeps running unobserved. Then raise the first
     failure.
     """
+    if len(work) <= 1:  # a task would only cost time
+        for only in work:
+            await only
+        return
     for outcome in await asyncio.gather(*work, return_exceptions=True):
         if isinstance(outcome, BaseException):
             raise outcome

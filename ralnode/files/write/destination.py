@@ -81,12 +81,7 @@ class Destinations:
 
     async def policies_of(self, paths: Sequence[str]) -> list[Policy]:
         """Return the policy that a file written to each of these paths would get."""
-
-        def read(txn: ReadTransaction) -> list[Policy]:
-            policies = Policies(txn.table)
-            return [policies.for_write(path, self.default_copies) for path in paths]
-
-        return await self._namespace_db.read(read)
+        return await self._namespace_db.read(lambda txn: Policies(txn.table).for_writes(paths, self.default_copies))
 
     async def quota_folders(self) -> set[str]:
         """Return all paths of the pool that have a quota."""

@@ -29,6 +29,7 @@ from ralnode.files.push.push import Push
 from ralnode.files.push.pusher import Pusher
 from ralnode.files.push.targets import Placement
 from ralnode.files.write.destination import Destination, Destinations
+from ralnode.namespace.model.rows import split
 from ralnode.namespace.service.database import NamespaceDb, resolve_all
 from ralnode.namespace.write.batch import WriteBatch
 
@@ -44,7 +45,9 @@ _NEXT_GROUP_DELAY_SECONDS_MAX: Final = 0.1
 
 
 class NeedsTransactionError(RalnodeError):
-    """A file cannot be committed in a group, because its replicas need admission, or `sync` could not push them."""
+    """A file cannot be committed in a group, because its replicas need admission, `sync` could not push them, or
+    its policy has changed.
+    """
 
 
 class Committed(NamedTuple, Generic[T]):
@@ -63,7 +66,7 @@ class _File(NamedTuple):
 
 
 _Files: TypeAlias = Sequence[tuple[_File, Policy]]
-"""Files, each with the policy that its path had when the group began."""
+"""Files, each with the policy that its path is expected to have. The commit checks that."""
 
 
 class GroupCommit:
@@ -81,6 +84,8 @@ class GroupCommit:
         self._wanted_count = 1
         self._enough = asyncio.Event()
         self._running: set[asyncio.Task[None]] = set()
+        self._last_policies: dict[str, Policy] = {}
+        """The policies that the last commit has found, by the folders of its files. The next group expects the same."""
 
     def put(self, path: str, block: Block, name: Callable[[WriteBatch], T]) -> asyncio.Future[Committed[T]]:
         """Store a block and apply `name`, the change that writes its row. The future is done when both are durable, and
@@ -130,7 +135,7 @@ class GroupCommit:
     async def _commit(self, group: Sequence[_File]) -> None:
         """Write a group, and return when its files are answered or have waited a while for a slow peer."""
         try:
-            policies = await self._destinations.policies_of([file.path for file in group])
+            policies = await self._expected_policies([file.path for file in group])
         except Exception as error:
             resolve_all([file.done for file in group], [error for _ in group])
             return
@@ -142,6 +147,14 @@ class GroupCommit:
             tasks.append(self._start(plain, partial(self._write_plain, is_written=is_written)))
             await is_written.wait()
         await asyncio.wait(tasks, timeout=_NEXT_GROUP_DELAY_SECONDS_MAX)
+
+    async def _expected_policies(self, paths: Sequence[str]) -> list[Policy]:
+        """Return the probable policy of each path. Files that follow others into a folder need no query."""
+        known, self._last_policies = self._last_policies, {}
+        folders = [split(path)[0] for path in paths]
+        if all(folder in known for folder in folders):
+            return [known[folder] for folder in folders]
+        return await self._destinations.policies_of(paths)
 
     def _start(self, files: _Files, write: Callable[[_Files], Awaitable[list[Any]]]) -> asyncio.Task[None]:
         async def answer() -> None:
@@ -196,8 +209,10 @@ class GroupCommit:
 
         async with self._guard.protecting(np.sort(keys)):
             await (store() if alongside is None else await_all(alongside(), store()))
-            change = partial(_name_all, files, is_overcommitted=self._pusher.is_overcommitted())
-            return await self._namespace_db.change(change, _listed(blocks, keys))
+            default_copies = self._destinations.default_copies
+            change = partial(_name_all, files, default_copies, is_overcommitted=self._pusher.is_overcommitted())
+            results, self._last_policies = await self._namespace_db.change(change, _listed(blocks, keys))
+        return results
 
 
 async def _push_blocks(files: _Files, push: Push) -> bool:
@@ -208,24 +223,30 @@ async def _push_blocks(files: _Files, push: Push) -> bool:
     return all([await push.store(some, placement) for placement, some in blocks.items()])
 
 
-def _name_all(files: _Files, batch: WriteBatch, *, is_overcommitted: bool) -> list[Any]:
+def _name_all(
+    files: _Files, default_copies: int, batch: WriteBatch, *, is_overcommitted: bool
+) -> tuple[list[Any], dict[str, Policy]]:
+    """Write the rows. Return each file's result or refusal, and the policies that their folders pass on to files."""
     results: list[Any] = []
-    for file, expected in files:
+    inherited: dict[str, Policy] = {}
+    policies = batch.policies.for_writes([file.path for file, _ in files], default_copies)
+    for (file, expected), policy in zip(files, policies, strict=True):
+        folder = split(file.path)[0]
+        if folder and file.path not in policy.set_at.values():
+            inherited[folder] = policy
         try:
-            _check_policy(batch, file.path, expected, is_overcommitted=is_overcommitted)
+            _check_policy(file.path, policy, expected, is_overcommitted=is_overcommitted)
             results.append(file.name(batch))
         except (BadNameError, ChangedError, OccupiedError, QuotaError, NeedsTransactionError) as error:
             results.append(error)
-    return results
+    return results, inherited
 
 
-def _check_policy(batch: WriteBatch, path: str, expected: Policy, *, is_overcommitted: bool) -> None:
-    """Raise NeedsTransactionError if a file's replicas need admission, or if `sync` now asks for more than was pushed."""
-    if batch.policies.along(path):
-        policy = batch.policies.at(path, expected.copies)
-        lacks_copies = policy.sync and not (expected.sync and expected.copies >= policy.copies)
-        if lacks_copies or (is_overcommitted and Destination(path, policy).needs_all_copies):
-            raise NeedsTransactionError
+def _check_policy(path: str, policy: Policy, expected: Policy, *, is_overcommitted: bool) -> None:
+    """Raise NeedsTransactionError if a file's replicas need admission, or if it was pushed for another policy."""
+    is_as_expected = (policy.copies, policy.sync) == (expected.copies, expected.sync)
+    if not is_as_expected or (is_overcommitted and Destination(path, policy).needs_all_copies):
+        raise NeedsTransactionError
 
 
 def _listed(blocks: Sequence[Block], keys: Keys) -> list[Listed]:

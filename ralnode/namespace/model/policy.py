@@ -8,7 +8,7 @@ the top-level name got when it was created, which are in the table `entries`.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from hashlib import blake2b
 from typing import Any, Final
@@ -70,12 +70,21 @@ class Policies:
 
     def for_write(self, path: str, default_copies: int) -> Policy:
         """Return the policy that a file written to this path would get."""
-        name = entry_of(path)
+        return self.at(path, *self._defaults_of(entry_of(path), default_copies))
+
+    def for_writes(self, paths: Sequence[str], default_copies: int) -> list[Policy]:
+        """Return `for_write` for each of these paths."""
+        names = [entry_of(path) for path in paths]
+        defaults = {name: self._defaults_of(name, default_copies) for name in set(names)}
+        return [self.at(path, *defaults[name]) for path, name in zip(paths, names, strict=True)]
+
+    def _defaults_of(self, name: str, default_copies: int) -> tuple[int, int]:
+        """Return the copies and the priority that apply in a top-level name where no user has set them."""
         query = "SELECT copies, priority FROM entries WHERE name = ?"
         top = self._table.shown_at(name)  # a conflict copy's shown name has no record in `entries`
         found = self._table.db.execute(query, (top.path if top else name,)).fetchone()
         is_there = found and (top or self._table.has_below(name))
-        return self.at(path, *found) if is_there else self.at(path, default_copies)
+        return found if is_there else (default_copies, 0)
 
     def along(self, path: str) -> dict[str, Mapping[str, int]]:
         """Return the settings made on a path and on the folders above it, by path, from the top down."""
