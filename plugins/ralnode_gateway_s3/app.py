@@ -11,11 +11,11 @@ import time
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from functools import cached_property, partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from starlette.datastructures import Headers
 from starlette.responses import Response
-from starlette.types import Message, Receive, Scope, Send
+from starlette.types import Receive, Scope, Send
 
 from ralnode.api import (
     Item,
@@ -27,7 +27,7 @@ from ralnode.api._catching_up import is_behind, wait_until_caught_up
 from ralnode.api.httpbody import Body, BrokenOffError
 from ralnode.internal.http_caching import DATE_CONDITIONS
 from ralnode.internal.small_reads import ReadsSmallFiles
-from ralnode_gateway_s3.body import SignedBody
+from ralnode_gateway_s3.body import SignedBody, describes_body
 from ralnode_gateway_s3.buckets import SETTINGS, Buckets
 from ralnode_gateway_s3.call import Call, refuse
 from ralnode_gateway_s3.checksums import PREFIX as CHECKSUM
@@ -44,11 +44,16 @@ from ralnode_gateway_s3.uploads import Uploads
 Operation: TypeAlias = Callable[[Call], Awaitable[Response]]
 
 
-async def _receive_nothing() -> Message:
-    return {"type": "http.request"}
+class _Admission(NamedTuple):
+    """An authenticated and valid request, with the headers from its query, and the operation that it asks for."""
+
+    request: S3Request
+    program: ProgramKey
+    signer: Signer
+    name: str
+    operation: Operation
 
 
-_NO_BODY: Final = Body(_receive_nothing, Headers())
 _EXCLUDING_HEADERS: Final = frozenset({"origin", "expect", "transfer-encoding", "upgrade", *DATE_CONDITIONS})
 """The headers that rule out the short path. `origin` needs the CORS rules, a date needs the file's history, and the
 others change the connection.
@@ -145,7 +150,8 @@ class App:
 
     async def _answer(self, signed: Signed, request: S3Request, sent: Body) -> Response:
         """Authenticate and validate a request, and run its operation. Raises S3Error if any step fails."""
-        call, operation = self._admit(signed, request, sent)
+        admission = self._admit(signed, request)
+        call = self._call_of(admission, sent)
         if request.method == "PUT" and "x-amz-copy-source" in request.headers:
             async for _ in sent.pieces():  # a copy ignores its body, but a request that is cut off must change nothing
                 pass
@@ -153,7 +159,7 @@ class App:
             if not (request.bucket.isascii() or call.program.folder):
                 bucket = await self._node.tree.resolve(request.bucket)
                 call = replace(call, request=replace(call.request, bucket=bucket))
-            return await operation(call)
+            return await admission.operation(call)
         except RalnodeError as error:
             raise translated(call.program.grant.redact(error)) from error
 
@@ -170,25 +176,33 @@ class App:
             signed, request = read_request(scope)
             if not _is_plain_get(request):
                 return False
-            call, _ = self._admit(signed, request, _NO_BODY)
-            path = call.path()
+            admission = self._admit(signed, request)
         except Exception:  # the ordinary path meets the same error, and answers or logs it
             return False
-        self._small_files.read_small(path, partial(then, call.request))
+        request = admission.request
+        path = request.path
+        if describes_body(request.headers) or not admission.program.allows(path):
+            return False
+        self._small_files.read_small(path, partial(then, request))
         return True
 
-    def _admit(self, signed: Signed, request: S3Request, sent: Body) -> tuple[Call, Operation]:
+    def _admit(self, signed: Signed, request: S3Request) -> _Admission:
         """Authenticate and validate a request, and find its operation. Raises S3Error."""
         program, signer = self._sign_in(signed)
-        if hoisted := from_query(signed.query):
+        if signed.query and (hoisted := from_query(signed.query)):
             request = replace(request, headers={**hoisted, **request.headers})
         name, operation = self._operation(request)
-        headers = request.headers
-        check_supported(name, headers)
+        check_supported(name, request.headers)
         request.check_parameters(name)
-        if name == "upload POST":  # its checksums are those of the whole file, not of this request's XML
+        return _Admission(request, program, signer, name, operation)
+
+    def _call_of(self, admission: _Admission, sent: Body) -> Call:
+        """Join a request with the reader of its body. Raises S3Error if the headers about the body are invalid."""
+        headers = admission.request.headers
+        if admission.name == "upload POST":  # its checksums are those of the whole file, not of this request's XML
             headers = {header: value for header, value in headers.items() if not header.startswith(CHECKSUM)}
-        return Call(request, program, SignedBody(sent, headers, signer), self._node.program_keys), operation
+        body = SignedBody(sent, headers, admission.signer)
+        return Call(admission.request, admission.program, body, self._node.program_keys)
 
     def _sign_in(self, signed: Signed) -> tuple[ProgramKey, Signer]:
         claim = read_claim(signed, time.time())

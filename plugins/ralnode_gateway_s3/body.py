@@ -19,6 +19,14 @@ from ralnode_gateway_s3.signature import UNSIGNED, Signer
 
 _INLINE_BYTES: Final = 32 * 1024
 """Pieces of this size or more are hashed in a thread, which then costs the event loop less than hashing them itself."""
+_NO_PAYLOAD: Final = (UNSIGNED, hashlib.sha256().hexdigest())
+_BODY_HEADERS: Final = frozenset({"x-amz-trailer", "x-amz-checksum-algorithm", "x-amz-sdk-checksum-algorithm"})
+
+
+def describes_body(headers: Mapping[str, str]) -> bool:
+    """Tell whether a request without content has headers that `SignedBody` might refuse."""
+    payload = headers.get("x-amz-content-sha256", UNSIGNED)
+    return payload not in _NO_PAYLOAD or not _BODY_HEADERS.isdisjoint(headers)
 
 
 class SignedBody:

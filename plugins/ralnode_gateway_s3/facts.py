@@ -145,6 +145,9 @@ def headers_of(item: Item, *, with_checksums: bool = False) -> dict[str, str]:
             found[header] = value
     if with_checksums:
         found |= with_type(checksums_of(facts))
+    all_values = "".join(found.values())
+    if all_values.isascii() and all_values.isprintable():
+        return found
     return {name: to_latin1(value) for name, value in found.items()}
 
 

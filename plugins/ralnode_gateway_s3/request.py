@@ -82,7 +82,7 @@ class S3Request:
 
     def check_parameters(self, operation: str) -> None:
         """Raise S3Error for a parameter that this operation on a file or upload would ignore."""
-        if self.key:
+        if self.key and self.query:
             self.allow_only(*_ALLOWED_PARAMETERS.get(operation, ()))
 
     def allow_only(self, *names: str) -> None:
@@ -103,16 +103,15 @@ def read_request(scope: Mapping[str, Any]) -> tuple[Signed, S3Request]:
         text = value.decode("utf-8", "surrogateescape")
         found = name.decode("latin-1")
         headers[found] = f"{headers[found]},{text}" if found in headers else text
-    pairs = []
-    for part in filter(None, scope["query_string"].replace(b"+", b" ").split(b"&")):
-        name, _, value = (unquote_to_bytes(piece).decode("utf-8", "surrogateescape") for piece in part.partition(b"="))
-        pairs.append((name, value))
-    signed = Signed(scope["method"], scope["raw_path"], tuple(pairs), headers)
+    pairs = _read_query(scope["query_string"]) if scope["query_string"] else ()
+    signed = Signed(scope["method"], scope["raw_path"], pairs, headers)
     path = unquote_to_bytes(scope["raw_path"])
     try:
         bucket, _, key = path.decode().removeprefix("/").partition("/")
     except UnicodeDecodeError:
         raise S3Error("InvalidObjectName", "Names must be UTF-8") from None
+    if not pairs:
+        return signed, S3Request(scope["method"], bucket, key, {}, headers, "")
     query = {name: value for name, value in pairs if not name.lower().startswith("x-amz-")}
     parts = query.keys() - PARAMETERS
     if not bucket:
@@ -120,3 +119,12 @@ def read_request(scope: Mapping[str, Any]) -> tuple[Signed, S3Request]:
     if parts & {"list-type", "versions"}:
         parts -= _OF_LIST
     return signed, S3Request(scope["method"], bucket, key, query, headers, "&".join(sorted(parts)))
+
+
+def _read_query(query_string: bytes) -> tuple[tuple[str, str], ...]:
+    """Return the decoded names and values of a query, in their order."""
+    pairs = []
+    for part in filter(None, query_string.replace(b"+", b" ").split(b"&")):
+        name, _, value = (unquote_to_bytes(piece).decode("utf-8", "surrogateescape") for piece in part.partition(b"="))
+        pairs.append((name, value))
+    return tuple(pairs)

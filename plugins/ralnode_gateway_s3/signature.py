@@ -9,10 +9,9 @@ from __future__ import annotations
 import hashlib
 import hmac
 from collections.abc import Mapping
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import lru_cache
-from typing import Final
+from typing import Final, NamedTuple
 from urllib.parse import quote, unquote_to_bytes
 
 from ralnode_gateway_s3.errors import S3Error
@@ -25,8 +24,7 @@ PRESIGNED_SECONDS_MAX: Final = 7 * 86_400
 _IN_QUERY: Final = "X-Amz-Signature"
 
 
-@dataclass(frozen=True, slots=True)
-class Signed:
+class Signed(NamedTuple):
     """The parts of a request that a signature covers: the path with its escapes, the decoded query, and the headers
     with names in lower case.
     """
@@ -37,8 +35,7 @@ class Signed:
     headers: Mapping[str, str]
 
 
-@dataclass(frozen=True, slots=True)
-class Claim:
+class Claim(NamedTuple):
     """The access key and signature that a request presents, not yet verified."""
 
     access_key: str
@@ -141,15 +138,19 @@ def canonical_request(request: Signed, claim: Claim) -> str:
     clients differ in what they escape.
     """
     path = quote(unquote_to_bytes(request.raw_path), safe="/")
+    query_text = _canonical_query(request.query) if request.query else ""
+    headers = "".join([f"{name}:{' '.join(request.headers.get(name, '').split())}\n" for name in claim.signed_headers])
+    payload = request.headers.get("x-amz-content-sha256", UNSIGNED)
+    return "\n".join((request.method, path, query_text, headers, ";".join(claim.signed_headers), payload))
+
+
+def _canonical_query(pairs: tuple[tuple[str, str], ...]) -> str:
     query = sorted(
         (quote(name, safe="", errors="surrogateescape"), quote(value, safe="", errors="surrogateescape"))
-        for name, value in request.query
+        for name, value in pairs
         if name != _IN_QUERY
     )
-    headers = "".join(f"{name}:{' '.join(request.headers.get(name, '').split())}\n" for name in claim.signed_headers)
-    payload = request.headers.get("x-amz-content-sha256", UNSIGNED)
-    query_text = "&".join(f"{name}={value}" for name, value in query)
-    return "\n".join((request.method, path, query_text, headers, ";".join(claim.signed_headers), payload))
+    return "&".join(f"{name}={value}" for name, value in query)
 
 
 def _presigned(query: Mapping[str, str], now_seconds: float) -> Claim:
@@ -173,7 +174,9 @@ def _claim(credential: str, headers: str, signature: str, date: str, is_presigne
     return Claim(access_key, scope, tuple(headers.split(";")), signature, date, is_presigned)
 
 
+@lru_cache(maxsize=16)
 def _seconds(date: str) -> float:
+    """Return a request's date in Unix seconds. It is cached, because all requests of one second have the same date."""
     try:
         return datetime.fromisoformat(date).replace(tzinfo=UTC).timestamp()
     except ValueError:

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from contextlib import suppress
 from http import HTTPStatus
 from typing import Final, Protocol
 
@@ -132,8 +131,9 @@ class HttpParser:
         piece = data[start:end]
         self._head_tail = (self._head_tail + piece[-3:])[-3:]
         try:
-            with suppress(httptools.HttpParserUpgrade):
-                self._head_parser.feed_data(piece)
+            self._head_parser.feed_data(piece)
+        except httptools.HttpParserUpgrade:
+            pass  # the offer is ignored
         except httptools.HttpParserError as error:
             cause = error.__context__
             raise cause if isinstance(cause, BadRequestError) else _malformed(str(error)) from None

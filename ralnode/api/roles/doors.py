@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Literal, NamedTuple, Protocol, TypeAlias, runtime_checkable
 
 from ralnode.api.access import Grant, Right
@@ -32,8 +33,7 @@ class ProgramKey:
     @property
     def grant(self) -> Grant:
         """The key's folder and rights."""
-        folders, rights = (self.folder,), frozenset(() if self.user else (Right.DIAGNOSTICS,))
-        return Grant(folders, folders if self.scope == "write" else (), rights)
+        return _grant_of(self.folder, self.scope, self.user)
 
     def allows(self, path: str, *, writes: bool = False) -> bool:
         """Tell whether the key may read a path, or with `writes` change it. It cannot change its own folder itself."""
@@ -42,6 +42,14 @@ class ProgramKey:
     def sees(self, path: str) -> bool:
         """Tell whether listings show a path: the key may read it, or it is a folder above the key's folder."""
         return self.grant.sees(path)
+
+
+@lru_cache(maxsize=256)
+def _grant_of(folder: str, scope: str, user: str) -> Grant:
+    """Return a key's grant. It is cached, because each request asks for it, often several times."""
+    folders = (folder,)
+    rights = frozenset(() if user else (Right.DIAGNOSTICS,))
+    return Grant(folders, folders if scope == "write" else (), rights)
 
 
 class SignIn(NamedTuple):

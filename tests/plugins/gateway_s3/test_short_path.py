@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 import threading
+from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
@@ -83,6 +84,20 @@ async def test_both_paths_send_the_same_bytes_in_the_order_of_the_requests(attic
     gateway.app._small_files = None
     assert await exchange(gateway, first, *declined, *others) == short
     assert gateway.app.short_answer_count == len(REQUESTS)
+
+
+@pytest.mark.parametrize(
+    "header", ["x-amz-content-sha256", "x-amz-trailer", "x-amz-checksum-algorithm", "x-amz-sdk-checksum-algorithm"]
+)
+async def test_an_invalid_header_about_the_body_is_refused_although_a_get_has_none(attic, gateway, header) -> None:
+    answer = await exchange(gateway, get("/b/k", {header: "nonsense", "connection": "close"}))
+    assert answer.startswith((b"HTTP/1.1 400", b"HTTP/1.1 501"))
+
+
+async def test_a_key_for_another_folder_gets_no_file(attic, gateway, node, monkeypatch) -> None:
+    narrowed = {"all": replace(node.program_keys()["all"], folder="other")}
+    monkeypatch.setattr(node, "program_keys", lambda: narrowed)
+    assert (await exchange(gateway, get(*LAST))).startswith(b"HTTP/1.1 403")
 
 
 async def test_a_change_a_repair_and_a_bad_block_are_noticed(attic, gateway) -> None:

@@ -6,7 +6,6 @@ https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-header-based-auth.html an
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
 from typing import Any
 from urllib.parse import quote
 
@@ -62,12 +61,12 @@ def test_amazons_examples_are_accepted_and_nothing_else(
     good = signed(method, target, headers, signature)
     check(good, read_claim(good, NOW), SECRET)
     for bad in (
-        replace(good, method="DELETE"), replace(good, raw_path=good.raw_path + b"x"), replace(good, query=(("x", ""),)),
-        replace(good, headers={**good.headers, "x-amz-content-sha256": "UNSIGNED-PAYLOAD"}),
+        good._replace(method="DELETE"), good._replace(raw_path=good.raw_path + b"x"), good._replace(query=(("x", ""),)),
+        good._replace(headers={**good.headers, "x-amz-content-sha256": "UNSIGNED-PAYLOAD"}),
     ):  # fmt: skip
         refused("SignatureDoesNotMatch", bad)
     refused("SignatureDoesNotMatch", good, secret="another")
-    refused("AccessDenied", replace(good, headers={**good.headers, "x-amz-copy-source": "/others/secrets"}))
+    refused("AccessDenied", good._replace(headers={**good.headers, "x-amz-copy-source": "/others/secrets"}))
     for now in (NOW + 901, NOW - 901):
         refused("RequestTimeTooSkewed", good, now)
 
@@ -87,7 +86,7 @@ PRESIGNED = (
 
 def link(target: str, **headers: str) -> Signed:
     given = {"host": "examplebucket.s3.amazonaws.com"} | {name.replace("_", "-"): headers[name] for name in headers}
-    return replace(signed("GET", target, {}), headers=given)
+    return signed("GET", target, {})._replace(headers=given)
 
 
 def test_a_link_is_good_until_it_expires() -> None:
@@ -111,7 +110,7 @@ def test_a_link_is_good_until_it_expires() -> None:
 )  # fmt: skip
 def test_other_ways_to_sign_in_are_refused_with_a_reason(authorization: str, code: str) -> None:
     asked = signed("GET", "/test.txt", {})
-    refused(code, replace(asked, headers={**asked.headers, "authorization": authorization}))
+    refused(code, asked._replace(headers={**asked.headers, "authorization": authorization}))
 
 
 def test_the_path_counts_decoded_whatever_a_client_escapes() -> None:
