@@ -19,7 +19,8 @@ from ralnode.cliapi.process import new_join_code
 
 PHOTO_BYTES = 3_000_000
 NEW_FILES = sized(5, 1)
-IDLE_SECONDS = sized(10, 0.2)
+IDLE_SECONDS = sized(60, 0.2)
+"""Long enough to include the tasks that run only every 10 to 60 seconds."""
 STARTUP_SECONDS = sized(12, 0)
 """By then a node has begun the checks that follow its start."""
 
