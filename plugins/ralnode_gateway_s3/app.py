@@ -44,7 +44,7 @@ from ralnode_gateway_s3.uploads import Uploads
 Operation: TypeAlias = Callable[[Call], Awaitable[Response]]
 
 
-class _Admission(NamedTuple):
+class _CheckedRequest(NamedTuple):
     """An authenticated and valid request, with the headers from its query, and the operation that it asks for."""
 
     request: S3Request
@@ -150,8 +150,8 @@ class App:
 
     async def _answer(self, signed: Signed, request: S3Request, sent: Body) -> Response:
         """Authenticate and validate a request, and run its operation. Raises S3Error if any step fails."""
-        admission = self._admit(signed, request)
-        call = self._call_of(admission, sent)
+        checked = self._admit(signed, request)
+        call = self._call_of(checked, sent)
         if request.method == "PUT" and "x-amz-copy-source" in request.headers:
             async for _ in sent.pieces():  # a copy ignores its body, but a request that is cut off must change nothing
                 pass
@@ -159,7 +159,7 @@ class App:
             if not (request.bucket.isascii() or call.program.folder):
                 bucket = await self._node.tree.resolve(request.bucket)
                 call = replace(call, request=replace(call.request, bucket=bucket))
-            return await admission.operation(call)
+            return await checked.operation(call)
         except RalnodeError as error:
             raise translated(call.program.grant.redact(error)) from error
 
@@ -176,17 +176,17 @@ class App:
             signed, request = read_request(scope)
             if not _is_plain_get(request):
                 return False
-            admission = self._admit(signed, request)
+            checked = self._admit(signed, request)
         except Exception:  # the ordinary path meets the same error, and answers or logs it
             return False
-        request = admission.request
+        request = checked.request
         path = request.path
-        if describes_body(request.headers) or not admission.program.allows(path):
+        if describes_body(request.headers) or not checked.program.allows(path):
             return False
         self._small_files.read_small(path, partial(then, request))
         return True
 
-    def _admit(self, signed: Signed, request: S3Request) -> _Admission:
+    def _admit(self, signed: Signed, request: S3Request) -> _CheckedRequest:
         """Authenticate and validate a request, and find its operation. Raises S3Error."""
         program, signer = self._sign_in(signed)
         if signed.query and (hoisted := from_query(signed.query)):
@@ -194,15 +194,15 @@ class App:
         name, operation = self._operation(request)
         check_supported(name, request.headers)
         request.check_parameters(name)
-        return _Admission(request, program, signer, name, operation)
+        return _CheckedRequest(request, program, signer, name, operation)
 
-    def _call_of(self, admission: _Admission, sent: Body) -> Call:
+    def _call_of(self, checked: _CheckedRequest, sent: Body) -> Call:
         """Join a request with the reader of its body. Raises S3Error if the headers about the body are invalid."""
-        headers = admission.request.headers
-        if admission.name == "upload POST":  # its checksums are those of the whole file, not of this request's XML
+        headers = checked.request.headers
+        if checked.name == "upload POST":  # its checksums are those of the whole file, not of this request's XML
             headers = {header: value for header, value in headers.items() if not header.startswith(CHECKSUM)}
-        body = SignedBody(sent, headers, admission.signer)
-        return Call(admission.request, admission.program, body, self._node.program_keys)
+        body = SignedBody(sent, headers, checked.signer)
+        return Call(checked.request, checked.program, body, self._node.program_keys)
 
     def _sign_in(self, signed: Signed) -> tuple[ProgramKey, Signer]:
         claim = read_claim(signed, time.time())

@@ -39,7 +39,7 @@ _TO_END: Final = "x-ralnode-to-end"
 rclone's only way to identify the version that it means.
 """
 _ENDLESS: Final = 2**63
-_SHORT_BYTES_MAX: Final = 128 * 1024
+_UNWATCHED_BYTES_MAX: Final = 128 * 1024
 """A download of at most this size runs to its end even if its client has gone. Watching for that would cost more."""
 _BROWSER_HINT: Final = (
     "This is a network drive (WebDAV). Open this address in your file manager: in Finder with Go > Connect to Server, in GNOME Files "
@@ -72,7 +72,7 @@ class _Download(Streamed):
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         allow_pause(scope)
         send = rechecking(send, self._check_access)
-        if self._size_bytes <= _SHORT_BYTES_MAX:
+        if self._size_bytes <= _UNWATCHED_BYTES_MAX:
             await self.stream_response(send)
         else:
             await super().__call__(scope, receive, send)

@@ -98,7 +98,7 @@ class Comparison:
         elif row is not None and row.content.root == entry.digest:
             yield from published.rows_after_moves(table, row)
         # The row has expired or was erased, so any later file with its content may be its successor.
-        elif later := published.live_row_with(table, entry.digest, ended):
+        elif later := published.live_row_with_content(table, entry.digest, ended):
             yield later
 
     def _newest_link(self, table: Table, target: str) -> Row | None:

@@ -69,7 +69,7 @@ class IndexPruner:
             each
             for each in entries
             if (each.version in dropped or each.version == NO_VERSION)
-            and not (each.kind == FILE and published.has_row_with(table, each.digest))
+            and not (each.kind == FILE and published.has_row_with_content(table, each.digest))
             and not published.may_exist(table, saved.pool_path(folder, each.path))
         ]
         targets = {escape_target(each.digest) for each in useless if each.kind == SYMLINK}

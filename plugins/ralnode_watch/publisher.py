@@ -33,7 +33,7 @@ from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, IngestedFile, Item, 
 from ralnode.localfs.walk import ENTRY_BYTES, text_of
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import Content, Dot, Kind, folders_above, split
-from ralnode.namespace.query.published import live_row_with
+from ralnode.namespace.query.published import live_row_with_content
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.add_rules import is_other_machine, origin_prefix
 from ralnode.namespace.write.batch import WriteBatch
@@ -166,7 +166,7 @@ class Publisher:
             twins.setdefault(_identity(entry), []).append(entry)
             if entry.path not in known:
                 on_disk.add(_identity(entry))
-        for entry in index.departed_twins(key, _stamps_and_births(group)):
+        for entry in index.departed_matches(key, _stamps_and_births(group)):
             twins.setdefault(_identity(entry), []).append(entry)
         files = []
         for ingested in stored:
@@ -265,7 +265,7 @@ class Publisher:
 
 def live_paths(roots: Iterable[Root], names: ReadTransaction) -> dict[Root, str]:
     """Return those of the contents that a file of the pool has now, each with the path of such a file."""
-    rows = (live_row_with(names.table, root) for root in roots)
+    rows = (live_row_with_content(names.table, root) for root in roots)
     return {row.content.root: names.table.shown_path(row) for row in rows if row is not None}
 
 
@@ -314,7 +314,7 @@ def _find_unchanged(group: Sequence[Candidate], index: FileIndex, key: str) -> d
     machines, and need room for them here.
     """
     files = [each.item for each in group if each.item.kind == FILE]
-    indexed = index.departed_twins(key, _stamps_and_births(group))
+    indexed = index.departed_matches(key, _stamps_and_births(group))
     indexed += index.with_inodes(key, {item.stamp.inode for item in files})
     digests = {entry.stamp[:3]: entry.digest for entry in indexed}  # by size, modification time and inode
     found = {}

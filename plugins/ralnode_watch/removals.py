@@ -28,8 +28,8 @@ from ralnode_watch.scanner import is_within_any
 _PAGE_ENTRIES: Final = 2048
 _NOTED_PATHS_MAX: Final = 4096
 """With more changed paths than this, the whole index is compared instead, which bounds the memory."""
-_COMPLETE_SECONDS: Final = 3600.0
-"""The interval between complete comparisons in a pool that changes. The namespace reports no expiry of its trash. That
+_FULL_COMPARISON_SECONDS: Final = 3600.0
+"""The interval between full comparisons in a pool that changes. The namespace reports no expiry of its trash. That
 removes no file, but it may change which file counts as the successor of a moved one.
 """
 _ACCEPTANCE_SECONDS: Final = 600.0
@@ -52,16 +52,16 @@ class RemovalDetector:
         """The deadline of each acceptance whose deletion has not arrived yet."""
         self._dependents: dict[Clue, tuple[bytes, ...]] = {}
         """The entries that are not simply at their own place in the pool, by each clue that may change their state. A
-        complete comparison builds this anew, which drops the entries that have left the index.
+        full comparison builds this anew, which drops the entries that have left the index.
         """
         self._changed_in_pool: set[str] = set()
         self._changed_in_index: set[bytes] = set()
-        self._needs_everything = True
-        self._complete_at = 0.0
+        self._needs_full_comparison = True
+        self._full_comparison_at = 0.0
         self._has_pool_changed = False
-        """Whether the namespace has changed in any way since the last complete comparison."""
+        """Whether the namespace has changed in any way since the last full comparison."""
         self._top_names: dict[str, str] = {}
-        """The value of `SavedState.top_names` at the last complete comparison."""
+        """The value of `SavedState.top_names` at the last full comparison."""
         publisher.node.namespace_db.watchers.add(self)
 
     def close(self) -> None:
@@ -84,14 +84,14 @@ class RemovalDetector:
         """Note that the rows at these paths of the pool have changed. None stands for any path."""
         self._has_pool_changed = True
         if paths is None or len(self._changed_in_pool) > _NOTED_PATHS_MAX:
-            self._needs_everything = True
+            self._needs_full_comparison = True
         else:
             self._changed_in_pool |= paths
 
     def note_indexed(self, paths: Iterable[bytes]) -> None:
         """Note that the index entries at these paths were written or dropped."""
         if len(self._changed_in_index) > _NOTED_PATHS_MAX:
-            self._needs_everything = True
+            self._needs_full_comparison = True
         else:
             self._changed_in_index.update(paths)
 
@@ -109,20 +109,26 @@ class RemovalDetector:
         # The notes are taken before anything is read, so a change during the comparison is left for the next one.
         in_pool, self._changed_in_pool = self._changed_in_pool, set()
         in_index, self._changed_in_index = self._changed_in_index, set()
-        is_renamed = bool(in_index) and any(self._top_names.get(top, top) != name for top, name in top_names.items())
-        if self._needs_everything or is_renamed or (self._has_pool_changed and now >= self._complete_at):
-            self._needs_everything = self._has_pool_changed = False
-            self._complete_at = now + _COMPLETE_SECONDS
+        has_new_top_name = bool(in_index) and any(
+            self._top_names.get(top, top) != name for top, name in top_names.items()
+        )
+        if (
+            self._needs_full_comparison
+            or has_new_top_name
+            or (self._has_pool_changed and now >= self._full_comparison_at)
+        ):
+            self._needs_full_comparison = self._has_pool_changed = False
+            self._full_comparison_at = now + _FULL_COMPARISON_SECONDS
             self._top_names = dict(top_names)
             await self._compare_everything()
             return True
-        paths = sorted(in_index | lapsed | await self._concerned_by(in_pool))
+        paths = sorted(in_index | lapsed | await self._paths_affected_by(in_pool))
         comparison = Comparison(self._publisher.folder, self._publisher.saved)
         for start in range(0, len(paths), _PAGE_ENTRIES):
             await self._compare_paths(comparison, paths[start : start + _PAGE_ENTRIES])
         return bool(paths)
 
-    async def _concerned_by(self, changed: set[str]) -> set[bytes]:
+    async def _paths_affected_by(self, changed: set[str]) -> set[bytes]:
         """Return the local paths whose state may have changed with these paths of the pool."""
         folder, saved = self._publisher.folder, self._publisher.saved
         places = changed.union(*map(folders_above, changed))  # a folder may exist only through the files in it

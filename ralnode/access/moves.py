@@ -25,7 +25,7 @@ from ralnode.namespace.model.rows import Kind, check_path, decode_facts, folders
 from ralnode.namespace.model.shared_links import delete_disallowed_links
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.model.users import right_row_name, users_in
-from ralnode.namespace.query import by_place
+from ralnode.namespace.query import by_path
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 
@@ -110,7 +110,7 @@ def _obstacle(table: Table, grantees: Sequence[Grantee], old: str, new: str) -> 
         return "it moves to another folder"
     # A lookup of the past also finds a name in another Unicode form.
     for path in {new, spelling.resolve(table, new, with_trash=True)} - {old}:
-        if by_place.has_history(table, path):
+        if by_path.has_history(table, path):
             return f"the name {new} has a history of its own"
     for folder in (folder for each in grantees for folder in each.folders_within("")):
         if is_within(folder, old):

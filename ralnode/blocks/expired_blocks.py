@@ -23,7 +23,7 @@ from typing import Final
 import numpy as np
 
 from ralnode.api import Instant, Keys, NodeId, StorageError
-from ralnode.blocks.expiry_journal import NO_KEY, UNDATED, ExpiryJournal, Head, Stamp, Stretch
+from ralnode.blocks.expiry_journal import NO_KEY, UNDATED, ExpiryDate, ExpiryJournal, Head, Stretch
 from ralnode.core.limits import DELETE_BLOCKS_MAX
 from ralnode.engine.blockmap.key_sets import distinct, within
 from ralnode.engine.events import ReleaseReason
@@ -57,7 +57,7 @@ class ExpiredBlocks:
         """
         with suppress(StorageError):  # the release must go on, and the journal then begins all waits anew
             if reason is ReleaseReason.EXPIRED:
-                await self.journal.append(keys, self._stamp(self.clock()))
+                await self.journal.append(keys, self._expiry_date(self.clock()))
             elif reason is ReleaseReason.UNKNOWN:
                 await self.journal.withdraw(keys)
         if self.journal.head.stretches:
@@ -90,37 +90,37 @@ class ExpiredBlocks:
 
     # --- the wait ---------------------------------------------------------------------------------------------------
 
-    def _stamp(self, now: Instant) -> Stamp:
-        """Return the stamp for blocks that expire now. Its date is the end of the day, so that a day needs one stamp."""
+    def _expiry_date(self, now: Instant) -> ExpiryDate:
+        """Return the date for blocks that expire now. Its date is the end of the day, so that a day needs one date."""
         clocks = self.engine.clocks
         if clocks.trusted_dates(now) is None:
             return UNDATED
-        return Stamp((now.unix_ms // _DAY_MS + 1) * _DAY_MS, clocks.is_confirmed(now))
+        return ExpiryDate((now.unix_ms // _DAY_MS + 1) * _DAY_MS, clocks.is_confirmed(now))
 
     def _with_progress(self, head: Head) -> Head:
         if not head.stretches:
             return head
-        today = self._stamp(self.clock())
+        today = self._expiry_date(self.clock())
         if today == UNDATED:
             return head
         merged = {
             node: head.end if self.engine.has_same_names(node) else head.merged.get(node, 0)
             for node in self._other_members()
         }
-        stretches = [Stretch(each.end, _reliable_stamp(each.stamp, today)) for each in head.stretches]
+        stretches = [Stretch(each.end, _reliable_date(each.date, today)) for each in head.stretches]
         return replace(head, merged=merged).with_stretches(stretches)
 
     def _due_end(self) -> int:
         """Return the position in the journal up to which the wait is over."""
         now = self.clock()
         head = self.journal.head
-        today = self._stamp(now)
+        today = self._expiry_date(now)
         if today == UNDATED:
             return head.start
         latest_ms = self.engine.clocks.ages(now).date_before(WAIT_DAYS * _DAY_MS)
         end = head.start
         for stretch in head.stretches:
-            if _reliable_stamp(stretch.stamp, today).date_ms > latest_ms:
+            if _reliable_date(stretch.date, today).unix_ms > latest_ms:
                 break
             end = stretch.end
         return min([end, *(head.merged.get(node, 0) for node in self._other_members())])
@@ -169,12 +169,12 @@ class _OutdatedError(Exception):
     """The contents have changed since the blocks to delete were chosen."""
 
 
-def _reliable_stamp(stamp: Stamp, today: Stamp) -> Stamp:
-    """Return the stamp from which a wait counts. That is `today` if the clock that made `stamp` may have been wrong.
+def _reliable_date(date: ExpiryDate, today: ExpiryDate) -> ExpiryDate:
+    """Return the date from which a wait counts. That is `today` if the clock that made `date` may have been wrong.
 
     A date of an unconfirmed clock ages by running time. A confirmation closes the clock's gaps, and would make that date
     seem too old if the clock had been behind.
     """
-    is_superseded = today.is_confirmed and not stamp.is_confirmed
-    is_ahead = stamp.date_ms > today.date_ms + _DAY_MS
-    return today if stamp == UNDATED or is_superseded or is_ahead else stamp
+    is_superseded = today.is_confirmed and not date.is_confirmed
+    is_ahead = date.unix_ms > today.unix_ms + _DAY_MS
+    return today if date == UNDATED or is_superseded or is_ahead else date

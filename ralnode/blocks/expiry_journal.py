@@ -39,22 +39,22 @@ NO_KEY: Final = 0
 """The value that takes the place of a withdrawn or unreadable key."""
 
 
-class Stamp(NamedTuple):
+class ExpiryDate(NamedTuple):
     """The date by which some blocks had expired."""
 
-    date_ms: int
+    unix_ms: int
     is_confirmed: bool
     """Whether another machine or the owner had confirmed the clock that gave the date."""
 
 
-UNDATED: Final = Stamp(0, is_confirmed=False)
+UNDATED: Final = ExpiryDate(0, is_confirmed=False)
 
 
 class Stretch(NamedTuple):
     """A part of the journal that begins where the previous one ends."""
 
     end: int
-    stamp: Stamp
+    date: ExpiryDate
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,21 +71,21 @@ class Head:
         return self.stretches[-1].end if self.stretches else self.start
 
     def with_stretches(self, stretches: Iterable[Stretch]) -> Head:
-        """Return the head with these stretches. Join neighbours that have the same stamp, and the oldest if there are
+        """Return the head with these stretches. Join neighbours that have the same date, and the oldest if there are
         too many.
         """
         joined: list[Stretch] = []
         for stretch in stretches:
-            if joined and joined[-1].stamp == stretch.stamp:
+            if joined and joined[-1].date == stretch.date:
                 joined.pop()
             joined.append(stretch)
         while len(joined) > _STRETCHES_MAX:
             oldest = joined.pop(0)
-            joined[0] = Stretch(joined[0].end, _cautious_stamp(oldest.stamp, joined[0].stamp))
+            joined[0] = Stretch(joined[0].end, _cautious_date(oldest.date, joined[0].date))
         return replace(self, stretches=tuple(joined))
 
     def encode(self) -> bytes:
-        stretches = [[stretch.end, *stretch.stamp] for stretch in self.stretches]
+        stretches = [[stretch.end, *stretch.date] for stretch in self.stretches]
         return dagcbor.encode([self.start, stretches, [list(pair) for pair in sorted(self.merged.items())]])
 
     @classmethod
@@ -96,9 +96,11 @@ class Head:
         end = start
         stretches: list[Stretch] = []
         for each in fields.array(listed, "the stretches", 0, _STRETCHES_MAX):
-            position, date, flag = fields.array(each, "a stretch", 3, 3)
+            position, unix_ms, flag = fields.array(each, "a stretch", 3, 3)
             end = fields.integer(position, "a position", low=end + 1)
-            stretches.append(Stretch(end, Stamp(fields.integer(date, "a date"), fields.boolean(flag, "a flag"))))
+            stretches.append(
+                Stretch(end, ExpiryDate(fields.integer(unix_ms, "a date"), fields.boolean(flag, "a flag")))
+            )
         merged: dict[NodeId, int] = {}
         for each in fields.array(members, "the members"):
             node, position = fields.array(each, "a member", 2, 2)
@@ -126,14 +128,14 @@ class ExpiryJournal:
         async with self._lock:
             await self._load()
 
-    async def append(self, keys: Keys, stamp: Stamp) -> None:
-        """Record that these blocks had expired by the date of `stamp`."""
+    async def append(self, keys: Keys, date: ExpiryDate) -> None:
+        """Record that these blocks had expired by the date of `date`."""
         self.revision += 1
         async with self._lock:
             try:
                 await self._load()
                 for first in range(0, len(keys), _KEYS_AT_ONCE):
-                    await self._append(keys[first : first + _KEYS_AT_ONCE], stamp)
+                    await self._append(keys[first : first + _KEYS_AT_ONCE], date)
                 await self._drop_before(self.head.end - _SPARE_KEYS - 2 * self._storage.usage().block_count)
             except StorageError:
                 self._has_missed_keys = True
@@ -198,11 +200,11 @@ class ExpiryJournal:
             await self._save(Head(self.head.start, (Stretch(self.head.end, UNDATED),)), {})
         self._has_missed_keys = False
 
-    async def _append(self, keys: Keys, stamp: Stamp) -> None:
+    async def _append(self, keys: Keys, date: ExpiryDate) -> None:
         end = self.head.end
         first = _page_start(end)
         on_last_page = await self.keys_between(first, end)
-        head = self.head.with_stretches([*self.head.stretches, Stretch(end + len(keys), stamp)])
+        head = self.head.with_stretches([*self.head.stretches, Stretch(end + len(keys), date)])
         await self._save(head, _pages(first, np.concatenate([on_last_page, keys])))
 
     async def _drop_before(self, position: int) -> None:
@@ -220,11 +222,11 @@ class ExpiryJournal:
         self.head = head
 
 
-def _cautious_stamp(one: Stamp, other: Stamp) -> Stamp:
-    """Return a stamp that makes the blocks of neither stamp seem older than they are."""
+def _cautious_date(one: ExpiryDate, other: ExpiryDate) -> ExpiryDate:
+    """Return a date that makes the blocks of neither date seem older than they are."""
     if UNDATED in (one, other):
         return UNDATED
-    return Stamp(max(one.date_ms, other.date_ms), one.is_confirmed and other.is_confirmed)
+    return ExpiryDate(max(one.unix_ms, other.unix_ms), one.is_confirmed and other.is_confirmed)
 
 
 def _page_start(position: int) -> int:

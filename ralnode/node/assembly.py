@@ -255,7 +255,7 @@ async def _open_network(node: Node, stack: AsyncExitStack) -> None:
     """
     node.peer_vectors = PeerVectors(
         node.transport,
-        reads_short=lambda peer: SHORT_VECTORS in node.engine.features_of(peer).supported,
+        reads_short_forms=lambda peer: SHORT_VECTORS in node.engine.features_of(peer).supported,
         own_vector=lambda: node.engine.version_vector() if node.is_open else EMPTY_VECTOR,
     )
     node.exchanges = PeerExchanges(node.transport, node.inbox, node.tasks, node.peer_vectors)
@@ -427,7 +427,7 @@ def _open_pushes(node: Node, stack: AsyncExitStack) -> None:
     receiver = PushReceiver(
         storage=node.storage, engine=node.engine, namespace_db=node.namespace_db, leases=node.leases,
         limit=node.bandwidth, fault_boundary=node.fault_boundary, vectors=node.peer_vectors,
-        note_merged=node.namespace_sync.note_push,
+        note_push=node.namespace_sync.note_push,
     )  # fmt: skip
     receiver.register(node.peer_calls)
     _on_close(stack, "the pushes of peers", receiver.close, limits.TASKS_STOP_SECONDS)

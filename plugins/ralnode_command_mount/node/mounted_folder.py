@@ -14,7 +14,7 @@ from typing import Final
 
 from ralnode.api.files import atomic_write
 from ralnode.internal.extension import NodeAccess
-from ralnode.namespace.query import by_place
+from ralnode.namespace.query import by_path
 from ralnode.namespace.query.queries import ReadTransaction
 
 _MARKERS: Final = "mounted"
@@ -47,7 +47,7 @@ class MountedFolder:
             )
 
     def _has_rows(self, txn: ReadTransaction) -> bool:
-        return by_place.has_history(txn.table, self.path)
+        return by_path.has_history(txn.table, self.path)
 
     def _mark(self) -> None:
         with suppress(OSError):  # a full disk must not keep the pool from being read; the next connection tries again

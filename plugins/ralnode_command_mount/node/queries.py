@@ -11,7 +11,7 @@ from ralnode.files.tree.access import check_not_hidden
 from ralnode.internal.extension import NodeAccess
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import Kind, folders_above, joined, split
-from ralnode.namespace.query import by_place, past_folders
+from ralnode.namespace.query import by_path, past_folders
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode_command_mount import messages
 from ralnode_command_mount.node.attributes import entry_of_row
@@ -119,8 +119,8 @@ def _spellings(txn: ReadTransaction, path: str) -> list[DirEntry]:
     """Return the entries that have some spelling of a path's last name. A folder without a row is found by its content."""
     folder, name = split(path)
     prefix = f"{folder}/" if folder else ""
-    seek_name = partial(by_place.first_shown_name, txn.table, folder)
-    seek_parent = partial(by_place.first_filled_folder, txn.table, folder)
+    seek_name = partial(by_path.first_shown_name, txn.table, folder)
+    seek_parent = partial(by_path.first_filled_folder, txn.table, folder)
     paths = {prefix + each for seek in (seek_name, seek_parent) for each in find_spellings(name, seek)}
     return [entry for each in sorted(paths) if not each.startswith(HIDDEN) and (entry := txn.stat(each))]
 

@@ -51,7 +51,7 @@ def is_page(body: bytes) -> bool:
 
 
 @dataclass(slots=True)
-class _Link:
+class _PeerState:
     """What this node and one peer know of each other's vectors."""
 
     base: VersionVector = EMPTY_VECTOR
@@ -63,22 +63,22 @@ class _Link:
 
 
 class PeerVectors:
-    """The encoding of vectors between one node and its peers. It keeps a `_Link` for each member that it has talked to.
+    """The encoding of vectors between one node and its peers. It keeps a `_PeerState` for each member that it has talked to.
 
-    `reads_short` tells whether a peer has the feature, and `own_vector` returns this node's vector. By default, every
+    `reads_short_forms` tells whether a peer has the feature, and `own_vector` returns this node's vector. By default, every
     request has the full form.
     """
 
     def __init__(
         self,
         transport: Transport,
-        reads_short: Callable[[NodeId], bool] = lambda _peer: False,
+        reads_short_forms: Callable[[NodeId], bool] = lambda _peer: False,
         own_vector: Callable[[], VersionVector] = VersionVector,
     ) -> None:
         self._transport = transport
-        self.reads_short = reads_short
+        self.reads_short_forms = reads_short_forms
         self._own_vector = own_vector
-        self._links: defaultdict[NodeId, _Link] = defaultdict(_Link)
+        self._states: defaultdict[NodeId, _PeerState] = defaultdict(_PeerState)
 
     # --- this node's requests -----------------------------------------------------------------------------------------
 
@@ -107,33 +107,33 @@ class PeerVectors:
 
         Raises RalnodeError, OSError and TimeoutError. Pages that have arrived are not sent again after a failure.
         """
-        if peer.id is None or not self.reads_short(peer.id):
+        if peer.id is None or not self.reads_short_forms(peer.id):
             return await send(vectors.encode_full(vector))
-        link = self._links[peer.id]
+        state = self._states[peer.id]
         for _ in range(_ATTEMPTS_MAX):
-            base = link.base if vector else EMPTY_VECTOR
+            base = state.base if vector else EMPTY_VECTOR
             short_form = vectors.encode_short(vector, base)
             if short_form is None:
-                base = await self._send_pages(peer, link, vector)
+                base = await self._send_pages(peer, state, vector)
                 short_form = vectors.encode_short(vector, base)
             if short_form is None:
                 continue
-            link.request_count += 1
-            number = link.request_count
+            state.request_count += 1
+            number = state.request_count
             answer = await send(short_form)
             if answer == UNKNOWN_BASE:
-                _forget_base(link, base)
+                _forget_base(state, base)
                 continue
             # After later requests, the peer may already have forgotten this one's vector.
-            if vector and number == link.request_count:
-                link.base = vector
+            if vector and number == state.request_count:
+                state.base = vector
             return answer
         raise PeerError("it does not remember the version vector that it was sent")
 
-    async def _send_pages(self, peer: Peer, link: _Link, vector: VersionVector) -> VersionVector:
+    async def _send_pages(self, peer: Peer, state: _PeerState, vector: VersionVector) -> VersionVector:
         """Move the peer's base toward `vector` until the rest fits a request, or the peer loses it. Return the new base."""
-        async with link.paging:
-            base = link.base
+        async with state.paging:
+            base = state.base
             changes = vector.changes_from(base)
             unsent = iter(changes.items())
             for _ in range(len(changes) // vectors.CHANGES_MAX):
@@ -142,9 +142,9 @@ class PeerVectors:
                 async with asyncio.timeout(SYNC_SECONDS_MAX):
                     _, _, answer = await self._transport.sync(peer, body)
                 if answer != _PAGE_TAKEN:
-                    _forget_base(link, base)
+                    _forget_base(state, base)
                     return EMPTY_VECTOR
-                link.base = base = page
+                state.base = base = page
             return base
 
     # --- the requests of peers ----------------------------------------------------------------------------------------
@@ -153,7 +153,7 @@ class PeerVectors:
         """Return the whole vector of a peer's request, from either form. Raises UnknownBaseError and ValueError."""
         if not vectors.is_short_form(vector_field):
             return vectors.decode_full(vector_field)
-        remembered = self._links[peer].remembered
+        remembered = self._states[peer].remembered
         fingerprint = vectors.base_fingerprint(vector_field)
         if fingerprint == EMPTY_VECTOR.fingerprint:
             base = EMPTY_VECTOR
@@ -181,7 +181,7 @@ class PeerVectors:
         return _PAGE_TAKEN
 
 
-def _forget_base(link: _Link, base: VersionVector) -> None:
+def _forget_base(state: _PeerState, base: VersionVector) -> None:
     """Note that the peer lacks `base`, unless another request has already replaced that base."""
-    if link.base is base:
-        link.base = EMPTY_VECTOR
+    if state.base is base:
+        state.base = EMPTY_VECTOR

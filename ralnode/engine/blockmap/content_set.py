@@ -179,7 +179,7 @@ class ContentSet:
             if len(self._former_digests) > _FORMER_DIGESTS_MAX:
                 del self._former_digests[next(iter(self._former_digests))]
 
-    def has_had_digest(self, digest: bytes) -> bool:
+    def is_former_digest(self, digest: bytes) -> bool:
         """Tell whether a peer with this vector digest is known to be merely behind, so that it has nothing to offer."""
         return digest in self._former_digests and not self.is_lost
 

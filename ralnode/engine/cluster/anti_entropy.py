@@ -124,7 +124,7 @@ class AntiEntropy:
             self._pushing.discard(asked.id)
 
     def _body(self, records: Sequence[bytes], peer: NodeId | None, now: Instant) -> SyncBody:
-        reads_short = peer is not None and SHORT_VECTORS in self._node_records.features_of(peer).supported
+        reads_short_forms = peer is not None and SHORT_VECTORS in self._node_records.features_of(peer).supported
         return SyncBody(
             digest=self._node_records.digest(),
             records=tuple(records),
@@ -132,7 +132,7 @@ class AntiEntropy:
             unix_ms=max(0, now.unix_ms),
             run=self.run,
             run_seconds=self.run_seconds(now),
-            names=self._content_set.vector_digest if reads_short else self._content_set.full_digest(),
+            names=self._content_set.vector_digest if reads_short_forms else self._content_set.full_digest(),
             is_laptop=self._node_records.is_laptop,
         )
 

@@ -367,7 +367,7 @@ class Cluster:
         is_different = bool(digest) and not state.content_set.has_digest(digest)
         if not is_different or peer in self._pulling or state.node_records.is_outdated(peer):
             return []
-        if state.content_set.has_had_digest(digest):
+        if state.content_set.is_former_digest(digest):
             self._note_merged(peer, digest)
             return []
         if state.anti_entropy.has_updates(peer):

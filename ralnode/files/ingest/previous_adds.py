@@ -32,7 +32,7 @@ from ralnode.localfs.file_identity import is_coarse
 from ralnode.localfs.model import DIRECTORY, FILE, IngestedFile, Item
 from ralnode.namespace.model.add_target import AddOutcome, AddTarget
 from ralnode.namespace.model.rows import NEVER, Content
-from ralnode.namespace.query.published import live_row_with
+from ralnode.namespace.query.published import live_row_with_content
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
 
@@ -296,5 +296,5 @@ def _root_of(file: IngestedFile) -> Root:
 
 
 def _live_contents(txn: ReadTransaction, roots: Iterable[Root]) -> dict[Root, Content]:
-    rows = (live_row_with(txn.table, root) for root in roots)
+    rows = (live_row_with_content(txn.table, root) for root in roots)
     return {row.content.root: row.content for row in rows if row is not None}

@@ -121,11 +121,11 @@ def encode_store_answer(answer: StoreAnswer, base: VersionVector | None) -> byte
     if base is None:
         vector_field = vectors.encode_full(vector)
     else:
-        vector_field = vectors.encode_short(vector, base) or vectors.encode_short(_with_seen_of(vector, base), base)
+        vector_field = vectors.encode_short(vector, base) or vectors.encode_short(_with_gone_of(vector, base), base)
     return _joined([vector_field, answer.bytes_per_second, list(answer.missing)])
 
 
-def _with_seen_of(vector: VersionVector, base: VersionVector) -> VersionVector:
+def _with_gone_of(vector: VersionVector, base: VersionVector) -> VersionVector:
     """Return `vector`, but with the `gone` of `base` for each writer of which both have seen the same.
 
     A large expiry may raise `gone` for thousands of writers on one node first. That must not stop the pushes, and the

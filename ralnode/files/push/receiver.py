@@ -52,7 +52,7 @@ class PushReceiver:
     limit: BandwidthLimit | None
     fault_boundary: PeerFaultBoundary
     vectors: PeerVectors
-    note_merged: Callable[[NodeId], None] = lambda _peer: None
+    note_push: Callable[[NodeId], None] = lambda _peer: None
     """A function that is called with each peer whose pushed delta has been merged."""
 
     def __post_init__(self) -> None:
@@ -181,7 +181,7 @@ class PushReceiver:
             if request.feature_count != len(self.engine.active_features):
                 raise PeerError("the two nodes do not use the same features of the pool yet")
             await self.namespace_db.merge(request.delta, base, may_defer=request.may_defer)
-            self.note_merged(peer)
+            self.note_push(peer)
         lease_id = (peer, request.lease)
         if had_lease := lease_id in self.leases:  # only the lease keeps the blocks until the engine has the rows
             self.namespace_db.gate.after_flush(partial(self.leases.end, lease_id))

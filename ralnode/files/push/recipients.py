@@ -72,9 +72,9 @@ class Recipients:
         """Tell whether a peer is alive and understands `check_blocks`."""
         return self._calls.can_call(node, BLOCK_CHECKS)
 
-    def reads_short(self, node: NodeId) -> bool:
+    def reads_short_forms(self, node: NodeId) -> bool:
         """Tell whether a peer understands the short forms of version vectors and deltas."""
-        return self._peer_vectors.reads_short(node)
+        return self._peer_vectors.reads_short_forms(node)
 
     def is_ready(self, node: NodeId) -> bool:
         """Tell whether a peer takes pushes and is not being spared."""
@@ -109,7 +109,7 @@ class Recipients:
         def send(vector_field: VectorField | None) -> Awaitable[bytes]:
             return self._call(node, method, messages.encode_store(request._replace(vector_field=vector_field)))
 
-        if self.reads_short(node):
+        if self.reads_short_forms(node):
             body = await self._peer_vectors.request(self._engine.peer(node), own_vector, send)
         else:
             body = await send(None)

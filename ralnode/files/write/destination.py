@@ -13,7 +13,7 @@ from ralnode.api import Root
 from ralnode.api.policy import Policy, PolicyChange
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import Content, Kind
-from ralnode.namespace.query import by_place
+from ralnode.namespace.query import by_path
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.add_rules import AddTarget
@@ -94,7 +94,7 @@ class Destinations:
         def read(txn: ReadTransaction) -> int:
             settings = Policies(txn.table).along(path)
             folder = min((each for each in settings if "quota_bytes" in settings[each]), key=len, default=path)
-            if by_place.has_row_of_size(txn.table, folder, size_bytes):
+            if by_path.has_row_of_size(txn.table, folder, size_bytes):
                 return 0
             is_file = txn.table.kind_at(path) is Kind.FILE
             return size_bytes if is_file else size_bytes - _shown_bytes(txn, path, size_bytes)

@@ -33,7 +33,7 @@ from ralnode.files.write.commit import Committer, content_of
 from ralnode.files.write.group_guess import ArrivingFile
 from ralnode.files.write.spill_parts import build_part, divide
 from ralnode.namespace.model.rows import Content, node_of
-from ralnode.namespace.query import by_place
+from ralnode.namespace.query import by_path
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.batch import WriteBatch
 
@@ -270,7 +270,7 @@ class Spiller:
             self._closed.clear()
 
     async def _erase_ended(self) -> None:
-        rows = await self._namespace_db.read(lambda txn: by_place.part_of_each_spill(txn.table))
+        rows = await self._namespace_db.read(lambda txn: by_path.part_of_each_spill(txn.table))
         await self._wait_for_agreement()
         contents = self._engine.content_set
         found = [  # the engine does not list a part whose content a later row has too

@@ -28,7 +28,7 @@ from ralnode.namespace.model.trash import largest_trash, trash_advice
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.retention import eviction, mount_versions
 from ralnode.namespace.retention.expiry import TrashExpiry
-from ralnode.namespace.retention.hold_review import Hosts, ReviewMark, review_holds
+from ralnode.namespace.retention.hold_review import HostCounts, ReviewCursor, review_holds
 from ralnode.namespace.retention.holds import Hold, find_holds, find_needless_holds, has_held_version
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.batch import WriteBatch
@@ -75,8 +75,8 @@ class Trash:
         """The paths whose intermediate versions were held at the last check. A peer may release those holds."""
         self._online_hosts = (-1, 0)
         """The number of storing hosts that are online, and the date since which that number has been seen."""
-        self._review_mark = ReviewMark()
-        self._overdue_mark = eviction.OverdueMark()
+        self._review_cursor = ReviewCursor()
+        self._overdue_cursor = eviction.OverdueCursor()
 
     async def run(self) -> None:
         """Expire trash, release holds, and evict trash for replicas that lack space, until cancelled."""
@@ -118,14 +118,14 @@ class Trash:
         await self._evict_overdue(now.unix_ms)
 
     async def _evict_overdue(self, now_ms: int) -> None:
-        previous = self._overdue_mark
+        previous = self._overdue_cursor
         changes = self._changes_since(previous.serial)
-        rows, mark = await self.namespace_db.read(
+        rows, cursor = await self.namespace_db.read(
             lambda txn: eviction.find_newly_overdue(txn.table, now_ms, previous, changes)
         )
         if paths := {row.path for row in rows}:
             await self.namespace_db.remove(lambda batch: batch.evict(eviction.find_overdue(batch.table, now_ms, paths)))
-        self._overdue_mark = mark
+        self._overdue_cursor = cursor
 
     def _changes_since(self, serial: int) -> Changes:
         return self.namespace_db.store.table.change_log.since(serial)
@@ -155,7 +155,7 @@ class Trash:
 
     async def _review_holds(self) -> None:
         """Do what `release_holds` does, for the files whose holds may have become needless since the last review."""
-        previous, hosts = self._review_mark, self._hosts()
+        previous, hosts = self._review_cursor, self._hosts()
         changes = self._changes_since(previous.serial)
         review = await self.namespace_db.read(lambda txn: review_holds(txn.table, previous, changes, hosts))
         if review.is_any_held:
@@ -164,7 +164,7 @@ class Trash:
             self._online_hosts = (-1, 0)  # hosts may come and go unseen until the next hold
         unthinned = self._unthinned if review.paths is None else self._unthinned.intersection(review.paths)
         await self._thin(unthinned, review.with_intermediate)
-        self._review_mark = review.mark
+        self._review_cursor = review.cursor
 
     async def _release(self, holds: Sequence[Hold]) -> None:
         if rows := await self._releasable(holds):
@@ -182,26 +182,26 @@ class Trash:
         if checked and (found := await self.namespace_db.read(find_unthinned)):
             await self.namespace_db.remove(lambda batch: list(map(batch.thin_mount_versions, found)))
 
-    def _hosts(self) -> Hosts:
+    def _hosts(self) -> HostCounts:
         engine = self.engine
         count = engine.machines().count
         storing = {
             each.id for each in engine.nodes() if each.takes_copies and engine.liveness(each.id) is not Liveness.LEFT
         }
-        return Hosts(count(storing), count(storing.intersection(engine.live())), count(engine.live()))
+        return HostCounts(count(storing), count(storing.intersection(engine.live())), count(engine.live()))
 
     async def _releasable(self, holds: Sequence[Hold]) -> list[Row]:
         """Return the held versions whose successors have all their replicas, or as many as the pool has hosts, online
         or not. Add the versions of this node's mounts whose holds protect nothing.
         """
         engine, hosts = self.engine, self._hosts()
-        online = hosts.online
+        online = hosts.storing_online
         if online != self._online_hosts[0]:
             self._online_hosts = online, max(self.clock().unix_ms, engine.content_set.latest_ms)
         online_since_ms = self._online_hosts[1]
         sources = (engine.content_set.get(row.content.root) for hold in holds for row in hold.versions)
-        wanted = {source.root: hosts.wanted(source.copies) for source in sources if source}
-        confirmed = await self.confirm({root: copies for root, copies in wanted.items() if copies <= hosts.live})
+        wanted = {source.root: hosts.wanted_replicas(source.copies) for source in sources if source}
+        confirmed = await self.confirm({root: copies for root, copies in wanted.items() if copies <= hosts.all_online})
         found: list[Row] = []
         for hold in holds:
             released = {row.id: row for row in hold.released_by(confirmed)}

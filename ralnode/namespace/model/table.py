@@ -271,7 +271,11 @@ class Table:
 
     def version_vector(self) -> VersionVector:
         """Return, for each writer, the number up to which this table has seen all changes."""
-        return self.vectors.for_reader(self.db) if self._is_reader else self.vectors.for_writer(self.db)
+        return (
+            self.vectors.for_reading_connection(self.db)
+            if self._is_reader
+            else self.vectors.for_writing_connection(self.db)
+        )
 
     # --- rows -------------------------------------------------------------------------------------------------------
 

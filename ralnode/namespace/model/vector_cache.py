@@ -54,7 +54,7 @@ class VectorCache:
         self._latest = _State(_digest(db), _load(db))
         self.note_commit()
 
-    def for_writer(self, db: sqlite3.Connection) -> VersionVector:
+    def for_writing_connection(self, db: sqlite3.Connection) -> VersionVector:
         """Return the vector of the writing connection, with the changes of its open transaction. Raises DamagedError."""
         digest = _digest(db)
         if digest != self._latest.digest:
@@ -76,7 +76,7 @@ class VectorCache:
         return _State(digest, _updated(self._base.vector, changes))
 
     def note_commit(self) -> None:
-        """Note that the state which `for_writer` has last returned is committed."""
+        """Note that the state which `for_writing_connection` has last returned is committed."""
         self._base = self._latest
         self._altered.clear()
         self._commits.pop(self._base.digest, None)
@@ -84,7 +84,7 @@ class VectorCache:
         if len(self._commits) > _COMMITS_MAX:
             del self._commits[next(iter(self._commits))]
 
-    def for_reader(self, db: sqlite3.Connection) -> VersionVector:
+    def for_reading_connection(self, db: sqlite3.Connection) -> VersionVector:
         """Return the vector of a reading connection, which must be within a transaction. Raises DamagedError."""
         digest = _digest(db)
         latest_digest, latest = self._latest  # a commit is visible shortly before `note_commit`

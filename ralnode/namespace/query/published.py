@@ -14,12 +14,12 @@ from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, Writer, decode_f
 from ralnode.namespace.model.table import Table
 
 
-def live_row_with(table: Table, root: Root, born_since: int = 0) -> Row | None:
+def live_row_with_content(table: Table, root: Root, born_since: int = 0) -> Row | None:
     """Return any live row that has this content and was written at or after a time, or None."""
     return table.first_with_root(root, f"r.ended = {NEVER} AND r.born >= :since", since=born_since)
 
 
-def has_row_with(table: Table, root: Root) -> bool:
+def has_row_with_content(table: Table, root: Root) -> bool:
     """Tell whether a file, an old version or the trash has this content."""
     return table.first_with_root(root) is not None
 

@@ -35,7 +35,7 @@ class Victim(NamedTuple):
     rows: Sequence[Row]
 
 
-class OverdueMark(NamedTuple):
+class OverdueCursor(NamedTuple):
     """The point at which a search for overdue rows has left off. Pass it on only if the found rows were then evicted."""
 
     serial: int = 0
@@ -63,20 +63,20 @@ def find_overdue(table: Table, now_ms: int, paths: Collection[str] | None = None
 
 
 def find_newly_overdue(
-    table: Table, now_ms: int, previous: OverdueMark, changes: Changes
-) -> tuple[list[Row], OverdueMark]:
-    """Return what `find_overdue` does, and the mark for the next search. Only the paths that have changed since the
+    table: Table, now_ms: int, previous: OverdueCursor, changes: Changes
+) -> tuple[list[Row], OverdueCursor]:
+    """Return what `find_overdue` does, and the cursor for the next search. Only the paths that have changed since the
     previous search are read, and those of the rows that have fallen due since.
     """
     due_dates = _due_dates(table, now_ms)
-    mark = OverdueMark(changes.serial, due_dates)
+    cursor = OverdueCursor(changes.serial, due_dates)
     if changes.paths is None or due_dates.keys() != previous.due_dates.keys():
-        return find_overdue(table, now_ms), mark
+        return find_overdue(table, now_ms), cursor
     paths = set(changes.paths)
     for folder, due_ms in due_dates.items():
         values = {"entry": entry_of(folder), "after": previous.due_dates[folder], "until": due_ms}
         paths.update(joined(parent, name) for parent, name in table.db.execute(_ENDED_BETWEEN, values))
-    return find_overdue(table, now_ms, paths), mark
+    return find_overdue(table, now_ms, paths), cursor
 
 
 def _due_dates(table: Table, now_ms: int) -> dict[str, int]:

@@ -19,31 +19,31 @@ from ralnode.namespace.retention.holds import Hold, hold_of, last_born_ms, witho
 from ralnode.namespace.retention.path_versions import ended_versions, has_version
 
 
-class Hosts(NamedTuple):
+class HostCounts(NamedTuple):
     """The numbers of hosts that decide whether a version can have its replicas."""
 
-    members: int
+    storing: int
     """The hosts that store replicas, online or not."""
-    online: int
-    """Those of the `members` that are online."""
-    live: int
+    storing_online: int
+    """Those of the `storing` hosts that are online."""
+    all_online: int
     """All hosts that are online, including those that store no replicas."""
 
-    def wanted(self, copies: int) -> int:
+    def wanted_replicas(self, copies: int) -> int:
         """Return the number of replicas that releases a hold, for a content with this copy count."""
-        return max(1, min(copies, self.members))
+        return max(1, min(copies, self.storing))
 
     def can_confirm(self, copies: int) -> bool:
         """Tell whether enough hosts are online to confirm the replicas of a content with this copy count."""
-        return self.wanted(copies) <= self.live
+        return self.wanted_replicas(copies) <= self.all_online
 
 
-class ReviewMark(NamedTuple):
+class ReviewCursor(NamedTuple):
     """The point at which a review has left off. Pass it to the next review only if the holds were then judged."""
 
     serial: int = 0
     """The `Changes.serial` up to which changes were reviewed."""
-    hosts: Hosts | None = None
+    hosts: HostCounts | None = None
     waiting: frozenset[str] = frozenset()
     """The paths whose holds may end without a change of their own rows or of the hosts."""
 
@@ -59,16 +59,16 @@ class Review(NamedTuple):
     """Those of the `paths` that have a held intermediate version."""
     is_any_held: bool
     """Whether the pool has any held row, looked at or not."""
-    mark: ReviewMark
+    cursor: ReviewCursor
 
 
-def review_holds(table: Table, previous: ReviewMark, changes: Changes, hosts: Hosts) -> Review:
+def review_holds(table: Table, previous: ReviewCursor, changes: Changes, hosts: HostCounts) -> Review:
     """Return the holds that may have become needless since the previous review, given the changes since then."""
     paths = None
     if changes.paths is not None and hosts == previous.hosts:
         paths = changes.paths | previous.waiting
     if not list(table.rows(f"{encodings.HELD} LIMIT 1")):
-        return Review([], paths, set(), False, ReviewMark(changes.serial, hosts))
+        return Review([], paths, set(), False, ReviewCursor(changes.serial, hosts))
     policies = Policies(table)
     holds: list[Hold] = []
     waiting: set[str] = set()
@@ -89,7 +89,7 @@ def review_holds(table: Table, previous: ReviewMark, changes: Changes, hosts: Ho
                 waiting.add(path)
         if has_version(table, path, HELD & INTERMEDIATE):
             with_intermediate.add(path)
-    return Review(holds, paths, with_intermediate, True, ReviewMark(changes.serial, hosts, frozenset(waiting)))
+    return Review(holds, paths, with_intermediate, True, ReviewCursor(changes.serial, hosts, frozenset(waiting)))
 
 
 def _held_paths(table: Table, paths: Collection[str] | None) -> list[str]:

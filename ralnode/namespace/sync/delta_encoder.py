@@ -126,9 +126,9 @@ class _Encoder:
     def short_frames(self) -> Iterator[bytes]:
         indexes = {record.writer: index for index, record in enumerate(self._differing)}
         remaining = self._remaining()
-        writer_frames = _pages(list(record) for record in [*self._differing, *self._unknown])
-        entry_frames = _pages(self._entries(indexes))
-        remaining_frames = _pages([writer, runs] for writer, runs in (remaining or {}).items())
+        writer_frames = _frames_of(list(record) for record in [*self._differing, *self._unknown])
+        entry_frames = _frames_of(self._entries(indexes))
+        remaining_frames = _frames_of([writer, runs] for writer, runs in (remaining or {}).items())
         frame_counts = [len(writer_frames), len(entry_frames), None if remaining is None else len(remaining_frames)]
         times = [self._table.value("expired"), self._latest_ms()]
         yield _framed([SHORT_FORM, *times, *frame_counts, digest_of(self._db), self._vector.fingerprint])
@@ -229,8 +229,8 @@ def _with_indexes(row: _SentRow, indexes: Mapping[Writer, int]) -> list[Any]:
     return [indexes[row.writer], *row.values, changes]
 
 
-def _pages(values: Iterable[list[Any]]) -> list[bytes]:
-    return [_framed(page) for page in batched(values, FRAME_ROWS)]
+def _frames_of(values: Iterable[list[Any]]) -> list[bytes]:
+    return [_framed(batch) for batch in batched(values, FRAME_ROWS)]
 
 
 def _framed(value: Any) -> bytes:

@@ -24,8 +24,8 @@ OLD = EMPTY_VECTOR.updated({writer(run): Counters(3, 1) for run in range(35)})
 class Link:
     """A requester and its peer, with the sizes of the messages and the vectors that the peer has read."""
 
-    def __init__(self, *, reads_short=True):
-        self.sender = PeerVectors(self, lambda _peer: reads_short)
+    def __init__(self, *, reads_short_forms=True):
+        self.sender = PeerVectors(self, lambda _peer: reads_short_forms)
         self.sizes, self.received, self.restarts_at = [], [], set()
         self.restart_peer()
 
@@ -96,7 +96,7 @@ async def test_many_requests_at_once_do_not_push_their_base_out():
 
 
 async def test_an_earlier_release_gets_the_full_form():
-    link = Link(reads_short=False)
+    link = Link(reads_short_forms=False)
     await link.ask(OLD)
     assert link.received == [OLD] and link.sizes[0] > 44 * len(OLD)
 
