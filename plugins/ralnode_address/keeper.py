@@ -66,7 +66,7 @@ class AddressKeeper:
                 await self._wait_for_work()
 
     async def _wait_for_work(self) -> None:
-        """Return at the next tick if the pool has a name, whose addresses and keys need care. Otherwise wait for a change."""
+        """Wait for a change of the namespace. If the pool has a name or its keys have a fault, wait only one tick."""
         while True:
             await next_tick(POLL_SECONDS)
             has_changed = self._applied_change_count != self.node.namespace_db.change_count

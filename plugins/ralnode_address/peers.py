@@ -48,7 +48,7 @@ async def ask_candidacies(node: ControlAccess) -> dict[NodeId, Candidacy]:
 
 
 def vector_for_earlier_releases(node: ControlAccess) -> dict[str, int]:
-    """Return the version vector for a `Candidacy`. It is empty unless some member is old enough to wait for it."""
+    """Return the version vector for a `Candidacy`. It is empty unless a member runs release 0.4.0 or earlier."""
     engine = node.engine
     if all(SHORT_VECTORS in engine.features_of(member.id).supported for member in engine.nodes()):
         return {}

@@ -45,7 +45,7 @@ Operation: TypeAlias = Callable[[Call], Awaitable[Response]]
 
 
 class _CheckedRequest(NamedTuple):
-    """An authenticated and valid request, with the headers from its query, and the operation that it asks for."""
+    """An authenticated and valid request, and the operation that it asks for. Its headers include those in its query."""
 
     request: S3Request
     program: ProgramKey
@@ -197,7 +197,7 @@ class App:
         return _CheckedRequest(request, program, signer, name, operation)
 
     def _call_of(self, checked: _CheckedRequest, sent: Body) -> Call:
-        """Join a request with the reader of its body. Raises S3Error if the headers about the body are invalid."""
+        """Return the `Call` for a request and its body. Raises S3Error if the headers about the body are invalid."""
         headers = checked.request.headers
         if checked.name == "upload POST":  # its checksums are those of the whole file, not of this request's XML
             headers = {header: value for header, value in headers.items() if not header.startswith(CHECKSUM)}

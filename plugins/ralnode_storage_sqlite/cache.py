@@ -60,7 +60,9 @@ def released_until(until: int, minute: int) -> int:
 
 
 class _Total:
-    """A sum over the cached blocks, such as their size. It has one entry for each `until` that has not been reached."""
+    """A sum over the cached blocks, such as their size. It is kept by `until` for the blocks that are not yet
+    evictable, and as one number for the others.
+    """
 
     def __init__(self, by_until: Mapping[int, int]) -> None:
         self.by_until = Counter(by_until)
@@ -72,6 +74,7 @@ class _Total:
         return sum(amount for until, amount in self.by_until.items() if until in spared)
 
     def evictable(self, minute: int, spared: range) -> int:
+        """Return the sum over the blocks that may be evicted in this minute, and drop their entries from `by_until`."""
         due = [until for until in self.by_until if until <= minute and until not in spared]
         for until in due:
             self._evictable += self.by_until.pop(until)
@@ -102,7 +105,7 @@ class Cache:
         self._read_before: set[BlockKey] = set()
 
     def load(self, minute: int, cached: Sequence[tuple[int, int, int]]) -> None:
-        """Load the state from the index: its saved `minute`, and in `cached` each `until` with its bytes and blocks.
+        """Load the state from the index: its saved `minute`, and the result of `Index.cached`.
 
         The first call moves the clock ahead by a day, and at least to the `until` of every staged block. Later calls
         follow a repair of the index. They leave the clock alone, because this run's writes still rely on their blocks.

@@ -180,7 +180,7 @@ class SpaceAccount:
     def _content_room_bytes(self) -> int:
         """Estimate `Usage.room_bytes`: the content stored now, plus as many more blocks of the average size as fit.
 
-        Cache counts as if it had been evicted. Its pages stay in the index, where only other rows can use them.
+        Cache counts as if it had been evicted. The index does not shrink then, but new rows reuse the evicted rows' pages.
         A few small files say little about those to come, so `_EXPECTED_BLOCKS` blocks of full size are added to the
         average.
         """
@@ -202,7 +202,7 @@ class SpaceAccount:
 
     @property
     def evictable_room_bytes(self) -> int:
-        """Return by how much `room_bytes` would grow if all blocks were evicted that may be now."""
+        """Return by how much `room_bytes` would grow if every evictable block were evicted."""
         return _room_of_cache(self.cache.evictable_bytes, self.cache.evictable_count)
 
     def wal_growth(self, row_count: int) -> int:

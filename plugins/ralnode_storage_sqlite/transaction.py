@@ -108,7 +108,7 @@ class Transaction:
                 "INSERT OR REPLACE INTO blocks(until, key, file, offset, length)"  # noqa: S608
                 f" SELECT ?, * FROM (VALUES {marks}) LIMIT ?"
             )
-            self.rows(sql, [until, *values, len(piece)])
+            self.rows(sql, [until, *values, len(piece)])  # the limit leaves out the padding
 
     def update_until(self, keys: Sequence[BlockKey], until_of: Callable[[int], int]) -> set[BlockKey]:
         """Replace each block's `until` by `until_of(until)`, which turns cache into replicas or the reverse. Only
@@ -131,7 +131,7 @@ class Transaction:
         return in_segments
 
     def _group_by_until(self, keys: Sequence[BlockKey]) -> list[tuple[int, list[BlockKey], int]]:
-        """Return each `until` among those of the blocks that are in segments, with its keys and their total size.
+        """Group the blocks that are in segments by their `until`. Return each `until`, its keys and their total size.
 
         One row describes a whole group, because each further row would have to wait for the GIL.
         """

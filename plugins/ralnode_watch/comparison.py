@@ -19,7 +19,9 @@ from ralnode.namespace.query.queries import ReadTransaction
 from ralnode_watch.model import SavedState
 
 Clue: TypeAlias = str | bytes
-"""A path of the pool at or below which something may change, or the digest of a file or link that may appear anywhere."""
+"""A reason to compare an index entry again. A `str` is a path of the pool, at or below which a change may concern the
+entry. A `bytes` is the digest of an absent file or link, which may reappear anywhere in the pool.
+"""
 
 
 @dataclass(slots=True)
@@ -67,8 +69,8 @@ class Comparison:
         return found
 
     def _find_place(self, entry: IndexEntry, table: Table, clues: list[Clue]) -> str:
-        """Return an entry's path if the pool still has it, or else a later name of its content, or else "". Add to
-        `clues` every path on which the answer depends.
+        """Return the path at which the pool has an entry, also after a move, or "" if it has none. Add to `clues` every
+        path on which the answer depends.
         """
         row = table.by_id(entry.version) if entry.version != NO_VERSION else None
         path = row.path if row and row.path else self.saved.pool_path(self.folder, entry.path)
@@ -88,7 +90,7 @@ class Comparison:
         return ""
 
     def _successors(self, entry: IndexEntry, row: Row | None, table: Table) -> Iterator[Row]:
-        """Yield the rows in which an entry's file or link may have gone on. `row` is its ended version, if that is left."""
+        """Yield the rows to which an entry's file or link may have moved. `row` is its ended version, if that exists."""
         ended = row.ended if row else 0
         if entry.kind == DIRECTORY:
             return

@@ -1,7 +1,7 @@
 """This module deletes the index entries of files that have left both a watched folder and the pool.
 
 The entry of a departed file lets the watcher recognise the file if it returns, or if its name is used again. That is of
-use only while the pool has something of the file. The departed entries are thus bounded by the pool's rows, plus those
+use only while the pool has the file's version, content or name. The departed entries are thus bounded by the pool's rows, plus those
 that have become useless since the last pass. The watch session runs the passes, one page at a time.
 """
 
@@ -62,7 +62,7 @@ class IndexPruner:
     def _find_useless(self, entries: Sequence[IndexEntry], names: ReadTransaction) -> list[bytes]:
         """Return the paths of the entries of which the pool has neither the version, the content nor the name."""
         table, folder, saved = names.table, self._publisher.folder, self._publisher.saved
-        if has_gaps(table):  # they outlast a loss that the owner has accepted
+        if has_gaps(table):  # gaps remain even after the owner has accepted the loss
             return []
         dropped = published.dropped_versions(table, (each.version for each in entries))
         useless = [

@@ -6,7 +6,7 @@ rm` would undo itself. Instead they are reported until the user stores them agai
 A removal is *accepted*, and no problem, if a user has confirmed it on the page after being told of the original.
 
 The whole index is compared once in each session. After that, the namespace reports the paths that it changes, the session
-reports the entries that it writes, and only the entries that these concern are compared again.
+reports the entries that it writes, and only the affected entries are compared again.
 """
 
 from __future__ import annotations
@@ -29,8 +29,8 @@ _PAGE_ENTRIES: Final = 2048
 _NOTED_PATHS_MAX: Final = 4096
 """With more changed paths than this, the whole index is compared instead, which bounds the memory."""
 _FULL_COMPARISON_SECONDS: Final = 3600.0
-"""The interval between full comparisons in a pool that changes. The namespace reports no expiry of its trash. That
-removes no file, but it may change which file counts as the successor of a moved one.
+"""The interval between full comparisons in a pool that changes. They are needed because the namespace does not
+report the expiry of its trash, which may change the successor of a moved file.
 """
 _ACCEPTANCE_SECONDS: Final = 600.0
 """The time for which an acceptance waits for its deletion, which may be one of a thousand on another machine."""
@@ -51,8 +51,8 @@ class RemovalDetector:
         self._awaited_until: dict[bytes, float] = {}
         """The deadline of each acceptance whose deletion has not arrived yet."""
         self._dependents: dict[Clue, tuple[bytes, ...]] = {}
-        """The entries that are not simply at their own place in the pool, by each clue that may change their state. A
-        full comparison builds this anew, which drops the entries that have left the index.
+        """For each clue, the local paths to compare again. It has only entries that are absent from the pool or shown
+        at another path. A full comparison builds it anew, and so drops the entries that have left the index.
         """
         self._changed_in_pool: set[str] = set()
         self._changed_in_index: set[bytes] = set()
@@ -129,7 +129,7 @@ class RemovalDetector:
         return bool(paths)
 
     async def _paths_affected_by(self, changed: set[str]) -> set[bytes]:
-        """Return the local paths whose state may have changed with these paths of the pool."""
+        """Return the local paths that a change at these paths of the pool may affect, and forget the clues that led to them."""
         folder, saved = self._publisher.folder, self._publisher.saved
         places = changed.union(*map(folders_above, changed))  # a folder may exist only through the files in it
         paths = {path for place in places for path in saved.local_paths(folder, place)}
@@ -227,6 +227,6 @@ class RemovalDetector:
 
 
 def _digests_at(paths: Iterable[str], names: ReadTransaction) -> list[bytes]:
-    """Return the digests of what the pool shows at these paths."""
+    """Return the digests of the files and links that the pool shows at these paths."""
     rows = map(names.table.shown_at, paths)
     return [digest_of_row(row) for row in rows if row is not None]

@@ -91,13 +91,14 @@ class ExpiredBlocks:
     # --- the wait ---------------------------------------------------------------------------------------------------
 
     def _expiry_date(self, now: Instant) -> ExpiryDate:
-        """Return the date for blocks that expire now. Its date is the end of the day, so that a day needs one date."""
+        """Return the date for blocks that expire now. It is the end of the day, so that a day needs only one stretch."""
         clocks = self.engine.clocks
         if clocks.trusted_dates(now) is None:
             return UNDATED
         return ExpiryDate((now.unix_ms // _DAY_MS + 1) * _DAY_MS, clocks.is_confirmed(now))
 
     def _with_progress(self, head: Head) -> Head:
+        """Return the head with reliable dates, and with the members that have merged all expiries by now."""
         if not head.stretches:
             return head
         today = self._expiry_date(self.clock())
@@ -160,6 +161,7 @@ class ExpiredBlocks:
         return True
 
     def _unused_among(self, revision: int, keys: Keys) -> Keys:
+        """Return the keys that no content uses. Raise `_OutdatedError` if that is unknown, or the journal has changed."""
         if revision != self.journal.revision or not self._knows_blocks_in_use():
             raise _OutdatedError
         return self.engine.table.unused_among(keys)
@@ -170,7 +172,7 @@ class _OutdatedError(Exception):
 
 
 def _reliable_date(date: ExpiryDate, today: ExpiryDate) -> ExpiryDate:
-    """Return the date from which a wait counts. That is `today` if the clock that made `date` may have been wrong.
+    """Return the date from which a wait counts. That is `today` if the clock that gave `date` may have been wrong.
 
     A date of an unconfirmed clock ages by running time. A confirmation closes the clock's gaps, and would make that date
     seem too old if the clock had been behind.

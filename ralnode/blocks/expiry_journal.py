@@ -71,8 +71,8 @@ class Head:
         return self.stretches[-1].end if self.stretches else self.start
 
     def with_stretches(self, stretches: Iterable[Stretch]) -> Head:
-        """Return the head with these stretches. Join neighbours that have the same date, and the oldest if there are
-        too many.
+        """Return the head with these stretches. Neighbours with the same date are joined. If there are still too many,
+        the oldest ones are joined too.
         """
         joined: list[Stretch] = []
         for stretch in stretches:
@@ -129,7 +129,7 @@ class ExpiryJournal:
             await self._load()
 
     async def append(self, keys: Keys, date: ExpiryDate) -> None:
-        """Record that these blocks had expired by the date of `date`."""
+        """Record that these blocks had expired by `date`."""
         self.revision += 1
         async with self._lock:
             try:
@@ -223,7 +223,7 @@ class ExpiryJournal:
 
 
 def _cautious_date(one: ExpiryDate, other: ExpiryDate) -> ExpiryDate:
-    """Return a date that makes the blocks of neither date seem older than they are."""
+    """Return one date for two stretches, by which none of their blocks seems older than it is."""
     if UNDATED in (one, other):
         return UNDATED
     return ExpiryDate(max(one.unix_ms, other.unix_ms), one.is_confirmed and other.is_confirmed)

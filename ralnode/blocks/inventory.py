@@ -57,7 +57,7 @@ from ralnode.engine.blockmap.key_sets import NO_KEYS, distinct, key_ranges, with
 _FOUND_AT_ONCE = 4096
 """The most keys in one request to the store, so that other requests are served in between."""
 _NO_EFFECT = 0
-"""The number in the report of a deletion that the engine has not asked for. The engine numbers its effects from 1."""
+"""The effect number for a deletion that the engine has not asked for. The engine numbers its effects from 1."""
 
 
 class LostBlocks:
@@ -325,8 +325,10 @@ class Inventory:
         await self._report_removal(events.BlocksDeleted(effect.number, distinct(keys)))
 
     async def delete_cached(self, keys: Keys, choose: Callable[[Keys], Keys]) -> None:
-        """Delete those of a few thousand blocks that are cache, and that no write relies on. `choose` is called with them
-        right before the deletion, and returns the ones that may go. Raise StorageError if the store fails.
+        """Delete the cached blocks among `keys` on which no write relies. Pass at most a few thousand keys.
+
+        `choose` gets those blocks right before the deletion, and returns the ones that may go. Raise StorageError if the
+        store fails.
         """
         watch = self.guard.watch()
         try:

@@ -54,7 +54,7 @@ class SyncRequested:
     seen_at: Address
     body: bytes
     decoded: HaveRequest | None = None
-    """The have request in the body, if the node has decoded it. Only the node can read a vector in the short form."""
+    """The have request in the body, if the shell has decoded it. The engine cannot decode a vector in the short form."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -453,7 +453,7 @@ class SyncWith:
 
     peer: Peer
     message: bytes | HaveRequest
-    """An encoded message of anti-entropy, or a have request, whose version vector the node encodes for this peer."""
+    """An encoded message of anti-entropy, or a have request, whose version vector the shell encodes for this peer."""
     have_request: int = 0
     """The number of the have request, or 0 for anti-entropy."""
 

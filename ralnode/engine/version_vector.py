@@ -22,7 +22,9 @@ WRITER_BYTES: Final = 36
 DIGEST_BYTES: Final = 16
 _NODE_BYTES: Final = 32
 _BUCKET_COUNT: Final = 256
-"""The number of parts. With 60,000 writers, copying one part takes about as long as looking at all the others."""
+"""The number of buckets, the parts that vectors share. With 60,000 writers, copying one bucket takes about as long as
+checking which of the others are shared.
+"""
 _COUNTER: Final = struct.Struct(f">{WRITER_BYTES}sQ")
 _SHORT_DIGEST_MARK: Final = b"sum1"
 """The first bytes of a `short_digest`, by which a receiver tells it from a `full_digest`."""
@@ -43,7 +45,7 @@ _NO_BUCKETS: Final[tuple[_Bucket, ...]] = ({},) * _BUCKET_COUNT
 class VersionVector(Mapping[bytes, int]):
     """An immutable mapping from each writer to the number up to which all its changes are seen. It also carries `gone`.
 
-    Writers of which nothing was seen are left out. Two vectors are equal if they have seen the same, whatever is `gone`.
+    Writers of which nothing was seen are left out. Equality compares only `seen`; `fingerprint` covers `gone` too.
     """
 
     __slots__ = ("_buckets", "_gone_hash", "_node_totals", "_seen_hash", "_writer_count")
@@ -129,7 +131,7 @@ class VersionVector(Mapping[bytes, int]):
     # --- comparing ----------------------------------------------------------------------------------------------------
 
     def changes_from(self, base: VersionVector) -> dict[bytes, Counters]:
-        """Return this vector's counters for the writers in which `base` differs. `base.updated` with them gives this vector."""
+        """Return this vector's counters for the writers in which `base` differs. `base.updated` turns them into this vector."""
         changes: dict[bytes, Counters] = {}
         for index in self._unshared_indexes(base):
             own = self._buckets[index]

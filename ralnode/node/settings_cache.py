@@ -21,11 +21,11 @@ class SettingsCache:
         self._change_count = db.change_count
 
     async def read(self, owner: str) -> dict[str, str]:
-        """Return a copy of an owner's settings, with every change that has returned. Raises RalnodeError."""
+        """Return a copy of an owner's settings. It includes every completed change. Raises RalnodeError."""
         if self._change_count != self._db.change_count or len(self._settings) >= _OWNERS_MAX:
             self._settings = {}
             self._change_count = self._db.change_count
-        known = self._settings  # after a change during the read, the result goes into a table that is no longer used
+        known = self._settings  # if a change comes during the read, the stale result is dropped with this dict
         if owner not in known:
             known[owner] = await self._db.read(partial(read_settings, owner=owner))
         return dict(known[owner])

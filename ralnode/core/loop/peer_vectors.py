@@ -5,7 +5,7 @@ an earlier request that the peer has answered. The peer rebuilds the whole vecto
 longer has the base, as after a restart, it answers `UNKNOWN_BASE`. The requester then starts again from the empty vector.
 A long difference goes ahead of the request in *pages*, each of which is the base of the next.
 
-An answer encodes its own vector against that of its request. Only the requester therefore has to reach the other node.
+An answer encodes its own vector against that of its request. The answering node therefore never has to call back.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ UNKNOWN_BASE: Final = dagcbor.encode([VERSION, TYPE_PAGE, False])
 _PAGE_TAKEN: Final = dagcbor.encode([VERSION, TYPE_PAGE, True])
 _ATTEMPTS_MAX: Final = 3
 _REMEMBERED_MAX: Final = 16
-"""The most vectors that are kept of each peer. A base stays among them, because every request that uses it renews it."""
+"""The most vectors that are kept of each peer. The least recently used one is dropped, so a base in use stays."""
 _EXTRA_WRITERS_MAX: Final = 1_000_000
 """The most writers that a peer's vector may have beyond the count of this node's own, which bounds its memory."""
 
@@ -85,7 +85,7 @@ class PeerVectors:
     async def sync(
         self, peer: Peer, vector: VersionVector, encode: Callable[[VectorField], bytes]
     ) -> tuple[NodeId, Address, bytes]:
-        """Do what `request` does for a sync message that `encode` makes, and return the result of `Transport.sync`."""
+        """Send the sync message that `encode` makes for `vector`, and return the result of `Transport.sync`."""
         results: list[tuple[NodeId, Address, bytes]] = []
 
         async def send(vector_field: VectorField) -> bytes:

@@ -45,7 +45,7 @@ class ContentIndex:
         self._has_dropped = False
         """Whether contents have gone whose blocks are still to be freed."""
         self._drop_reason = ev.ReleaseReason.EXPIRED
-        """Why those contents have gone. It is unknown if the namespace was incomplete before their blocks were freed."""
+        """Why those contents have gone. It becomes `UNKNOWN` when the namespace is incomplete before their blocks are freed."""
         self._has_reported_pause = False
         """Whether the log already says that freeing is paused; see `is_freeing_paused`."""
         self.orphan_scan_at = float("inf")

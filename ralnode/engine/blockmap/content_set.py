@@ -25,7 +25,7 @@ from ralnode.engine.events import ContentsChanged, GivenKey, NamesChanged
 from ralnode.engine.version_vector import EMPTY_VECTOR, is_short_digest
 
 _FORMER_DIGESTS_MAX: Final = 1024
-"""A peer lags by a second or two, in which a fast machine makes some hundred commits."""
+"""The most former digests that are kept. A peer lags by a second or two, or some hundred commits of a fast machine."""
 HIDDEN: Final = RESERVED_PREFIX
 """The prefix of top-level names that users do not see. They hold hidden rows such as access keys, and the parts of
 unfinished adds. A part is a file of its own until the add ends, so that peers take replicas meanwhile.
@@ -180,7 +180,7 @@ class ContentSet:
                 del self._former_digests[next(iter(self._former_digests))]
 
     def is_former_digest(self, digest: bytes) -> bool:
-        """Tell whether a peer with this vector digest is known to be merely behind, so that it has nothing to offer."""
+        """Tell whether this node recently had this vector digest. A peer that has it then has no change that this node lacks."""
         return digest in self._former_digests and not self.is_lost
 
     def full_digest(self) -> bytes:

@@ -5,7 +5,7 @@ peers, and no block is freed because of it. Without it, files are merely read ag
 started anew.
 
 A *departed* entry is one whose file has left the disk. A folder may have very many, so only `page`, `get`, `with_paths`
-and `departed_matches` return them. The watcher deletes them once the pool has nothing of their files.
+and `departed_matches` return them. The watcher deletes them when the pool lacks their version, content and name.
 """
 
 from __future__ import annotations
@@ -142,9 +142,9 @@ class FileIndex:
         return self._select(folder, where, listed, source="files INDEXED BY by_inode")
 
     def departed_matches(self, folder: str, files: Iterable[tuple[Stamp, int]]) -> list[IndexEntry]:
-        """Return the departed entries that may be of these files, which are given by their stamps and birth times.
+        """Return the departed entries that may describe these files, which are given by their stamps and birth times.
 
-        Such an entry has the file's inode and birth time. If that time is coarse, it has its size and date too.
+        Such an entry has the file's inode and birth time. If the birth time is coarse, the size and date must match too.
         """
         where = f"inode = ? AND {_DEPARTED_BIRTH} = ? AND {_DEPARTED_STAMP} BETWEEN ? AND ?"
         query = f"SELECT {_COLUMNS} FROM files INDEXED BY by_inode WHERE {_FOLDER} AND {where}"

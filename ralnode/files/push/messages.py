@@ -114,7 +114,7 @@ def decode_store(body: bytes) -> StoreRequest:
 
 
 def encode_store_answer(answer: StoreAnswer, base: VersionVector | None) -> bytes:
-    """Encode the answer to a request with the version vector `base`, or None if the request had no vector."""
+    """Encode the answer to a request. `base` is that request's version vector, or None if it had none."""
     vector = answer.version_vector
     assert vector is not None
     vector_field: VectorField | None
@@ -126,7 +126,7 @@ def encode_store_answer(answer: StoreAnswer, base: VersionVector | None) -> byte
 
 
 def _with_gone_of(vector: VersionVector, base: VersionVector) -> VersionVector:
-    """Return `vector`, but with the `gone` of `base` for each writer of which both have seen the same.
+    """Return `vector`, but with the `gone` of `base` for each writer whose `seen` is equal in both.
 
     A large expiry may raise `gone` for thousands of writers on one node first. That must not stop the pushes, and the
     next pull carries those numbers.

@@ -154,7 +154,7 @@ def _expiring(txn: ReadTransaction, path: str, keep_seconds: int | None, now_ms:
     policies, path = Policies(txn.table), _settings_path(txn, path)
     if keep_seconds is None:
         keep_seconds = policies.at(split(path)[0]).keep_seconds
-        if keep_seconds * 1000 >= DAY_MS:  # inheriting changes no dates; only `eviction.overdue` goes by the setting
+        if keep_seconds * 1000 >= DAY_MS:  # inheriting changes no dates; only `find_overdue` goes by the setting
             return PolicyPreview()
     since_ms = max(now_ms, txn.table.value("clock")) - keep_seconds * 1000
     rows = []

@@ -154,7 +154,7 @@ class Trash:
         await self._thin(paths, with_intermediate)
 
     async def _review_holds(self) -> None:
-        """Do what `release_holds` does, for the files whose holds may have become needless since the last review."""
+        """Release and thin out the versions of the files whose holds may have become needless since the last review."""
         previous, hosts = self._review_cursor, self._hosts()
         changes = self._changes_since(previous.serial)
         review = await self.namespace_db.read(lambda txn: review_holds(txn.table, previous, changes, hosts))
@@ -171,7 +171,9 @@ class Trash:
             await self.namespace_db.remove(lambda batch: batch.release(rows))
 
     async def _thin(self, paths: Collection[str], with_intermediate: set[str]) -> None:
-        """Thin out the versions of mounts at `paths`, and at the paths that have just had held intermediate versions."""
+        """Thin out the versions of mounts at both sets of paths. `with_intermediate` are the paths that had a held
+        intermediate version before the latest release, and they are checked again next time.
+        """
         checked = with_intermediate.union(paths)
         self._unthinned = (self._unthinned - checked) | with_intermediate
 

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 PATHS_MAX: Final = 1024
 """The most paths that are remembered. A pass that has missed more must look at everything."""
 _SERIALS: Final = itertools.count(1)
-"""The numbers of commits. All logs share them, so that the log of a reopened table takes no old number for its own."""
+"""The numbers of commits. All logs share them, so that a serial from before a table was reopened counts as too old."""
 
 
 class Changes(NamedTuple):
@@ -19,7 +19,7 @@ class Changes(NamedTuple):
     paths: frozenset[str] | None
     """The paths whose rows may have been written, altered or deleted. None means that any row may have been."""
     serial: int
-    """The number to ask with next time."""
+    """The argument for the next call of `since`."""
 
 
 class ChangeLog:
@@ -34,6 +34,7 @@ class ChangeLog:
         """The number of the latest commit that changed each path, oldest first."""
         self._latest_serial = next(_SERIALS)
         self._complete_after = self._latest_serial
+        """The serial after which `_serials` lists every change."""
 
     def note(self, path: str) -> None:
         """Record that the open transaction changes a row of this path."""

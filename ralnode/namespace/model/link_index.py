@@ -1,4 +1,4 @@
-"""The index `by_link`, which holds only the symbolic links. They have no root, so `by_root` cannot find where one moved.
+"""The index `by_link`, which holds only the symbolic links. A link has no root, so `by_root` cannot find it after a move.
 
 SQLite uses it for every query that says `kind = 2`. It is optional in the same way as state_index.py, whose rules for
 names and columns apply here too.

@@ -146,7 +146,7 @@ def _decode_facts(data: bytes) -> Facts:
 
 
 _decode_recent_facts: Final = lru_cache(maxsize=64)(_decode_facts)
-"""One change decodes the same few facts many times over."""
+"""`_decode_facts` with a cache, because one change decodes the same few facts many times."""
 
 
 def decode_mtime(data: bytes) -> int:

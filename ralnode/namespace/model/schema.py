@@ -10,7 +10,7 @@
 - `meta` holds single values, such as `clock`, the time of the latest change, and `expired`, the trash date.
 - `folders` and `folder_blocks` are local; see service/folder_dags.py.
 
-integrity/checksums.py adds two tables, and state_index.py and link_index.py each an index. The text of the statements
+integrity/checksums.py adds two tables. state_index.py and link_index.py each add an index. The text of the statements
 is compared at each start, so it must not change.
 """
 

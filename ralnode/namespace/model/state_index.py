@@ -1,6 +1,6 @@
 """The index `by_state`, by which a write finds the few rows that concern it among all the versions of its path.
 
-The index sorts rows by their *state*, then by path, and then by date. A state is a number that sums up the flags of
+The index sorts rows by their *state*, then by path, and then by date. A state is a number that stands for the flags of
 encodings.py. A query names a set of states, such as `HELD & MARKED`, and reads no row in any other state. Rows that are
 shown under their own name are left out, since `by_shown` finds them. A new file therefore costs nothing here.
 
@@ -55,10 +55,11 @@ ENDED: Final[States] = frozenset(
 PLAIN: Final[States] = frozenset(state for state in ENDED if state // 100 == 1)
 """The states of rows that were deleted, renamed, or replaced by an add."""
 LASTING_REWRITTEN: Final[States] = frozenset(state for state in ENDED if state // 100 == 2)
+"""The states of rewritten versions that are not intermediate."""
 INTERMEDIATE: Final[States] = frozenset(state for state in ENDED if state // 100 == 3)
 WITH_CONTENT: Final[States] = frozenset(state for state in ENDED if state % 100 >= 10)
 MARKED: Final[States] = frozenset(state for state in ENDED if state % 100 >= 20)
-"""The states of ended rows with content whose facts contain the name of a mount's mark. `mark_of` has the last word."""
+"""The states of ended rows with content whose facts contain the name of a mount's mark. Only `mark_of` is exact."""
 HELD: Final[States] = frozenset(state for state in ENDED if state % 10 == 1)
 
 _ENTRY_OVERHEAD_BYTES: Final = 32

@@ -81,7 +81,9 @@ _LIVE_UNDER_OWN_NAME: Final = (
     "rows r INDEXED BY by_shown WHERE r.parent = :parent AND r.shown = :name AND r.name = :name"
 )
 LIVE_BESIDE: Final = f"{state_index.in_states(state_index.LIVE)} AND r.parent = :parent AND r.name = :name"
-"""Selects in `Table.rows_by_state` the other live rows of a path: its conflict copies, and twins that are not shown."""
+"""Selects the live rows of a path that are not shown under its name: conflict copies and twins. Use it with
+`Table.rows_by_state`.
+"""
 _ANY_SHOWN: Final = f"SELECT 1 FROM rows WHERE parent = :parent AND shown = :name UNION ALL {_ANY_BELOW}"
 
 

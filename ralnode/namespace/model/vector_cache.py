@@ -2,7 +2,7 @@
 
 Temporary triggers name the writers that a change alters, and only those are read again. Each cached vector is filed under
 the stored digest of `writers`, which every transaction maintains. A connection thus finds the vector of exactly its own
-snapshot, also after a rollback. If the altered writers do not explain that digest, the whole table is read anew.
+snapshot, also after a rollback. If the altered writers do not add up to that digest, the whole table is read anew.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class VectorCache:
         self._altered: dict[bytes, int] = {}
         """The writers that may differ from `_base`, each with the checksum that it has there, or 0 if it is new."""
         self._latest = self._base
-        """The state that the writing connection has last seen, perhaps within a transaction."""
+        """The state that the writing connection has last read, perhaps within a transaction."""
         self._commits: dict[int, VersionVector] = {}
         """The vectors of the latest commits, by digest."""
 

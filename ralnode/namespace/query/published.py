@@ -30,7 +30,7 @@ def may_exist(table: Table, path: str) -> bool:
 
 
 def dropped_versions(table: Table, versions: Iterable[Dot]) -> set[Dot]:
-    """Return those of the versions that this table has seen, and whose rows have since expired or were erased."""
+    """Return the versions among these that this table has seen and has since dropped."""
     query = (
         "SELECT 1 FROM writers w WHERE w.writer = :writer AND w.seen >= :number "
         "AND NOT EXISTS (SELECT 1 FROM rows r WHERE r.writer = w.id AND r.number = :number)"
@@ -41,7 +41,7 @@ def dropped_versions(table: Table, versions: Iterable[Dot]) -> set[Dot]:
 
 
 def shown_paths(table: Table, versions: Iterable[Dot]) -> dict[Dot, str]:
-    """Return the paths of those of the versions whose rows are shown. Pass at most a few thousand."""
+    """Return the shown path of each version whose row is shown. Pass at most a few thousand versions."""
     numbers: dict[Writer, list[int]] = {}
     for version in versions:
         numbers.setdefault(version.writer, []).append(version.number)
@@ -76,7 +76,7 @@ def newest_links(table: Table) -> dict[str, Row]:
 
 
 def targets_with_links(table: Table, targets: Set[str]) -> set[str]:
-    """Return those of the targets to which a symbolic link leads, live or in the trash. This reads all links,
+    """Return the targets among these that have a symbolic link, live or in the trash. This reads all links,
     unless there are no targets.
     """
     links = table.rows(f"r.kind = {Kind.LINK:d}") if targets else ()

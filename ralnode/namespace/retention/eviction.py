@@ -41,7 +41,7 @@ class OverdueCursor(NamedTuple):
     serial: int = 0
     """The `Changes.serial` up to which changes were looked at."""
     due_dates: Mapping[str, int] = {}
-    """For each path with a short `keep`, the latest end that was overdue."""
+    """For each path with a short `keep`, the time up to which ended rows were overdue."""
 
 
 def find_overdue(table: Table, now_ms: int, paths: Collection[str] | None = None) -> list[Row]:
@@ -65,8 +65,8 @@ def find_overdue(table: Table, now_ms: int, paths: Collection[str] | None = None
 def find_newly_overdue(
     table: Table, now_ms: int, previous: OverdueCursor, changes: Changes
 ) -> tuple[list[Row], OverdueCursor]:
-    """Return what `find_overdue` does, and the cursor for the next search. Only the paths that have changed since the
-    previous search are read, and those of the rows that have fallen due since.
+    """Return the overdue rows, and the cursor for the next search. This reads only the paths whose rows have changed or
+    fallen due since the previous search.
     """
     due_dates = _due_dates(table, now_ms)
     cursor = OverdueCursor(changes.serial, due_dates)
@@ -80,7 +80,7 @@ def find_newly_overdue(
 
 
 def _due_dates(table: Table, now_ms: int) -> dict[str, int]:
-    """Return, for each path with a `keep` of less than a day, the latest end of a row that is overdue there."""
+    """Return, for each path with a `keep` of less than a day, the time up to which its ended rows are overdue."""
     found: dict[str, int] = {}
     for path, settings in Policies(table).within("").items():
         keep_ms = settings.get("keep_seconds", NEVER) * 1000

@@ -25,7 +25,7 @@ class HostCounts(NamedTuple):
     storing: int
     """The hosts that store replicas, online or not."""
     storing_online: int
-    """Those of the `storing` hosts that are online."""
+    """The storing hosts that are online."""
     all_online: int
     """All hosts that are online, including those that store no replicas."""
 
@@ -52,7 +52,7 @@ class Review(NamedTuple):
     """The result of `review_holds`."""
 
     holds: list[Hold]
-    """The holds to judge. One may leave out held rows that nothing can release now."""
+    """The holds to judge. A `Hold` may lack the held rows that nothing can release now."""
     paths: Collection[str] | None
     """The paths that were looked at, or None for all."""
     with_intermediate: set[str]
@@ -96,6 +96,6 @@ def _held_paths(table: Table, paths: Collection[str] | None) -> list[str]:
     """Return the paths that have held rows, among these or in the whole pool."""
     if paths is not None:
         return [path for path in paths if has_version(table, path, HELD)]
-    # The second condition repeats the first. It lets a table without the index of states use another one.
+    # The second condition repeats the first. Without `by_state`, it lets SQLite use another index.
     query = f"SELECT DISTINCT r.parent, r.name FROM {table.rows_by_state} WHERE {in_states(HELD)} AND {encodings.HELD}"
     return [joined(parent, name) for parent, name in table.db.execute(query).fetchall()]

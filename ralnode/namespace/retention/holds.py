@@ -93,7 +93,7 @@ def hold_of(table: Table, path: str, held: Sequence[Row]) -> Hold:
 
 
 def last_born_ms(table: Table, path: str) -> int:
-    """Return the birth of a path's newest live version with content, or else of its newest ended one, or else 0."""
+    """Return the birth of a path's newest version with content, or 0. A live version goes before all ended ones."""
     latest = with_live_versions(table, path, []) or list(islice(newest_first(table, path, WITH_CONTENT), 1))
     return latest[-1].born if latest else 0
 

@@ -93,4 +93,5 @@ def _open_among(table: Table, path: str, marked: list[Row], ended_since_ms: int)
 
 
 def _continued(versions: list[Row]) -> list[Row]:
+    """Return the versions whose successor in this list belongs to the same save."""
     return [row for row, later in pairwise(versions) if is_same_save(row, later)]

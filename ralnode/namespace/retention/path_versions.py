@@ -44,7 +44,7 @@ def has_version(table: Table, path: str, states: States, until_ms: int = NEVER) 
 
 
 def newest_first(table: Table, path: str, states: States, since_ms: int = 0, until_ms: int = NEVER) -> Iterator[Row]:
-    """Yield what `ended_versions` returns, but the latest born first. Rows are read only as they are needed."""
+    """Yield the rows of `ended_versions`, the latest born first. Rows are read only as they are needed."""
     waiting: list[Row] = []
     end_ms = _latest_end_ms(table, path, states, until_ms + 1)
     while end_ms >= since_ms:

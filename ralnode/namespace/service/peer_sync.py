@@ -52,9 +52,9 @@ requesters.
 _ABANDONED_SECONDS: Final = 2 * SYNC_SECONDS_MAX
 """The time after which a delta that nobody has asked for is dropped."""
 _PUSH_PAUSE_SECONDS: Final = 0.3
-"""Pushes that follow each other within this time form a run. Each brings all that its sender has, as a pull would."""
+"""The longest pause within a run of pushes. A pull waits during a run, since each push brings all its sender's changes."""
 _PUSH_RUN_SECONDS_MAX: Final = 5.0
-"""The longest that a pull waits for the end of such a run."""
+"""The longest time for which a pull waits for the end of a run of pushes."""
 _NO_PUSHES: Final = (float("-inf"), float("-inf"))
 _SPOOLS_MAX: Final = 8
 _FULL_PULL_SECONDS: Final = 600.0
@@ -158,7 +158,7 @@ class NamespaceSync:
         self._tasks.spawn("names", self._pull(effect.peer))
 
     def note_push(self, peer: NodeId) -> None:
-        """Note that a delta which a peer has pushed is merged."""
+        """Note that this node has merged a peer's pushed delta."""
         _, last_at = self._pushed_at.get(peer, _NO_PUSHES)
         self._pushed_at[peer] = (last_at, time.monotonic())
 
@@ -251,7 +251,7 @@ class NamespaceSync:
 
     async def answer(self, peer: NodeId, body: bytes) -> bytes:
         """Answer a peer's request with the next piece of its delta. Raises PeerError if the request is malformed, stale
-        or of another version, and UnknownBaseError.
+        or of another version, and UnknownBaseError if this node lacks the base of its vector.
         """
         try:
             vector_field, number, offset = decode_request(body)

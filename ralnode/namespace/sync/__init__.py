@@ -1,1 +1,3 @@
-"""Computes the delta that a peer lacks, and merges the deltas that peers send. service/peer_sync.py transports them."""
+"""Computes the delta that a peer lacks (delta_encoder.py), and decodes and merges the deltas that peers send (delta.py,
+merge.py). service/peer_sync.py transports them.
+"""
