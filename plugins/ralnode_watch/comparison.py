@@ -41,7 +41,8 @@ class Comparison:
         An entry's own place in the pool is always a clue for it, and is not listed.
         """
         shown = published.shown_paths(names.table, (each.version for each in entries))
-        absent, dependents = list[IndexEntry](), dict[Clue, list[bytes]]()
+        absent: list[IndexEntry] = []
+        dependents: dict[Clue, list[bytes]] = {}
         for entry in entries:
             clues: list[Clue] = []
             if entry.version in shown:
@@ -95,7 +96,8 @@ class Comparison:
         if entry.kind == DIRECTORY:
             return
         if entry.kind == SYMLINK:
-            if (link := self._newest_link(table, escape_target(entry.digest))) and link.born >= ended:
+            link = self._newest_link(table, escape_target(entry.digest))
+            if link and link.born >= ended:
                 yield link
         elif row is not None and row.content.root == entry.digest:
             yield from published.rows_after_moves(table, row)

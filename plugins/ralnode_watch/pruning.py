@@ -39,7 +39,9 @@ class IndexPruner:
         """Examine the next page of entries if a pass is due, and delete those that are of no more use."""
         if now < self._due_at or not self._are_names_reliable():
             return
-        node, key, run = self._publisher.node, self._publisher.folder.index_key, self._publisher.disk.run
+        node = self._publisher.node
+        key = self._publisher.folder.index_key
+        run = self._publisher.disk.run
         page = await run(partial(node.file_index.page, key, self._after, _PAGE_ENTRIES, Presence.GONE))
         useless = await node.namespace.read(partial(self._find_useless, page)) if page else []
         if not self._are_names_reliable():  # a repair has begun meanwhile
@@ -61,7 +63,9 @@ class IndexPruner:
 
     def _find_useless(self, entries: Sequence[IndexEntry], names: ReadTransaction) -> list[bytes]:
         """Return the paths of the entries of which the pool has neither the version, the content nor the name."""
-        table, folder, saved = names.table, self._publisher.folder, self._publisher.saved
+        table = names.table
+        folder = self._publisher.folder
+        saved = self._publisher.saved
         if has_gaps(table):  # gaps remain even after the owner has accepted the loss
             return []
         dropped = published.dropped_versions(table, (each.version for each in entries))

@@ -102,7 +102,8 @@ class RemovalDetector:
 
     async def find(self) -> bool:
         """Bring `paths` up to date. Return False if there was nothing to compare."""
-        now, top_names = self._seconds(), self._publisher.saved.top_names
+        now = self._seconds()
+        top_names = self._publisher.saved.top_names
         lapsed = {path for path, until in self._awaited_until.items() if until <= now}
         for path in lapsed:
             del self._awaited_until[path]
@@ -112,17 +113,16 @@ class RemovalDetector:
         has_new_top_name = bool(in_index) and any(
             self._top_names.get(top, top) != name for top, name in top_names.items()
         )
-        if (
-            self._needs_full_comparison
-            or has_new_top_name
-            or (self._has_pool_changed and now >= self._full_comparison_at)
-        ):
-            self._needs_full_comparison = self._has_pool_changed = False
+        is_due = self._has_pool_changed and now >= self._full_comparison_at
+        if self._needs_full_comparison or has_new_top_name or is_due:
+            self._needs_full_comparison = False
+            self._has_pool_changed = False
             self._full_comparison_at = now + _FULL_COMPARISON_SECONDS
             self._top_names = dict(top_names)
             await self._compare_everything()
             return True
-        paths = sorted(in_index | lapsed | await self._paths_affected_by(in_pool))
+        affected = await self._paths_affected_by(in_pool)
+        paths = sorted(in_index | lapsed | affected)
         comparison = Comparison(self._publisher.folder, self._publisher.saved)
         for start in range(0, len(paths), _PAGE_ENTRIES):
             await self._compare_paths(comparison, paths[start : start + _PAGE_ENTRIES])
@@ -142,17 +142,22 @@ class RemovalDetector:
 
     async def _compare_everything(self) -> None:
         publisher, index = self._publisher, self._publisher.node.file_index
-        comparison, after, absent = Comparison(publisher.folder, publisher.saved), b"", list[IndexEntry]()
+        comparison = Comparison(publisher.folder, publisher.saved)
+        absent: list[IndexEntry] = []
+        after = b""
         self._dependents = {}
         while page := await publisher.disk.run(partial(index.page, publisher.folder.index_key, after, _PAGE_ENTRIES)):
             absent += await self._find_absent(comparison, page)
             after = page[-1].path
         digests = {each.path: each.digest for each in absent if each.kind != DIRECTORY}
-        key, after, accepted = accepted_key(publisher.folder), b"", set[bytes]()
+        key = accepted_key(publisher.folder)
+        accepted: set[bytes] = set()
+        after = b""
         while page := await publisher.disk.run(partial(index.page, key, after, _PAGE_ENTRIES)):
             accepted |= await self._review_acceptances(page, digests)
             after = page[-1].path
-        self._absent, self._accepted = set(digests), accepted
+        self._absent = set(digests)
+        self._accepted = accepted
         self._directories = {each.path for each in absent if each.kind == DIRECTORY}
 
     async def _compare_paths(self, comparison: Comparison, paths: Sequence[bytes]) -> None:

@@ -153,8 +153,9 @@ class ExpiredBlocks:
         due = candidates[is_due]
         for offset in range(0, len(keys), DELETE_BLOCKS_MAX):
             portion = keys[offset : offset + DELETE_BLOCKS_MAX]
+            due_in_portion = distinct(portion[within(portion, due)])
             try:
-                await self.delete_cached(distinct(portion[within(portion, due)]), partial(self._unused_among, revision))
+                await self.delete_cached(due_in_portion, partial(self._unused_among, revision))
             except _OutdatedError:
                 return False
             await self.journal.drop_before(start + offset + len(portion))

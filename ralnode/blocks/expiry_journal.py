@@ -98,9 +98,8 @@ class Head:
         for each in fields.array(listed, "the stretches", 0, _STRETCHES_MAX):
             position, unix_ms, flag = fields.array(each, "a stretch", 3, 3)
             end = fields.integer(position, "a position", low=end + 1)
-            stretches.append(
-                Stretch(end, ExpiryDate(fields.integer(unix_ms, "a date"), fields.boolean(flag, "a flag")))
-            )
+            date = ExpiryDate(fields.integer(unix_ms, "a date"), fields.boolean(flag, "a flag"))
+            stretches.append(Stretch(end, date))
         merged: dict[NodeId, int] = {}
         for each in fields.array(members, "the members"):
             node, position = fields.array(each, "a member", 2, 2)
@@ -136,7 +135,8 @@ class ExpiryJournal:
                 await self._load()
                 for first in range(0, len(keys), _KEYS_AT_ONCE):
                     await self._append(keys[first : first + _KEYS_AT_ONCE], date)
-                await self._drop_before(self.head.end - _SPARE_KEYS - 2 * self._storage.usage().block_count)
+                keys_max = _SPARE_KEYS + 2 * self._storage.usage().block_count
+                await self._drop_before(self.head.end - keys_max)
             except StorageError:
                 self._has_missed_keys = True
                 raise
@@ -213,8 +213,9 @@ class ExpiryJournal:
             start = min(position, head.end, head.start + _KEYS_AT_ONCE)
             stretches = tuple(stretch for stretch in head.stretches if stretch.end > start)
             pages_end = _page_start(start) if stretches else start
-            gone = dict.fromkeys(map(_page_name, range(_page_start(head.start), pages_end, _PAGE_KEYS)))
-            await self._save(replace(head, start=start, stretches=stretches), gone)
+            page_starts = range(_page_start(head.start), pages_end, _PAGE_KEYS)
+            deleted_pages = dict.fromkeys(map(_page_name, page_starts))
+            await self._save(replace(head, start=start, stretches=stretches), deleted_pages)
 
     async def _save(self, head: Head, pages: Mapping[bytes, bytes | None]) -> None:
         """Save the head together with some pages. An empty journal needs no document."""

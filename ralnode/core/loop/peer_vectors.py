@@ -137,14 +137,16 @@ class PeerVectors:
             changes = vector.changes_from(base)
             unsent = iter(changes.items())
             for _ in range(len(changes) // vectors.CHANGES_MAX):
-                page = base.updated(dict(islice(unsent, vectors.CHANGES_MAX))).sharing_with(vector)
+                page_changes = dict(islice(unsent, vectors.CHANGES_MAX))
+                page = base.updated(page_changes).sharing_with(vector)
                 body = dagcbor.encode([VERSION, TYPE_PAGE, vectors.encode_short(page, base)])
                 async with asyncio.timeout(SYNC_SECONDS_MAX):
                     _, _, answer = await self._transport.sync(peer, body)
                 if answer != _PAGE_TAKEN:
                     _forget_base(state, base)
                     return EMPTY_VECTOR
-                state.base = base = page
+                base = page
+                state.base = page
             return base
 
     # --- the requests of peers ----------------------------------------------------------------------------------------

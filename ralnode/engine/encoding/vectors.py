@@ -54,9 +54,11 @@ def base_fingerprint(field: Any) -> bytes:
 def decode_short(field: Any, base: VersionVector) -> VersionVector:
     """Return the whole vector for which a short form stands, after checking it against its fingerprint."""
     _, fingerprint, packed = fields.array(field, "the version vector", 3)[:3]
-    if len(fields.binary(packed, "its changes", CHANGES_MAX * _SHORT_ENTRY.size)) % _SHORT_ENTRY.size:
+    packed = fields.binary(packed, "its changes", CHANGES_MAX * _SHORT_ENTRY.size)
+    if len(packed) % _SHORT_ENTRY.size:
         raise ValueError("the changes of the version vector have a wrong length")
-    vector = base.updated({writer: Counters(seen, gone) for writer, seen, gone in _SHORT_ENTRY.iter_unpack(packed)})
+    changes = {writer: Counters(seen, gone) for writer, seen, gone in _SHORT_ENTRY.iter_unpack(packed)}
+    vector = base.updated(changes)
     if vector.fingerprint != fingerprint:
         raise ValueError("the version vector does not match its fingerprint")
     return vector

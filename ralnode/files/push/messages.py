@@ -121,7 +121,9 @@ def encode_store_answer(answer: StoreAnswer, base: VersionVector | None) -> byte
     if base is None:
         vector_field = vectors.encode_full(vector)
     else:
-        vector_field = vectors.encode_short(vector, base) or vectors.encode_short(_with_gone_of(vector, base), base)
+        vector_field = vectors.encode_short(vector, base)
+        if vector_field is None:
+            vector_field = vectors.encode_short(_with_gone_of(vector, base), base)
     return _joined([vector_field, answer.bytes_per_second, list(answer.missing)])
 
 

@@ -142,9 +142,8 @@ class Recipients:
             body = messages.encode_names(request._replace(vector_field=vector_field))
             return self._call(node, Method.MERGE_NAMES, body)
 
-        answer = await self._peer_vectors.request(
-            self._engine.peer(node), base if request.delta else EMPTY_VECTOR, send
-        )
+        sent_vector = base if request.delta else EMPTY_VECTOR
+        answer = await self._peer_vectors.request(self._engine.peer(node), sent_vector, send)
         self._merged[node] = reached, time.monotonic()
         return messages.decode_names_answer(answer)
 

@@ -85,7 +85,9 @@ def check_version(db: sqlite3.Connection) -> None:
     its tables differ too.
     """
     is_near = (read_user_version(db) % 2**32 ^ schema.VERSION).bit_count() == 1
-    required = frozenset(each for each in _definitions(db) if each[1] not in _OPTIONAL_INDEXES) if is_near else None
+    if not is_near:
+        return
+    required = frozenset(each for each in _definitions(db) if each[1] not in _OPTIONAL_INDEXES)
     if required in (_expected(schema.TABLES), _expected(schema.TABLES + checksums.TABLES)):
         raise DamagedError("its version is wrong")
 
@@ -145,7 +147,8 @@ def _compare(db: sqlite3.Connection, part: int, title: str, sums: Iterable[tuple
 
 def _check_schema(db: sqlite3.Connection, script: str) -> None:
     definitions = _definitions(db)
-    is_index_altered = any(_OPTIONAL_INDEXES.get(each[1], each[-1]) != each[-1] for each in definitions)
+    optional = [(name, statement) for _, name, *_, statement in definitions if name in _OPTIONAL_INDEXES]
+    is_index_altered = any(statement != _OPTIONAL_INDEXES[name] for name, statement in optional)
     if is_index_altered or not _expected(script) <= definitions:
         raise DamagedError("its schema is wrong")
 

@@ -273,11 +273,9 @@ class Table:
 
     def version_vector(self) -> VersionVector:
         """Return, for each writer, the number up to which this table has seen all changes."""
-        return (
-            self.vectors.for_reading_connection(self.db)
-            if self._is_reader
-            else self.vectors.for_writing_connection(self.db)
-        )
+        if self._is_reader:
+            return self.vectors.for_reading_connection(self.db)
+        return self.vectors.for_writing_connection(self.db)
 
     # --- rows -------------------------------------------------------------------------------------------------------
 

@@ -81,11 +81,13 @@ def review_holds(table: Table, previous: ReviewCursor, changes: Changes, hosts: 
         since_ms = 0 if can_confirm or has_marked else last_born_ms(table, path)
         rows = ended_versions(table, path, HELD, since_ms)
         held = without_waiting_markers(table, rows)
-        if can_confirm or len(held) < len(rows) or (has_marked and len(held) > 1):
+        has_waiting_marker = len(held) < len(rows)
+        if can_confirm or has_waiting_marker or (has_marked and len(held) > 1):
             waiting.add(path)
         if held:
-            holds.append(hold_of(table, path, held))
-            if holds[-1].was_moved:
+            hold = hold_of(table, path, held)
+            holds.append(hold)
+            if hold.was_moved:
                 waiting.add(path)
         if has_version(table, path, HELD & INTERMEDIATE):
             with_intermediate.add(path)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from itertools import chain, islice
+from itertools import chain
 from typing import Final, NamedTuple
 
 from ralnode.api import Root
@@ -53,9 +53,11 @@ def find_holds(table: Table, paths: Iterable[str] | None = None) -> list[Hold]:
     and is listed only once that row is released.
     """
     by_path: dict[str, list[Row]] = {}
-    held_rows = (
-        table.rows(encodings.HELD) if paths is None else chain.from_iterable(held_within(table, path) for path in paths)
-    )
+    held_rows: Iterable[Row]
+    if paths is None:
+        held_rows = table.rows(encodings.HELD)
+    else:
+        held_rows = chain.from_iterable(held_within(table, path) for path in paths)
     for row in without_waiting_markers(table, held_rows):
         by_path.setdefault(row.path, []).append(row)
     return [hold_of(table, path, held) for path, held in by_path.items()]
@@ -94,8 +96,11 @@ def hold_of(table: Table, path: str, held: Sequence[Row]) -> Hold:
 
 def last_born_ms(table: Table, path: str) -> int:
     """Return the birth of a path's newest version with content, or 0. A live version goes before all ended ones."""
-    latest = with_live_versions(table, path, []) or list(islice(newest_first(table, path, WITH_CONTENT), 1))
-    return latest[-1].born if latest else 0
+    live = with_live_versions(table, path, [])
+    if live:
+        return live[-1].born
+    newest = next(newest_first(table, path, WITH_CONTENT), None)
+    return 0 if newest is None else newest.born
 
 
 def find_needless_holds(held: Sequence[Row], uncopied_since_ms: int = NEVER) -> list[Row]:

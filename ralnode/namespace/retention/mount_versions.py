@@ -87,8 +87,10 @@ def _open_among(table: Table, path: str, marked: list[Row], ended_since_ms: int)
     if not continued:
         return []
     # Another writer may have put a version between two of one save. Such versions can be many, so they are read last.
-    since_first = with_live_versions(table, path, ended_versions(table, path, WITH_CONTENT, continued[0].born))
-    uninterrupted = {row.id for row in _continued([row for row in since_first if row.ended >= ended_since_ms])}
+    ended_since_first = ended_versions(table, path, WITH_CONTENT, continued[0].born)
+    since_first = with_live_versions(table, path, ended_since_first)
+    counted = [row for row in since_first if row.ended >= ended_since_ms]
+    uninterrupted = {row.id for row in _continued(counted)}
     return [row for row in continued if row.id in uninterrupted]
 
 
