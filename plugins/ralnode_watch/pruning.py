@@ -1,8 +1,8 @@
 """This module deletes the index entries of files that have left both a watched folder and the pool.
 
 The entry of a departed file lets the watcher recognise the file if it returns, or if its name is used again. That is of
-use only while the pool has the file's version, content or name. The departed entries are thus bounded by the pool's rows, plus those
-that have become useless since the last pass. The watch session runs the passes, one page at a time.
+use only while the pool has the file's version, content or name. The departed entries are thus bounded by the pool's
+rows, plus the entries that have become useless since the last pass. The watch session runs the passes, one page at a time.
 """
 
 from __future__ import annotations

@@ -180,7 +180,7 @@ class ContentSet:
                 del self._former_digests[next(iter(self._former_digests))]
 
     def is_former_digest(self, digest: bytes) -> bool:
-        """Tell whether this node recently had this vector digest. A peer that has it then has no change that this node lacks."""
+        """Tell whether this node recently had this vector digest. A peer with that digest has nothing new."""
         return digest in self._former_digests and not self.is_lost
 
     def full_digest(self) -> bytes:
