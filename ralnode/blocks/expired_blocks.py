@@ -22,7 +22,7 @@ from typing import Final
 
 import numpy as np
 
-from ralnode.api import Instant, Keys, NodeId, StorageError
+from ralnode.api import Instant, Keys, NodeId, StorageError, StorageFullError
 from ralnode.blocks.expiry_journal import NO_KEY, UNDATED, ExpiryDate, ExpiryJournal, Head, Stretch
 from ralnode.core.limits import DELETE_BLOCKS_MAX
 from ralnode.engine.blockmap.key_sets import distinct, within
@@ -54,12 +54,16 @@ class ExpiredBlocks:
         """Begin the wait of expired blocks, or begin it anew. Call this before the blocks are released.
 
         Blocks of unknown content leave the journal, because an earlier expiry says nothing about their latest use.
+        Raises StorageError if the journal may still have an earlier expiry of these blocks. They must then stay replicas.
         """
-        with suppress(StorageError):  # the release must go on, and the journal then begins all waits anew
+        try:
             if reason is ReleaseReason.EXPIRED:
                 await self.journal.append(keys, self._expiry_date(self.clock()))
             elif reason is ReleaseReason.UNKNOWN:
                 await self.journal.withdraw(keys)
+        except StorageError:
+            with suppress(StorageFullError):  # a full node must free space, and may evict these blocks in any case
+                await self.journal.load()  # saves that all waits begin anew, so that a restart does not forget it
         if self.journal.head.stretches:
             self._has_keys.set()
 

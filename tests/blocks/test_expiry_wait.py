@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 from clock_lab import ClockLab
 
-from ralnode.api import StorageError
+from ralnode.api import StorageError, StorageFullError
 from ralnode.blocks import expired_blocks, expiry_journal
 from ralnode.blocks.expired_blocks import ExpiredBlocks
 from ralnode.blocks.expiry_journal import HEAD_DOCUMENT, ExpiryJournal
@@ -21,7 +21,7 @@ class Machine:
     def __init__(self, lab):
         self.lab, self.node = lab, lab.nodes[0]
         self.documents, self.deleted, self.used = {}, set(), []
-        self.disk_calls, self.is_failing, self.before_deletion = 0, False, None
+        self.disk_calls, self.errors, self.before_deletion = 0, [], None
         self.node.put("file", 1)
         self.restart()
 
@@ -66,8 +66,8 @@ class Machine:
 
     async def save_state(self, items):
         self.disk_calls += 1
-        if self.is_failing:
-            raise StorageError("the disk has failed")
+        if self.errors:
+            raise self.errors.pop()
         self.documents = {name: document for name, document in (self.documents | items).items() if document is not None}
 
 
@@ -171,12 +171,23 @@ async def test_nothing_is_deleted_while_names_are_missing(alone):
     assert alone.deleted == {1}
 
 
-async def test_an_expiry_that_could_not_be_saved_begins_all_waits_anew(alone):
+@pytest.mark.parametrize("reason", [ReleaseReason.EXPIRED, ReleaseReason.UNKNOWN])
+async def test_a_release_is_put_off_while_the_journal_cannot_record_it_unless_room_is_short(alone, reason):
+    await alone.expire(1)
+    alone.errors = [StorageError("the disk has failed")] * 2
+    with pytest.raises(StorageError):
+        await alone.blocks.note_release(np.array([1], np.uint64), reason)
+    alone.errors = [StorageFullError("the disk is full")] * 2
+    await alone.blocks.note_release(np.array([1], np.uint64), reason)
+    assert not alone.errors
+
+
+async def test_an_expiry_that_could_not_be_saved_begins_all_waits_anew_even_across_a_restart(alone):
     await alone.expire(1)
     await alone.run(20 * DAY_MS)
-    alone.is_failing = True
+    alone.errors = [StorageError("the disk has failed")]
     await alone.expire(1)
-    alone.is_failing = False
+    alone.restart()
     assert not await alone.run(HOUR_MS)
     assert not await alone.run(29 * DAY_MS)
     assert await alone.run(2 * DAY_MS) == {1}
