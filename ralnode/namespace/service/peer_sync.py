@@ -213,6 +213,10 @@ class NamespaceSync:
     async def _merge_from(self, peer: Peer, vector: VersionVector) -> bool | None:
         if self.too_large() and (refused := self._too_large.get(peer.id)) and time.monotonic() < refused[1]:
             raise NamesTooLargeError(refused[0].needed_bytes, refused[0].capacity_bytes)
+        if peer.id is None or not self._vectors.reads_short_forms(peer.id):
+            vector = VersionVector.of(
+                dict(vector)
+            )  # the full form has no `gone`, and the delta refers to what was sent
         with closing(self._namespace_db.new_spool()) as spool:
             try:
                 await self._fetch(peer, vector, spool)

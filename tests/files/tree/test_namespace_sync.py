@@ -21,7 +21,7 @@ from ralnode.engine.encoding.vectors import encode_full
 from ralnode.engine.events import NamesPulled, PullNames
 from ralnode.namespace.service import peer_sync as module
 from ralnode.namespace.service.peer_sync import NamespaceSync, decode_request, encode_request, is_request
-from ralnode.namespace.sync import delta_spool, merge_overflow
+from ralnode.namespace.sync import delta_encoder, delta_spool, merge_overflow
 
 HERE = Address("192.0.2.1", 1)
 PEER = Peer(bytes(32), (HERE,))
@@ -261,6 +261,16 @@ async def test_a_member_that_is_never_ready_is_given_up(sides: tuple[Side, Side]
 
     one.wire.answer = later
     assert "does not get its list of files ready" in await one.pull()
+
+
+async def test_a_pool_too_old_for_the_full_form_is_pulled_before_the_peers_features_are_known(sides, monkeypatch):
+    one, two = sides
+    await two.machine.put("film")
+    assert await one.pull() == ""
+    await one.machine.namespace_db.change(lambda batch: batch.table.db.execute("UPDATE writers SET gone = seen"))
+    monkeypatch.setattr(delta_encoder, "_FULL_WRITERS_MAX", 1)
+    one.vectors.reads_short_forms = lambda _peer: False
+    assert await one.pull() == ""
 
 
 async def test_a_new_node_takes_the_whole_table_from_one_peer(sides: tuple[Side, Side]) -> None:
