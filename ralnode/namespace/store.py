@@ -134,6 +134,8 @@ class NamespaceStore:
     def close(self) -> None:
         self._flusher.close()
         self.table.close()
+        if self._high_water_file is not None:
+            self._high_water_file.finish()
 
     # --- deferred commits -------------------------------------------------------------------------------------------
 

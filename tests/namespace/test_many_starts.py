@@ -158,3 +158,18 @@ def test_the_witness_has_the_whole_vector_and_begins_as_earlier_releases_expect(
     path.unlink()
     put(attic, "papers/third")
     assert witness.read() == (digest_of(attic.table.db), attic.version_vector())
+
+
+@pytest.mark.parametrize("is_damaged", [False, True])
+def test_a_stop_leaves_a_witness_whose_first_record_alone_has_the_last_state(pool, is_damaged):
+    """Release 0.4.0 reads only that record. Damage to it during the run would also void the second one."""
+    attic, _ = pool(3)
+    path = attic.table.folder / high_water_mark.FILE
+    if is_damaged:
+        path.write_bytes(bytes(path.stat().st_size))
+    put(attic, "papers/second")
+    last_state = (digest_of(attic.table.db), attic.version_vector())
+    attic.close()
+    data = path.read_bytes()
+    path.write_bytes(data[: 8 + int.from_bytes(data[:4])])
+    assert HighWaterMarkFile(path.parent).read() == last_state

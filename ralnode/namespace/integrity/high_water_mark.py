@@ -6,6 +6,7 @@ can therefore leave it behind the database, but never ahead.
 
 The file has two records. The first has the whole vector of some earlier commit, and is the only one that releases up to
 0.4.0 read. The second has the writers that have changed since then, so that a commit rewrites only a few bytes.
+An orderly stop brings the first record up to date.
 """
 
 from __future__ import annotations
@@ -55,6 +56,8 @@ class HighWaterMarkFile:
         self._base_crc = 0
         self._written = b""
         """The second record, as it was last written."""
+        self._last_state: tuple[bytes, VersionVector] | None = None
+        """The digest of the rows and the vector that `write` has last found."""
 
     def read(self) -> HighWaterMark:
         """Return the last mark, or an empty one if the file is missing or damaged. Raises LocalError for a transient
@@ -81,6 +84,7 @@ class HighWaterMarkFile:
         with suppress(OSError, OverflowError, struct.error, DamagedError, table.db.Error):
             digest = digest_of(table.db).to_bytes(_DIGEST_BYTES)
             vector = table.version_vector()
+            self._last_state = (digest, vector)
             changes = self._second_record(digest, vector)
             if changes == self._written:
                 return
@@ -90,6 +94,20 @@ class HighWaterMarkFile:
                     self._write_whole(descriptor, digest, vector)
                 elif os.pwrite(descriptor, changes, self._base_bytes) == len(changes):
                     self._written = changes
+            finally:
+                os.close(descriptor)
+
+    def finish(self) -> None:
+        """Rewrite the whole file with the state of the last `write`, so that the first record alone has it. Errors are
+        ignored.
+        """
+        state, self._last_state = self._last_state, None
+        if state is None:
+            return
+        with suppress(OSError):
+            descriptor = self._open()
+            try:
+                self._write_whole(descriptor, *state)
             finally:
                 os.close(descriptor)
 
