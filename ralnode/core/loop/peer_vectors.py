@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import OrderedDict, defaultdict
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice
@@ -39,6 +39,8 @@ _EXTRA_WRITERS_MAX: Final = 1_000_000
 
 SendRequest: TypeAlias = Callable[[VectorField], Awaitable[bytes]]
 """A function that sends a request with this encoding of the vector, and returns the answer."""
+AwaitPages: TypeAlias = Callable[[Coroutine[Any, Any, VersionVector]], Awaitable[VersionVector]]
+"""A function that runs the sending of pages, for example under a deadline, and returns its result."""
 
 
 class UnknownBaseError(Exception):
@@ -102,7 +104,9 @@ class PeerVectors:
         vector = VersionVector.of(request.version_vector)
         return await self.sync(peer, vector, partial(have.encode_request, request))
 
-    async def request(self, peer: Peer, vector: VersionVector, send: SendRequest) -> bytes:
+    async def request(
+        self, peer: Peer, vector: VersionVector, send: SendRequest, await_pages: AwaitPages = lambda paging: paging
+    ) -> bytes:
         """Send a request that carries `vector`, and return its answer. `send` is called again if the peer lacks the base.
 
         Raises RalnodeError, OSError and TimeoutError. Pages that have arrived are not sent again after a failure.
@@ -114,7 +118,7 @@ class PeerVectors:
             base = state.base if vector else EMPTY_VECTOR
             short_form = vectors.encode_short(vector, base)
             if short_form is None:
-                base = await self._send_pages(peer, state, vector)
+                base = await await_pages(self._send_pages(peer, state, vector))
                 short_form = vectors.encode_short(vector, base)
             if short_form is None:
                 continue

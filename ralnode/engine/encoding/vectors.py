@@ -26,6 +26,11 @@ def is_short_form(field: Any) -> bool:
     return type(field) is list
 
 
+def short_bytes_max(vector: VersionVector) -> int:
+    """Return the size of a vector's writers in the short form, for a receiver that has no base."""
+    return len(vector) * _SHORT_ENTRY.size
+
+
 def encode_full(vector: Mapping[bytes, int]) -> bytes:
     return VersionVector.of(vector).packed()
 

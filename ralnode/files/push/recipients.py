@@ -9,9 +9,9 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial
-from typing import Final
+from typing import Any, Final, TypeVar
 
 import numpy as np
 
@@ -20,15 +20,16 @@ from ralnode.api.limits import KIB, MIB
 from ralnode.blocks.bandwidth import BandwidthLimit, Pacer
 from ralnode.blocks.block_listing import NO_STATES
 from ralnode.blocks.peer_calls import Method, PeerCalls
-from ralnode.core.loop.peer_vectors import PeerVectors
+from ralnode.core.loop.peer_vectors import PeerVectors, SendRequest
 from ralnode.engine.blockmap.block_rows import States
 from ralnode.engine.cluster.features import BLOCK_CHECKS
-from ralnode.engine.encoding.vectors import VectorField
+from ralnode.engine.encoding.vectors import VectorField, short_bytes_max
 from ralnode.engine.pool_view import PoolView
 from ralnode.engine.version_vector import EMPTY_VECTOR, VersionVector
 from ralnode.files.push import messages
 from ralnode.files.push.messages import NamesRequest, StoreAnswer, StoreRequest
 
+T = TypeVar("T")
 SILENT_SPARED_SECONDS: Final = 30.0
 """The time for which a peer is spared after it has let a write wait in vain."""
 REFUSED_SPARED_SECONDS: Final = 2.0
@@ -110,7 +111,7 @@ class Recipients:
             return self._call(node, method, messages.encode_store(request._replace(vector_field=vector_field)))
 
         if self.reads_short_forms(node):
-            body = await self._peer_vectors.request(self._engine.peer(node), own_vector, send)
+            body = await self._request(node, own_vector, send)
         else:
             body = await send(None)
         answer = messages.decode_store_answer(body, own_vector)
@@ -143,7 +144,7 @@ class Recipients:
             return self._call(node, Method.MERGE_NAMES, body)
 
         sent_vector = base if request.delta else EMPTY_VECTOR
-        answer = await self._peer_vectors.request(self._engine.peer(node), sent_vector, send)
+        answer = await self._request(node, sent_vector, send)
         self._merged[node] = reached, time.monotonic()
         return messages.decode_names_answer(answer)
 
@@ -165,12 +166,37 @@ class Recipients:
         for pacer in pacers:
             pacer.charge(size_bytes)
 
+    async def _request(self, node: NodeId, vector: VersionVector, send: SendRequest) -> bytes:
+        """Make a call that carries a version vector. Any pages that must go ahead of it are treated like a call."""
+
+        def await_pages(paging: Coroutine[Any, Any, VersionVector]) -> Awaitable[VersionVector]:
+            def start(seconds: float) -> asyncio.Future[VersionVector]:
+                return asyncio.create_task(asyncio.wait_for(paging, seconds))
+
+            return self._exchange(node, None, short_bytes_max(vector), start)
+
+        return await self._peer_vectors.request(self._engine.peer(node), vector, send, await_pages)
+
     async def _call(self, node: NodeId, method: Method, body: bytes, work_seconds: float = 0.0) -> bytes:
-        """Make a call. It goes on if the write stops waiting, because a late answer shows that the peer works."""
-        self._sending_bytes[node] += len(body)
+        start = partial(self._calls.call, node, method, body)
+        return await self._exchange(node, method, len(body), start, work_seconds)
+
+    async def _exchange(
+        self,
+        node: NodeId,
+        method: Method | None,
+        size_bytes: int,
+        start: Callable[[float], asyncio.Future[T]],
+        work_seconds: float = 0.0,
+    ) -> T:
+        """Wait for a call, or for pages if `method` is None. `start` begins the exchange, and is given its timeout.
+
+        The exchange goes on if the write stops waiting, because a late answer shows that the peer works.
+        """
+        self._sending_bytes[node] += size_bytes
         seconds = self.call_seconds + work_seconds + self._sending_bytes[node] / _BYTES_PER_SECOND_MIN
-        answer = self._calls.call(node, method, body, seconds)
-        answer.add_done_callback(partial(self._note_outcome, node, method, len(body)))
+        answer = start(seconds)
+        answer.add_done_callback(partial(self._note_outcome, node, method, size_bytes))
         try:
             await asyncio.wait([answer])
         except asyncio.CancelledError:
@@ -181,12 +207,13 @@ class Recipients:
             self._late_counts.pop(node, None)
         return result
 
-    def _note_outcome(self, node: NodeId, method: Method, size_bytes: int, answer: asyncio.Future[bytes]) -> None:
+    def _note_outcome(self, node: NodeId, method: Method | None, size_bytes: int, answer: asyncio.Future[Any]) -> None:
         self._sending_bytes[node] -= size_bytes
         if answer.cancelled():
             return
         if (error := answer.exception()) is None:
-            self.counts[method] += 1
+            if method is not None:
+                self.counts[method] += 1
             return
         self._merged.pop(node, None)
         if isinstance(error, TimeoutError):
@@ -194,7 +221,7 @@ class Recipients:
         elif method is not Method.MERGE_NAMES:  # names are refused for a moment whenever a feature is activated
             self.spare(node, REFUSED_SPARED_SECONDS)
 
-    def _note_late_outcome(self, node: NodeId, answer: asyncio.Future[bytes]) -> None:
+    def _note_late_outcome(self, node: NodeId, answer: asyncio.Future[Any]) -> None:
         """Resume pushes to a peer that was late once. A refusal counts as an answer, since the lease has ended."""
         if self._late_counts[node] == 1 and not answer.cancelled() and not isinstance(answer.exception(), TimeoutError):
             self._spared_until.pop(node, None)
