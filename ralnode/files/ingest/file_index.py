@@ -22,10 +22,10 @@ from pathlib import Path
 from threading import RLock
 from typing import Any, Final, NamedTuple
 
-from ralnode.api import LocalError, UnavailableError
+from ralnode.api import LocalError, StorageFullError, UnavailableError
 from ralnode.api.database import checkpoint_old_wal, database_error, database_uri
 from ralnode.api.disk_errors import is_damage
-from ralnode.api.migrations import Schema, migrate, run_script
+from ralnode.api.migrations import Schema, migrate, require_space, run_script
 from ralnode.identity.disk.monitor import FileMonitor, FolderMonitor
 from ralnode.localfs.file_identity import is_coarse
 from ralnode.localfs.model import Stamp
@@ -63,6 +63,9 @@ _PRAGMAS: Final = (
 _COLUMNS: Final = "parent, name, kind, stamp, digest, writer, number, presence"
 _FOLDER: Final = "folder = (SELECT id FROM folders WHERE key = ?)"
 _INODE_MASK: Final = (1 << 63) - 1
+_INDEX_ENTRY_OVERHEAD_BYTES: Final = 48
+_COPIES_WHILE_RENEWING: Final = 3
+"""The new index is in a file for sorting, in the WAL, and at last in the database."""
 _BULK_ENTRIES: Final = 4096
 NO_VERSION: Final = Dot(b"", 0)
 
@@ -327,7 +330,7 @@ class FileIndex:
             for setting in _PRAGMAS:
                 db.execute(f"PRAGMA {setting}")
             migrate(db, self._path, SCHEMA)
-            _renew_inode_index(db)
+            _renew_inode_index(db, self._path)
             checkpoint_old_wal(db)
         except BaseException:
             db.close()
@@ -356,13 +359,17 @@ def join_local(parent: bytes, name: bytes) -> bytes:
     return parent + b"/" + name if parent and name else parent or name
 
 
-def _renew_inode_index(db: sqlite3.Connection) -> None:
+def _renew_inode_index(db: sqlite3.Connection, path: Path) -> None:
     """Replace the index of inodes that an earlier release has made. If the disk has no room for that, the old index
     stays until the next opening, and gives the same answers more slowly.
     """
     if db.execute("SELECT sql FROM sqlite_master WHERE name = 'by_inode'").fetchone() == (_BY_INODE,):
         return
-    with suppress(sqlite3.OperationalError), db:
+    entry_bytes = f"length(parent) + length(name) + length(stamp) + {_INDEX_ENTRY_OVERHEAD_BYTES}"
+    (size_bytes,) = db.execute(f"SELECT total({entry_bytes}) FROM files").fetchone()
+    with suppress(StorageFullError, sqlite3.OperationalError), db:
+        # A WAL that does not fit into the database would stay, and take the last of the room.
+        require_space(path, int(size_bytes) * _COPIES_WHILE_RENEWING)
         db.execute("BEGIN IMMEDIATE")
         db.execute("DROP INDEX by_inode")
         db.execute(_BY_INODE)
