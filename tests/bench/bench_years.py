@@ -43,9 +43,11 @@ PASSED_COUNT = sized(25_000, 20)
 WRITE_COUNT = sized(200, 5)
 GET_COUNT = sized(4000, 10)
 WARM_UP_COUNT = sized(20, 1)
-UNRELATED_WRITE_COUNT, UNRELATED_PAUSE_SECONDS = sized((4, 10), (1, 0.2))
+UNRELATED_WRITE_COUNT, UNRELATED_PAUSE_SECONDS = sized((9, 10), (1, 0.2))
 IDLE_SECONDS = sized(30, 2)
 _FILES_PER_FOLDER = 500
+_ANNOUNCING_SECONDS = sized(30, 1)
+"""The time in which the nodes measure their data folders, and tell each other."""
 
 
 def starts() -> Iterator[Figure]:
@@ -139,7 +141,8 @@ def room() -> Iterator[Figure]:
         old.wait_until(lambda: not any(_copy_bytes(each.status()) for each in old.machines))
         date.pass_days(3)
         old.wait_until(lambda: not any(map(_has_passed_files, old.machines)))
-        at_once(Side.rest, (old, new))
+        old.wait_until(lambda: all(map(_has_compacted_names, old.machines)))
+        time.sleep(_ANNOUNCING_SECONDS)
         ours, theirs = (each.first.status()["storable_bytes"] for each in (old, new))
     what = f"room of a pool that {PASSED_COUNT:,} small files have passed through ÷ a new pool's"
     detail = f"{ours / 1e6:.1f} MB against {theirs / 1e6:.1f} MB"
@@ -148,6 +151,10 @@ def room() -> Iterator[Figure]:
 
 def _copy_bytes(status: dict) -> int:
     return next(node["copy_bytes"] for node in status["nodes"] if node["is_me"])
+
+
+def _has_compacted_names(machine: Machine) -> bool:
+    return (machine.data / "names.db").stat().st_size < 1_000_000
 
 
 def _has_passed_files(machine: Machine) -> bool:
