@@ -8,9 +8,11 @@ rows, plus the entries that have become useless since the last pass. The watch s
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
+from ralnode.api import LocalError
 from ralnode.api.filenames import escape_target
 from ralnode.files.ingest.file_index import NO_VERSION, IndexEntry, Presence
 from ralnode.localfs.model import FILE, SYMLINK
@@ -53,6 +55,8 @@ class IndexPruner:
         else:
             self._after = b""
             self._due_at = now + PASS_SECONDS
+            with suppress(LocalError):  # the next pass tries again
+                await run(node.file_index.compact)
 
     def _are_names_reliable(self) -> bool:
         """Tell whether a file that this node's names lack has really left the pool."""

@@ -282,7 +282,7 @@ class NamespaceStore:
     def compact(self) -> None:
         """Shrink the file if enough of it is unused, and no commit waits for its flush. Raises sqlite3.Error."""
         if self.table.is_checked and not self.has_unflushed:
-            self._compactor.run(self.table)
+            self._compactor.run(self.table.db, self.table.folder)
             self.size_bytes = self.table.size_bytes()
 
     def accept_loss(self, now_ms: int) -> NamesChanged:

@@ -33,6 +33,7 @@ from ralnode.namespace.integrity.durability import rewrite_header
 from ralnode.namespace.integrity.readability import require_readable
 from ralnode.namespace.model.rows import Dot, Writer
 from ralnode.namespace.model.value_lists import value_list
+from ralnode.namespace.write.compaction import Compactor
 
 FILE: Final = "files.db"
 _DEPARTED_BIRTH: Final = "iif(presence, substr(stamp, length(rtrim(stamp, '-0123456789')) + 1), NULL)"
@@ -107,6 +108,7 @@ class FileIndex:
         self._db: sqlite3.Connection | None = None
         self._is_closed = False
         self._pruned_seconds = 0
+        self._compactor = Compactor()
 
     def close(self) -> None:
         with self._lock:
@@ -208,6 +210,11 @@ class FileIndex:
         delete = f"DELETE FROM files WHERE {_FOLDER} AND parent = ? AND name = ? AND presence = 1"
         with self._transaction() as db:
             db.executemany(delete, ((folder, *split_local(path)) for path in paths))
+
+    def compact(self) -> None:
+        """Shrink the file if enough of it is unused. Its size counts against the node's capacity."""
+        with self._connected() as db:
+            self._compactor.run(db, self._path.parent)
 
     def forget_unseen(self, folder: str, version_vector: Mapping[Writer, int]) -> None:
         """Drop the entries whose rows are not covered by the version vector `version_vector`. The namespace has been lost or

@@ -139,6 +139,17 @@ async def test_many_departed_entries_are_confirmed_and_pruned_page_by_page(lab, 
     assert not loaded, "the next pass is a day later"
 
 
+async def test_the_index_gives_the_space_of_forgotten_files_back(lab, monkeypatch):
+    monkeypatch.setattr(pruning, "_PAGE_ENTRIES", 5000)
+    monkeypatch.setattr("ralnode.namespace.write.compaction._FREE_BYTES_MIN", 1)
+    await seed_departed(lab, 2000, 7)
+    path = lab.node.data.path / file_index.FILE
+    lab.node.file_index._db.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+    full_bytes = path.stat().st_size
+    await lab.wait(DAY_SECONDS)
+    assert departed(lab) == set() and path.stat().st_size < full_bytes / 4
+
+
 @pytest.mark.parametrize("how", ["delete", "erase"])
 async def test_what_has_left_the_disk_and_the_pool_is_forgotten_and_stored_again_if_it_returns(lab, how):
     await lab.store({"day/photo": b"photo", "here": b"here"})
