@@ -1,6 +1,7 @@
 """An idle node neither reads its names nor wakes for each periodic task on its own."""
 
 import asyncio
+import inspect
 from collections import Counter
 
 import pytest
@@ -13,12 +14,13 @@ from ralnode.api._ticks import seconds_to_tick
 @pytest.mark.slow
 async def test_an_idle_node_reads_no_names_and_its_periodic_tasks_wake_together(tmp_path, monkeypatch):
     loop = asyncio.get_running_loop()
+    monkeypatch.setattr("ralnode.core.process.memory._LARGE_BYTES", 0)  # a large process looks at its memory more often
     rounds, trips, deadlines = [], [], Counter()
     sleep = asyncio.sleep
 
     async def noted_sleep(seconds):
         if 0.3 < seconds <= 1.001:
-            deadlines[round(loop.time() + seconds, 2)] += 1
+            deadlines[round(loop.time() + seconds, 2), inspect.currentframe().f_back.f_code.co_qualname] += 1
         await sleep(seconds)
 
     async def pass_seconds(count):
@@ -35,7 +37,7 @@ async def test_an_idle_node_reads_no_names_and_its_periodic_tasks_wake_together(
         await pass_seconds(3)
         assert len(trips) <= 2  # a task with a long period may have fallen due
         assert deadlines.total() >= 15
-        between_ticks = [at for at in deadlines if 0.05 < at % 0.5 < 0.45]
+        between_ticks = [at for at, _sleeper in deadlines if 0.05 < at % 0.5 < 0.45]
         assert len(between_ticks) <= 3, deadlines
 
 

@@ -17,6 +17,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
 
+from ralnode.api._ticks import next_tick
 from ralnode.api.limits import MIB
 
 _TRIM_THRESHOLD: Final = -1
@@ -102,7 +103,7 @@ class HeapTrimmer:
             elif not is_large and self._has_grown_since_idle() and time.monotonic() >= trimmed_at + _BUSY_TRIM_SECONDS:
                 await asyncio.to_thread(_collect_and_trim)
                 trimmed_at = time.monotonic()
-            await asyncio.sleep(_LARGE_POLL_SECONDS if is_large else _SMALL_POLL_SECONDS)
+            await next_tick(_LARGE_POLL_SECONDS if is_large else _SMALL_POLL_SECONDS)
 
     def _has_grown_since_idle(self) -> bool:
         return resident_bytes() > self._idle_bytes + _GROWN_BYTES
