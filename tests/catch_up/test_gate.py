@@ -90,7 +90,7 @@ async def test_only_a_growing_delta_counts_as_progress(pool, monkeypatch, grows)
     monkeypatch.setattr(peer_sync, "_ANSWER_SECONDS", 0.01)
     answers, answer = [], a.namespace_sync.answer
 
-    async def never_ready(_vector, write):
+    async def never_ready(_vector, write, **_form):
         while True:
             write(b"x" * grows)
             await asyncio.sleep(0.005)
