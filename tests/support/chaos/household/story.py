@@ -15,7 +15,7 @@ from chaos.household.referee import OVERHEAD_BYTES
 
 _FILM_BYTES = (3_000_000, 5_000_000)
 _HALF_FULL_BYTES = 26_000_000
-"""So many bytes of films are more than the smallest machine holds, and leave the others much room."""
+"""So many bytes of files are more than the smallest machine holds, and leave the others much room."""
 _TAXES_QUOTA_BYTES = 1_500_000
 _LOG_VERSIONS = 20
 
@@ -42,8 +42,11 @@ def _add_films(house, owner, total_bytes):
 
 
 def a_machine_is_killed_during_uploads(house):
+    """The films make the pool half full. Later rounds need fewer, because the members' files stay."""
+    sizes = {root: size_bytes for _, root, size_bytes in house.attic.disk.sizes() if root}
+    film_bytes = max(_HALF_FULL_BYTES - sum(sizes.values()), _HALF_FULL_BYTES // 2)
     house.restart(house.dice.choice((house.nas, house.pi, house.laptop)))
-    house.act("owner", lambda owner: list(_add_films(house, owner, _HALF_FULL_BYTES)))
+    house.act("owner", lambda owner: list(_add_films(house, owner, film_bytes)))
 
 
 def a_node_is_killed_under_an_open_log(house):
