@@ -12,6 +12,7 @@ from ralnode.api import Held
 from ralnode.blocks import expired_blocks
 from ralnode.control.commands.mutations import join_code
 from ralnode.core.clock import clock
+from ralnode.dag.cid import short_keys
 from ralnode.engine.events import CopiesListed
 from ralnode.identity.join_code import JoinCode
 from ralnode.namespace.model.rows import DAY_MS
@@ -50,6 +51,8 @@ async def wait_until_held(nodes, key, how):
 
 
 async def expire(nodes, name, key):
+    """Let a file expire once every node has listed its block. A node that has only been sent the block sees no expiry."""
+    await until(lambda: not any(len(node.engine.table.unused_among(short_keys([key]))) for node in nodes))
     await nodes[0].api.command("rm", {"path": f"log/{name}"})
     await nodes[0].trash.expire()
     await wait_until_held(nodes, key, Held.CACHED)
