@@ -83,6 +83,14 @@ def item_at(txn: ReadTransaction, path: str) -> Item | None:
     return _shown(txn, dir_entry) if dir_entry is not None else None
 
 
+def file_at(txn: ReadTransaction, path: str) -> Item | None:
+    """Return the file at a path, or None if `item_at` would return no file. This reads at most one row."""
+    row = None if path.startswith(HIDDEN) else txn.table.shown_at(path)
+    if row is None or row.content.kind is not Kind.FILE:
+        return None
+    return item_of(path, row)
+
+
 def list_items(txn: ReadTransaction, folder: str, start: str, limit: int) -> Sequence[Item]:
     """Return up to `limit` items of a folder, beginning at the name `start`."""
     found: list[Item] = []

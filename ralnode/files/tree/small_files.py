@@ -18,7 +18,7 @@ from ralnode.core.shuttle import Shuttle
 from ralnode.dag import cid as cids
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.tree.item_cache import ItemCache
-from ralnode.files.tree.item_rows import item_at
+from ralnode.files.tree.item_rows import file_at
 from ralnode.namespace.model import spelling
 from ralnode.namespace.query.queries import ReadTransaction
 
@@ -81,8 +81,11 @@ class SmallFiles:
 
 
 def _spelled_exactly(txn: ReadTransaction, path: str) -> Item | None:
-    """Return the item at a path, unless there is none or the path resolves to another spelling."""
-    return item_at(txn, path) if spelling.resolve(txn.table, path) == path else None
+    """Return the file at a path, unless there is none or the path resolves to another spelling.
+
+    This needs no transaction, because a stored file always wins over the other spellings of its path.
+    """
+    return file_at(txn, path) if spelling.resolve(txn.table, path) == path else None
 
 
 def _is_small(item: Item) -> bool:

@@ -445,13 +445,14 @@ class NamespaceDb:
     def read_blocking(self, query: Callable[[ReadTransaction], T]) -> T:
         """Run a short query in the caller's thread. It sees every change that has returned.
 
+        Unlike `read`, this opens no transaction, so two statements may see different states of the table.
         Raises a RalnodeError during a repair and after any failure. The caller must then try `read`, which waits for
         the repair or starts one.
         """
         with self._blocking_lock:
             if self._is_closed or self.is_damaged.is_set() or not self._is_readable.is_set():
                 raise UnavailableError("the table of names is closed or is being repaired")
-            return self._monitored(lambda: self._blocking_txn.run(query), needs_table=True)
+            return self._monitored(lambda: query(self._blocking_txn), needs_table=True)
 
     async def _run_read(self, thread: Workers, work: Callable[[], T]) -> T:
         while not self._is_readable.is_set():

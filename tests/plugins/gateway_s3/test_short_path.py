@@ -100,6 +100,16 @@ async def test_a_key_for_another_folder_gets_no_file(attic, gateway, node, monke
     assert (await exchange(gateway, get(*LAST))).startswith(b"HTTP/1.1 403")
 
 
+async def test_a_file_is_found_with_one_statement(attic, gateway) -> None:
+    statements = []
+    attic.namespace_db._blocking_txn.table.db.set_trace_callback(statements.append)
+    assert (await exchange(gateway, get(*LAST))).endswith(CONTENT)
+    statements.clear()  # the first read also looks up the row's writer
+    assert (await exchange(gateway, get(*LAST))).endswith(CONTENT)
+    assert gateway.app.short_answer_count == 2
+    assert len(statements) == 1
+
+
 async def test_a_change_a_repair_and_a_bad_block_are_noticed(attic, gateway) -> None:
     assert (await exchange(gateway, get(*LAST))).endswith(CONTENT)
     await put(attic.tree, "b/k", b"the second version")
