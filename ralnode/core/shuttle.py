@@ -78,7 +78,10 @@ class Shuttle(Generic[K, V]):
     def _arrive(self, answers: Sequence[V | None]) -> None:
         away, self._away, self._is_overdue = self._away, [], False
         for (_, then), answer in zip(away, answers, strict=False):  # nobody waits for a trip that was given up
-            self._loop.call_soon(then, answer)
+            try:
+                then(answer)
+            except Exception as error:  # the other items must still get their answers
+                self._loop.call_exception_handler({"message": f"a reader of {self._name} failed", "exception": error})
         if self._waiting:
             self._loop.call_soon(self._depart)  # after the answers, so that the two threads do not fight for the GIL
         else:
@@ -105,8 +108,8 @@ class Shuttle(Generic[K, V]):
     # --- in the thread
 
     def _run(self) -> None:
-        while items := self._trips.get():
-            with suppress(RuntimeError):  # the loop has been closed
+        with suppress(RuntimeError):  # the loop has been closed
+            while items := self._trips.get():
                 self._loop.call_soon_threadsafe(self._arrive, self._answers(items))
 
     def _answers(self, items: Sequence[K]) -> Sequence[V | None]:

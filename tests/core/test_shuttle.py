@@ -44,3 +44,16 @@ async def test_a_stuck_trip_keeps_nobody_waiting_and_the_shuttle_works_again_aft
     await until(lambda: not shuttle._is_overdue, pause_seconds=0.005)
     assert await ask(shuttle, 42) == 42
     shuttle.close()
+
+
+async def test_a_callback_that_raises_is_reported_and_costs_no_other_item_its_answer(monkeypatch) -> None:
+    monkeypatch.setattr(module, "OVERDUE_CHECK_SECONDS", NEVER_SECONDS)
+    reports = []
+    monkeypatch.setattr(asyncio.get_running_loop(), "call_exception_handler", reports.append)
+    shuttle = Shuttle("test", lambda items: items)
+    shuttle.ask(0, lambda answer: 1 / answer)
+    async with asyncio.timeout(LIMIT_SECONDS):
+        assert await ask(shuttle, 1) == 1
+        assert await ask(shuttle, 2) == 2
+    assert [type(report["exception"]) for report in reports] == [ZeroDivisionError]
+    shuttle.close()
