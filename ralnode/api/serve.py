@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any, ClassVar, Final, cast
 
 import uvicorn
-from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
+from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResponseCycle
 from uvicorn.server import ServerState
 
 from ralnode.api._httpconnection import HttpConnection
@@ -277,15 +277,16 @@ class BoundedBodyProtocol(BoundedProtocol):
     takes_bodies = True
     taking_seconds = 60.0
 
-    def on_headers_complete(self) -> None:
-        super().on_headers_complete()
+    def _start_asgi_task(self, cycle: RequestResponseCycle, app: Any) -> None:
         joiner = _HeadJoiner(self.transport, self._pause)
 
         def answered() -> None:
             joiner.flush()
             self.on_response_complete()
 
-        self.cycle.transport, self.cycle.on_response = cast("asyncio.Transport", joiner), answered
+        cycle.transport = cast("asyncio.Transport", joiner)
+        cycle.on_response = answered
+        super()._start_asgi_task(cycle, app)
 
 
 @dataclass(frozen=True, slots=True)
