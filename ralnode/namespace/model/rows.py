@@ -96,6 +96,8 @@ class Content:
 
 _TIME_ONLY_BYTES: Final = 10
 """The size of facts that have only a time of modification. They decode faster than a cache could find them."""
+_TIME_ONLY_HEAD: Final = b"\x81\x1b"
+"""The start of such facts: a CBOR list of one 64-bit integer. The general encoder and decoder are slow to set up."""
 
 
 def clamp_time(unix_ms: int) -> int:
@@ -126,7 +128,7 @@ def encode_facts(facts: Facts, *, is_folder: bool = False) -> bytes:
 def encode_mtime_facts(mtime_ms: int) -> bytes:
     """Encode facts that consist only of a modification time, as those of most files do."""
     if (mtime_ms := clamp_time(mtime_ms)) >= 1 << 32:
-        return b"\x81\x1b" + mtime_ms.to_bytes(8)  # a CBOR list of one 64-bit integer; the encoder is slow to set up
+        return _TIME_ONLY_HEAD + mtime_ms.to_bytes(8)
     return dagcbor.encode([mtime_ms]) if mtime_ms else b""
 
 
@@ -134,6 +136,9 @@ def decode_facts(data: bytes) -> Facts:
     """Decode the facts that are stored in a row. Raises ValueError if they are malformed."""
     if not data:
         return NO_FACTS
+    if len(data) == _TIME_ONLY_BYTES and data.startswith(_TIME_ONLY_HEAD):
+        mtime_ms = int.from_bytes(data.removeprefix(_TIME_ONLY_HEAD))
+        return _facts_of([mtime_ms])
     if not _TIME_ONLY_BYTES < len(data) <= FACTS_BYTES_MAX:
         return _decode_facts(data)
     known = _decode_recent_facts(data)
