@@ -140,8 +140,6 @@ class FolderWatcher:
 
     async def _pause(self, seconds: float) -> None:
         """Wait for this long or until the folder changes, but for at least `GATHER_SECONDS`."""
-        if seconds == MOUNT_SECONDS:  # only the next look at the disk is due
-            seconds = seconds_to_tick(MOUNT_SECONDS)
         loop = asyncio.get_running_loop()
         gathered_at = loop.time() + GATHER_SECONDS
         timer = loop.call_later(max(seconds, GATHER_SECONDS), self._woken.set)
@@ -168,7 +166,7 @@ class FolderWatcher:
                 logger("watch").debug("where it failed", exc_info=error)
                 problem = f"a bug in ralnode stops the watching of {self.folder.path}: {error!r}"
             self._failure = FolderState(is_scanning=False, problem=problem, is_missing=isinstance(error, MissingError))
-            seconds = MOUNT_SECONDS if self._failure.is_missing else RETRY_SECONDS
+            seconds = seconds_to_tick(MOUNT_SECONDS) if self._failure.is_missing else RETRY_SECONDS
         if self.grant is not None:
             await self._thread.run(self.files.release)
         self._log_new_warnings()

@@ -12,6 +12,7 @@ from functools import partial
 from typing import Final
 
 from ralnode.api import LocalError
+from ralnode.api._ticks import seconds_to_tick
 from ralnode.api.filenames import escape_path
 from ralnode.localfs.excludes import Excludes
 from ralnode_watch.backlog import BATCH_FILES, RETRY_SECONDS, SETTLE_SECONDS, Backlog
@@ -101,7 +102,7 @@ class WatchSession:
                 return 0
         if self._scanner.queue and self.state.waiting_count < _WAITING_MAX:
             return 0
-        longest = GATHER_SECONDS if self.monitor.dirty or self.monitor.vanished else MOUNT_SECONDS
+        longest = GATHER_SECONDS if self.monitor.dirty or self.monitor.vanished else seconds_to_tick(MOUNT_SECONDS)
         return min(longest, self.backlog.next_due() - self._clock.seconds())
 
     async def record_gone(self) -> None:

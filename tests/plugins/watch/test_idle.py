@@ -35,13 +35,20 @@ async def test_a_change_ends_a_pause_once_events_have_had_time_to_gather(tmp_pat
     assert loop.time() - began > GATHER_SECONDS / 2
 
 
-async def test_an_idle_watcher_wakes_together_with_the_other_periodic_tasks(tmp_path, timers, monkeypatch):
-    loop = asyncio.get_running_loop()
-    with monkeypatch.context() as patch, closing(FolderWatcher(WatchedFolder("id", tmp_path), None)) as watcher:
-        patch.setattr(loop, "time", lambda: 100.25)
+async def test_the_inotify_monitor_wakes_together_with_the_other_periodic_tasks(timers, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(asyncio.get_running_loop(), "time", lambda: 100.25)
         InotifyMonitor(lambda: 0, lambda: None).close()
-        pause = asyncio.create_task(watcher._pause(MOUNT_SECONDS))
-        await asyncio.sleep(0)
-        pause.cancel()
-        await asyncio.wait([pause])
-    assert [timer.when() for timer in timers] == [101, 102]
+    assert [timer.when() for timer in timers] == [101]
+
+
+@pytest.mark.parametrize("is_missing", [False, True])
+async def test_an_idle_watcher_wakes_together_with_the_other_periodic_tasks(lab, monkeypatch, is_missing):
+    if is_missing:
+        lab.path.rmdir()
+    await lab.settle()
+    loop = asyncio.get_running_loop()
+    tick = (loop.time() // MOUNT_SECONDS + 2) * MOUNT_SECONDS
+    with monkeypatch.context() as patch:
+        patch.setattr(loop, "time", lambda: tick - 0.75)
+        assert await lab.watcher.step() == 0.75
