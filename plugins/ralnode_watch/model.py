@@ -33,7 +33,9 @@ class SavedState:
     mounts: list[str] = field(default_factory=list)
     """The directories in the folder where a disk was mounted."""
     top_names: dict[str, str] = field(default_factory=dict)
-    """The pool name of each top-level directory. It is used only if the folder's target is the top of the pool."""
+    """The pool name of each top-level directory. It is used only if the folder's target is the top of the pool.
+    It has the directories that the index or the pool still has (pruning.py), and one for each clash of names.
+    """
 
     def pool_path(self, folder: WatchedFolder, path: bytes) -> str:
         """Return where a local path belongs in the pool."""

@@ -3,17 +3,19 @@
 The entry of a departed file lets the watcher recognise the file if it returns, or if its name is used again. That is of
 use only while the pool has the file's version, content or name. The departed entries are thus bounded by the pool's
 rows, plus the entries that have become useless since the last pass. The watch session runs the passes, one page at a time.
+Each pass ends by forgetting the names of the top-level directories that have no entries left.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import asdict
 from functools import partial
 from typing import Final
 
 from ralnode.api import LocalError
-from ralnode.api.filenames import escape_target
+from ralnode.api.filenames import escape_target, unescape_path
 from ralnode.files.ingest.file_index import NO_VERSION, IndexEntry, Presence
 from ralnode.localfs.model import FILE, SYMLINK
 from ralnode.namespace.integrity.repair_state import has_gaps
@@ -55,8 +57,26 @@ class IndexPruner:
         else:
             self._after = b""
             self._due_at = now + PASS_SECONDS
+            await self._forget_top_names()
             with suppress(LocalError):  # the next pass tries again
                 await run(node.file_index.compact)
+
+    async def _forget_top_names(self) -> None:
+        """Forget the top-level directories that kept their own name, and that neither the index nor the pool has.
+
+        Such a directory gets the same name if it returns, unless another machine has taken that name. A directory that
+        was renamed is never forgotten, because it might then be merged into the folder from which it was kept apart.
+        """
+        node, saved = self._publisher.node, self._publisher.saved
+        index, key = node.file_index, self._publisher.folder.index_key
+        run = self._publisher.disk.run
+        tops = [top for top, name in saved.top_names.items() if top == name]
+        absent = await node.namespace.read(lambda names: [top for top in tops if not names.table.exists(top)])
+        unused = await run(lambda: [top for top in absent if not index.has_entries_within(key, unescape_path(top))])
+        for top in unused:
+            del saved.top_names[top]
+        if unused:
+            await run(partial(index.update, key, state=asdict(saved)))
 
     def _are_names_reliable(self) -> bool:
         """Tell whether a file that this node's names lack has really left the pool."""

@@ -128,6 +128,14 @@ class FileIndex:
         """Return the entries that are on the disk directly in a directory, by path."""
         return {entry.path: entry for entry in self._select(folder, "parent = ? AND presence = 0", parent)}
 
+    def has_entries_within(self, folder: str, path: bytes) -> bool:
+        """Tell whether there is an entry of any presence at a path or below it. The path must not be empty."""
+        return bool(
+            self.get(folder, path)
+            or self._select(folder, "parent = ? LIMIT 1", path)
+            or self._select(folder, "parent > ? AND parent < ? LIMIT 1", path + b"/", path + b"0")
+        )
+
     def with_paths(self, folder: str, paths: Iterable[bytes]) -> dict[bytes, IndexEntry]:
         """Return the entries at these paths, by path. Pass at most a few thousand paths."""
         names: dict[bytes, list[bytes]] = {}

@@ -1,6 +1,7 @@
 """Files that have left a watched folder cost nothing in a scan, and are forgotten once they have left the pool too."""
 
 import os
+import shutil
 import sqlite3
 from contextlib import closing
 
@@ -237,3 +238,31 @@ async def test_nothing_is_pruned_while_the_names_have_gaps(useless):
     await useless.node.namespace_db.change(lambda batch: gaps.store(batch.table, repair_state.GAPS))
     await useless.wait(DAY_SECONDS)
     assert departed(useless) == {"a"}
+
+
+def top_names(lab):
+    return lab.node.file_index.state(lab.folder.index_key)["top_names"]
+
+
+async def test_a_directory_is_forgotten_once_it_has_left_the_disk_the_pool_and_the_trash(lab):
+    await lab.store({f"{top}/inner/file": top.encode() for top in ("gone", "on disk", "in pool", "in trash")})
+    for top in ("gone", "in pool", "in trash"):
+        shutil.rmtree(lab.path / top)
+    await depart(lab)
+    await change(lab, "erase", "gone")
+    await change(lab, "erase", "on disk")
+    await expire_trash(lab)
+    await change(lab, "delete", "in trash")
+    await lab.wait(DAY_SECONDS)
+    assert set(top_names(lab)) == {"on disk", "in pool", "in trash"}
+    await lab.store({"gone/again": b"again"})
+    assert (await lab.pool())["gone/again"] == b"again"
+
+
+async def test_a_directory_that_was_kept_apart_from_another_machines_folder_is_never_forgotten(lab):
+    names = {"photos": "photos (from pi)"}
+    lab.node.file_index.update(lab.folder.index_key, state={"is_adopting": False, "top_names": names | {"old": "old"}})
+    await lab.settle()
+    await depart(lab)
+    await lab.wait(DAY_SECONDS)
+    assert top_names(lab) == names
