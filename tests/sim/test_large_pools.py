@@ -8,6 +8,7 @@ from tables import shrink_limits
 
 from ralnode.engine.cluster.features import FILE_GROUPS, PATH_POLICY
 from ralnode.engine.events import FeatureActivated
+from ralnode.engine.placement import plan_computation, plan_scheduler
 from ralnode.testing.chaos_schedule import ChaosSchedule
 from ralnode.testing.simulation import cluster
 
@@ -30,7 +31,8 @@ def test_after_mixed_accidents_all_is_well(seed, parts):
 
 
 @pytest.mark.slow
-def test_a_rule_is_used_only_while_every_member_knows_rules(parts):
+def test_a_rule_is_used_only_while_every_member_knows_rules(parts, monkeypatch):
+    monkeypatch.setattr(plan_computation, "_exact_rule_for", lambda *_: None)  # that rule needs no agreement
     c = cluster(1, 3, parts)
     c.add_source("n0", 60)
     options = c["n2"].options
@@ -40,6 +42,22 @@ def test_a_rule_is_used_only_while_every_member_knows_rules(parts):
         c.restart("n2")
         c.settle()
         assert [node.engine.active_plan.rule is not None for node in c.up()[:2]] == [is_by_rule] * 2
+
+
+@pytest.mark.slow
+def test_nodes_with_an_exact_rule_agree_with_a_node_that_plans_for_all_blocks(parts, monkeypatch):
+    monkeypatch.setattr(plan_scheduler, "SMALL_POOL_BLOCKS_MAX", 1000)
+    c = cluster(1, 3, parts)
+    older, find = c["n2"].engine.me.id, plan_computation._exact_rule_for
+    monkeypatch.setattr(
+        plan_computation,
+        "_exact_rule_for",
+        lambda planner, view, task: None if view.me == older else find(planner, view, task),
+    )
+    for name in ("first", "second"):
+        c.add_source("n0", 30, name=name)
+        c.settle()
+        assert [node.engine.active_plan.rule is not None for node in c.up()] == [True, True, False]
 
 
 @pytest.mark.slow
