@@ -87,7 +87,7 @@ def test_the_old_content_is_held_until_the_edit_has_its_copies(pool):
     chmod(laptop)
     home.pull(laptop)
     assert "d/f" in home.told.notes[0]
-    (hold,) = find_holds(home.table)
+    (hold,) = find_holds(home.table, [""])
     assert not hold.released_by({OLD.root})
     assert [row.content for row in hold.released_by({EDIT.root})] == [OLD]
 

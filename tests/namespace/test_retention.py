@@ -85,7 +85,7 @@ class Life:
 
     def confirm(self, node, _path, share=0.5):
         self.confirmed |= {row.content.root for row in node.rows().values() if self.dice.random() < share}
-        node.release([row for hold in find_holds(node.table) for row in hold.released_by(self.confirmed)])
+        node.release([row for hold in find_holds(node.table, [""]) for row in hold.released_by(self.confirmed)])
 
     def room(self, node, path):
         node.evict(
@@ -174,7 +174,7 @@ def test_a_hold_outlasts_a_move_under_a_short_keep():
         node.put("docs/plan", content(2))
         node.move("docs/plan", "docs/final")
         node.evict(eviction.find_overdue(node.table, pool.now))
-        (hold,) = find_holds(node.table)
+        (hold,) = find_holds(node.table, [""])
         assert not hold.released_by(set())
         node.release(hold.released_by({content(2).root}))
         node.evict(eviction.find_overdue(node.table, pool.now))
@@ -188,7 +188,7 @@ def test_a_hold_outlasts_a_move_for_as_long_as_the_moved_file_lacks_its_copies(e
 
         def kept_after_a_year(*confirmed):
             for _ in range(3):
-                node.release([row for hold in find_holds(node.table) for row in hold.released_by(set(confirmed))])
+                node.release([row for hold in find_holds(node.table, [""]) for row in hold.released_by(set(confirmed))])
                 pool.now += 120 * DAY_MS
                 node.expire(pool.now)
             return {row.content for row in node.rows().values()}

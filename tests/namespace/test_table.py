@@ -113,7 +113,7 @@ def test_of_a_days_versions_the_first_and_the_latest_are_kept_for_a_month_and_al
     attic.put("plan=first", "plan=second", "plan=third", "plan=fourth")
     attic.names.expire_trash(attic.now + DAY_MS, attic.now)
     assert attic.kept("plan") == ["fourth", "third", "second", "first"]
-    (hold,) = find_holds(attic.names.table)
+    (hold,) = find_holds(attic.names.table, [""])
     attic.do("release", hold.released_by({root("third")}))
     attic.names.expire_trash(attic.now + DAY_MS, attic.now)
     assert attic.kept("plan") == ["fourth", "third", "first"]

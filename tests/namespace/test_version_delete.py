@@ -56,7 +56,7 @@ def marks(node):
 
 def confirm(node):
     roots = {row.content.root for row in node.rows().values()}
-    node.release([row for hold in find_holds(node.table) for row in hold.released_by(roots)])
+    node.release([row for hold in find_holds(node.table, [""]) for row in hold.released_by(roots)])
 
 
 def current(node):
@@ -136,7 +136,7 @@ def test_a_mark_stays_while_its_row_is_held_and_goes_with_a_shorter_keep(pool):
     node = pool.nodes[0]
     first, second = put(node, 1), put(node, 2)
     take(node, first)
-    node.release([row for hold in find_holds(node.table) for row in hold.released_by(set())])
+    node.release([row for hold in find_holds(node.table, [""]) for row in hold.released_by(set())])
     node.set_policy("b", {"keep_seconds": 2 * 86_400})
     node.expire(pool.now + 3 * DAY_MS)
     assert (steps(node), len(node.rows())) == ([second], 2)

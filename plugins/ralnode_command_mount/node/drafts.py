@@ -31,6 +31,7 @@ from ralnode.files.write.transaction import WriteOptions, WriteTransaction
 from ralnode.internal.extension import NodeAccess
 from ralnode.internal.posix_facts import facts_with, xattr_room
 from ralnode.namespace.model.rows import Kind, joined, split
+from ralnode.namespace.query.published import has_row_with_content
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.retention.mount_history import MountHistory
 from ralnode.namespace.write.add_rules import AddTarget
@@ -383,7 +384,7 @@ def _is_cancelled() -> bool:
 
 def _state_of_base(request: messages.Commit, txn: ReadTransaction) -> Literal["kept", "evicted", "erased"]:
     """Tell whether a row still has the base of a commit. It may have been evicted before a pin could keep it."""
-    if txn.table.first_with_root(request.base) is not None:
+    if has_row_with_content(txn.table, request.base):
         return "kept"
     blank = [row for row in txn.table.ever_at(request.path) if row.content.kind is Kind.FILE and not row.content.root]
     return "evicted" if blank and max(blank, key=lambda row: row.ended).was_evicted else "erased"

@@ -48,16 +48,12 @@ class Hold(NamedTuple):
         return [row for row in self.held if row.ended <= safe_born_ms or (row.ended > newest_ms and not is_waiting)]
 
 
-def find_holds(table: Table, paths: Iterable[str] | None = None) -> list[Hold]:
-    """Return a `Hold` for each file with held versions, or for those among `paths`. A hide marker is held with its row,
-    and is listed only once that row is released.
+def find_holds(table: Table, paths: Iterable[str]) -> list[Hold]:
+    """Return a `Hold` for each file with held versions at or below these paths. "" is the whole pool. A hide marker is
+    held with its row, and is listed only once that row is released.
     """
     by_path: dict[str, list[Row]] = {}
-    held_rows: Iterable[Row]
-    if paths is None:
-        held_rows = table.rows(encodings.HELD)
-    else:
-        held_rows = chain.from_iterable(held_within(table, path) for path in paths)
+    held_rows = chain.from_iterable(held_within(table, path) for path in paths)
     for row in without_waiting_markers(table, held_rows):
         by_path.setdefault(row.path, []).append(row)
     return [hold_of(table, path, held) for path, held in by_path.items()]
@@ -90,8 +86,8 @@ def hold_of(table: Table, path: str, held: Sequence[Row]) -> Hold:
     versions = [row for row in recent if row.born >= since_ms or row.is_held]
     if not versions or (last := versions[-1]).ended == NEVER:
         return Hold(held, versions, was_moved=False)
-    later = f"r.root = :root AND r.root != x'' AND r.born >= :ended AND {encodings.LIVE_OR_HELD} LIMIT 1"
-    return Hold(held, versions, bool(list(table.rows(later, root=last.content.root, ended=last.ended))))
+    moved = table.first_with_root(last.content.root, f"r.born >= :ended AND {encodings.LIVE_OR_HELD}", ended=last.ended)
+    return Hold(held, versions, was_moved=moved is not None)
 
 
 def last_born_ms(table: Table, path: str) -> int:

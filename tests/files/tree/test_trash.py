@@ -208,7 +208,7 @@ def test_expanding_an_imported_folder_keeps_the_hold_on_the_one_before() -> None
         node.put("site", old)
         node.put("site", new)
         node.change(lambda batch: expander._open(batch, "site", new.root, [NewFile("index", content(1))]))
-        node.release([row for hold in find_holds(node.table) for row in hold.released_by(set())])
+        node.release([row for hold in find_holds(node.table, [""]) for row in hold.released_by(set())])
         assert [row.content for row in node.rows().values() if row.is_held] == [old]
 
 

@@ -24,7 +24,7 @@ def is_healthy(*nodes):
 
 async def held(node):
     await node.trash.release_holds()
-    return len(await node.namespace_db.read(lambda txn: find_holds(txn.table)))
+    return len(await node.namespace_db.read(lambda txn: find_holds(txn.table, [""])))
 
 
 async def test_a_version_is_held_while_a_member_that_is_off_lacks_its_successor(tmp_path):

@@ -41,7 +41,7 @@ def save(node, *labels, after_ms=1000, is_open=False, is_copied=True, size_bytes
         node.pool.now += after_ms
         node.change(lambda batch: write(batch, label))  # noqa: B023 - it is called at once
         if is_copied:
-            node.release([row for hold in find_holds(node.table) for row in hold.held])
+            node.release([row for hold in find_holds(node.table, [""]) for row in hold.held])
             node.thin_mount_versions(PATH)
 
 
@@ -146,10 +146,10 @@ def test_the_last_version_that_has_its_copies_stays_held_and_most_later_ones_do_
     save(node, *range(6))
     since = [node.pool.now] if is_known else []
     save(node, *range(6, 50), is_copied=False)
-    node.release(find_needless_holds(find_holds(node.table)[0].held, *since))
+    node.release(find_needless_holds(find_holds(node.table, [""])[0].held, *since))
     node.thin_mount_versions(PATH)
     assert kept(node) == [0, 1, *still_held, *range(39, 50)]
-    (hold,) = find_holds(node.table)
+    (hold,) = find_holds(node.table, [""])
     assert hold.released_by({content(39).root}) == []  # that version is about to be thinned out
     assert hold.released_by({content(49).root}) == hold.held
 
