@@ -192,7 +192,7 @@ class Table:
             check_all(self.db)
         checkpoint_old_wal(self.db)
         state_index.build_if_missing(self.db, path, report)
-        link_index.build_if_missing(self.db, report)
+        link_index.build_if_missing(self.db, path, report)
         checksums.install_triggers(self.db)
         self.vectors.follow(self.db)
         for each in _SCRATCH:
