@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, Concatenate, Final, ParamSpec, TypeVar
+from typing import Any, Concatenate, Final, ParamSpec, TypeVar, cast
 
-from ralnode.api import FileVersion, Item, NotFoundError, PoolTree, RalnodeError, Staged
+from ralnode.api import FileVersion, Item, NotFoundError, PoolTree, RalnodeError, Root, Staged
 from ralnode.api.access import Grant
 from ralnode.api.damaged import PAGE_FILES_MAX, DamagedPage
 from ralnode.api.finding import FolderSize, FoundPage, Search
@@ -28,6 +28,7 @@ from ralnode.api.tree_answers import (
     RemovedAnswer,
     TrashAnswer,
 )
+from ralnode.internal.repeated_uploads import ReadsLatestVersions
 from ralnode_ui_web.replies import ForbiddenError
 
 _NOT_FOUND: Final = "there is no such file or folder"
@@ -213,8 +214,8 @@ class ConfinedTree:
         return replace(found, versions=tuple(versions))
 
     @_redacting
-    async def timeline(self, path: str) -> Sequence[FileVersion]:
-        return await self._tree.timeline(await self.check_readable(path))
+    async def latest_two(self, path: str, root: Root = b"") -> Sequence[FileVersion]:
+        return await cast("ReadsLatestVersions", self._tree).latest_two(await self.check_readable(path), root)
 
     @_redacting
     async def trash(self, folder: str = "", limit: int = 1000, words: str = "") -> TrashAnswer:

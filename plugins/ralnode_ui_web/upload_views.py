@@ -28,8 +28,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import asdict, replace
 from functools import wraps
-from itertools import dropwhile
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias, cast
 
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
@@ -52,6 +51,7 @@ from ralnode.api.filenames import escape_typed, is_equivalent
 from ralnode.api.limits import FORBIDDEN_IN_NAMES
 from ralnode.api.quantities import format_size
 from ralnode.dag import cid
+from ralnode.internal.repeated_uploads import ReadsLatestVersions
 from ralnode_ui_web.bounds import DRAIN_BYTES_MAX, DRAIN_SECONDS_MAX, UPLOAD_QUEUE_SECONDS, UPLOAD_STALL_SECONDS
 from ralnode_ui_web.hashing import digest
 from ralnode_ui_web.multipart import MultipartReader, boundary_of
@@ -344,9 +344,9 @@ async def _needed_folder(request: Request) -> str | None:
 
 async def _last_change_ms(request: Request, content: Content) -> int:
     """Return the value for `since_ms`. It comes from the versions, since the machines' clocks may differ."""
-    tree, latest_ms = node_of(request).tree, 0
+    tree, latest_ms = cast("ReadsLatestVersions", node_of(request).tree), 0
     paths = numbered_paths(await _readable_path(request, content))
-    while versions := await tree.timeline(next(paths)):
+    while versions := await tree.latest_two(next(paths)):
         latest_ms = max(latest_ms, *(each.item.written_ms for each in versions))
     return latest_ms
 
@@ -357,8 +357,7 @@ async def _receipt_of(node: NodeApi, added: Mapping[str, Any]) -> tuple[Receipt,
     The receipt has no version id if that version has been erased already.
     """
     root = cid.parse(added["root"])
-    newest_first = await node.tree.timeline(added["name"])
-    steps = dropwhile(lambda step: step.item.cid != root, newest_first)
+    steps = iter(await cast("ReadsLatestVersions", node.tree).latest_two(added["name"], root))
     stored, previous = next(steps, None), next(steps, None)
     receipt = Receipt(added["name"], added["root"], stored.item.version if stored else "", added["note"])
     if previous is None or previous.is_deletion:

@@ -1,11 +1,11 @@
-"""The extension of `NodeApi` with which the bundled page finds out what has become of an upload."""
+"""The extensions of `NodeApi` and its tree with which the bundled page finds out what has become of an upload."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any, Protocol
 
-from ralnode.api import Content
+from ralnode.api import Content, FileVersion, Root
 
 
 class FollowsUploads(Protocol):
@@ -35,5 +35,16 @@ class FollowsUploads(Protocol):
         """Return the path under which a version that was saved at `path` is listed now. `root` is its CID.
 
         The result is `path` or the name of a conflict copy. It is "" if the version was replaced, moved or deleted.
+        """
+        ...
+
+
+class ReadsLatestVersions(Protocol):
+    """What a node's tree offers to the page beyond `PoolTree`."""
+
+    async def latest_two(self, path: str, root: Root = b"") -> Sequence[FileVersion]:
+        """Return the first two entries of `VersionedTree.timeline` without reading the others. One of them is the latest.
+
+        With a `root`, begin at the first version that has this content.
         """
         ...

@@ -14,6 +14,7 @@ from ralnode.api.limits import MIB
 from ralnode.control.commands.registry import run
 from ralnode.dag import cid
 from ralnode.localfs import dag_assembly
+from ralnode.namespace.model.table import Table
 from ralnode_ui_web import upload_receipts
 
 PATH = "family/plan.txt"
@@ -57,6 +58,15 @@ async def test_equal_bytes_are_a_save_of_their_own_under_the_same_name(house, an
         versions.add((await house.tree.stat(PATH)).version)
     assert len(versions) == 2
     assert await names(house) == ["plan.txt"]
+
+
+async def test_an_upload_never_reads_all_versions_of_its_path(house, ann, monkeypatch):
+    first = (await Upload(ann, data=b"one", id="first").send()).json
+    read_paths, ever_at = [], Table.ever_at
+    monkeypatch.setattr(Table, "ever_at", lambda table, path: read_paths.append(path) or ever_at(table, path))
+    second = (await Upload(ann, data=b"two", id="second", replace="yes").send()).json
+    assert (second["name"], second["replaced_root"]) == (PATH, first["root"])
+    assert PATH not in read_paths
 
 
 async def test_equal_bytes_find_their_numbered_copy_behind_a_number_that_is_free_again(house, ann):

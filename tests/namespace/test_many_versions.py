@@ -6,7 +6,12 @@ import pytest
 from name_tables import content
 from rewriting_machines import Pool
 
-from ralnode.namespace.write.version_delete import add_deletion
+from ralnode.namespace.model.add_target import AddTarget
+from ralnode.namespace.query.timeline import deletion
+from ralnode.namespace.retention.eviction import find_victims
+from ralnode.namespace.write.add_rules import NewFile
+from ralnode.namespace.write.add_rules import add as add_files
+from ralnode.namespace.write.version_delete import add_deletion, delete_versions
 
 PATH = "top/file"
 FEW, MANY = 15, 40
@@ -24,6 +29,17 @@ def upload_to_the_top(machine, number):
 
 def add(machine, number):
     machine.add(PATH, number)
+
+
+def upload_on_the_page(machine, number, *, age_ms=0):
+    target = AddTarget(PATH, replaces=True, is_upload=True, since_ms=machine.table.value("clock") - age_ms)
+    machine.change(lambda batch: add_files(batch, [NewFile("", content(number), b"")], target))
+
+
+def upload_on_the_page_beside_a_newer_version(machine, number):
+    machine.upload(PATH, f"theirs {number}")
+    if machine.pool.is_near_end:
+        upload_on_the_page(machine, number, age_ms=1)
 
 
 def save_in_place(machine, number):
@@ -95,6 +111,8 @@ async def steps_of_last_write(write, count, keep_seconds, online_count):
         *((write, None, 2) for write in (upload_to_the_top, add, save_with_backup, delete_and_save, upload_then_save)),
         *((write, keep, 2) for write in (upload, save_in_place, save_by_rename) for keep in (None, 30 * 86_400)),
         (delete_in_s3_and_upload, None, 2),
+        (upload_on_the_page, None, 2),
+        (upload_on_the_page_beside_a_newer_version, None, 2),
         (upload, 0, 2),
         (upload, 3600, 2),
         (upload, None, 1),
@@ -124,3 +142,31 @@ async def test_a_periodic_pass_reads_no_file_that_has_neither_changed_nor_fallen
             return await count_steps(pool, machine.trash.expire)
 
     assert await steps_beside(MANY) == pytest.approx(await steps_beside(FEW), abs=TOLERATED_STEPS)
+
+
+async def test_the_deletion_before_a_withdrawn_one_is_found_in_as_many_steps_after_many_versions():
+    async def steps_after(count):
+        with closing(Pool()) as pool:
+            machine = pool.machines[0]
+            for number in range(count):
+                machine.upload(PATH, number)
+            first = machine.change(lambda batch: add_deletion(batch, PATH))
+            second = machine.change(lambda batch: add_deletion(batch, PATH))
+            machine.change(lambda batch: delete_versions(batch, PATH, lambda step: step == second))
+
+            async def look():
+                assert deletion(machine.table, PATH).id == first.id
+
+            return await count_steps(pool, look)
+
+    assert await steps_after(MANY) == pytest.approx(await steps_after(FEW), abs=TOLERATED_STEPS)
+
+
+def test_a_search_for_room_loads_no_version_that_is_too_young_to_give_way(monkeypatch):
+    with closing(Pool()) as pool:
+        machine, loaded = pool.machines[0], []
+        for number in range(FEW):
+            machine.upload(PATH, number)
+        monkeypatch.setattr(machine.table, "check_row", loaded.append)
+        assert find_victims(machine.table, pool.now_ms + 1000) == []
+        assert loaded == []

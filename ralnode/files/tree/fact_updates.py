@@ -75,7 +75,8 @@ class FactUpdate:
     def _check_etag_is_unused(self, batch: WriteBatch, row: Row, etag: str) -> None:
         """Raise ChangedError if an ETag belongs to an earlier content of the file.
 
-        The caller has then read its facts from a version that has been replaced since.
+        The caller has then read its facts from a version that has been replaced since. Any version may have the ETag,
+        so this reads them all.
         """
         for version in ReadTransaction(batch.table).versions_at(self.path):
             if version.content != row.content and item_of(self.path, version).facts.etag == etag:

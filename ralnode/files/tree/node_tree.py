@@ -101,6 +101,7 @@ class NodeTree:
         history = History(namespace, now)
         self._versions = FileVersions(namespace, writes)
         self.timeline = self._versions.timeline
+        self.latest_two = self._versions.latest_two
         self.deletion = self._versions.deletion
         self.add_deletion = self._versions.add_deletion
         self.withdraw = self._versions.withdraw

@@ -8,14 +8,15 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from contextlib import nullcontext
+from itertools import dropwhile, islice
 
-from ralnode.api import ANY, Condition, FileVersion, Item
+from ralnode.api import ANY, Condition, FileVersion, Item, Root
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.tree.item_rows import check_condition, item_at, item_of, version_of
 from ralnode.files.write.transaction import WritePath
 from ralnode.namespace.model.rows import joined
 from ralnode.namespace.query.queries import ReadTransaction
-from ralnode.namespace.query.timeline import Step, deletion, kept_names, timeline
+from ralnode.namespace.query.timeline import Step, deletion, kept_names, newest_steps, timeline
 from ralnode.namespace.write import version_delete
 from ralnode.namespace.write.batch import WriteBatch
 
@@ -38,6 +39,16 @@ class FileVersions:
     async def timeline(self, path: str) -> Sequence[FileVersion]:
         return await self._namespace.read(lambda txn: [_version(path, step) for step in timeline(txn.table, path)])
 
+    async def latest_two(self, path: str, root: Root = b"") -> Sequence[FileVersion]:
+        """Return a part of a timeline, as `ralnode.internal.repeated_uploads.ReadsLatestVersions` describes."""
+
+        def read(txn: ReadTransaction) -> list[FileVersion]:
+            versions = (_version(path, step) for step in newest_steps(txn.table, path))
+            wanted = dropwhile(lambda each: root and each.item.cid != root, versions)
+            return list(islice(wanted, 2))
+
+        return await self._namespace.read(read)
+
     async def deletion(self, path: str) -> FileVersion | None:
         step = await self._namespace.read(lambda txn: deletion(txn.table, path))
         return _version(path, step) if step else None
@@ -57,13 +68,15 @@ class FileVersions:
             return _id(step) in versions
 
         def work(batch: WriteBatch) -> tuple[Sequence[FileVersion], bytes, bool]:
-            earlier = version_delete.successor(timeline(batch.table, path), is_chosen)
+            earlier = version_delete.successor(newest_steps(batch.table, path), is_chosen)
             found = [_version(path, step) for step in version_delete.delete_versions(batch, path, is_chosen)]
             return found, earlier.content.root if earlier else b"", batch.policies.at(path).sync
 
         await self._namespace.prepare(path)
-        steps = await self._namespace.read(lambda txn: timeline(txn.table, path))
-        async with self._writes.syncing(path) if version_delete.successor(steps, is_chosen) else nullcontext():
+        restored = await self._namespace.read(
+            lambda txn: version_delete.successor(newest_steps(txn.table, path), is_chosen)
+        )
+        async with self._writes.syncing(path) if restored else nullcontext():
             found, root, has_sync = await self._namespace.remove(work)
         if root:
             await self._namespace.copies.confirm([root])

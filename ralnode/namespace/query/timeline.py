@@ -17,7 +17,7 @@ from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.hide_markers import DELETION, END, VERSION, hidden_parts, is_hidden_sql, original_of
 from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, joined
 from ralnode.namespace.model.table import Table
-from ralnode.namespace.retention.path_versions import last_ended
+from ralnode.namespace.retention.path_versions import last_ended, latest_ended
 
 _KEPT: Final = (
     f"FROM rows r INDEXED BY by_place WHERE kind = {Kind.FILE} AND (root != x'' OR facts = x'{DELETION.hex()}') "
@@ -26,6 +26,8 @@ _KEPT: Final = (
 """Selects the file rows that gateways can see. It includes live rows, because a search for ended rows alone would scan
 all live rows in between, for every page.
 """
+_READ_GROWTH: Final = 4
+"""`newest_steps` first reads this many ended rows, and then this many times as many whenever it needs more."""
 
 
 class Step(NamedTuple):
@@ -49,17 +51,53 @@ def timeline(table: Table, path: str) -> list[Step]:
     """
     if path.startswith(HIDDEN):
         return []
-    rows, shown = [row for row in table.ever_at(path) if row.content.kind is Kind.FILE], table.shown_at(path)
+    return _steps_since(table, path, table.ever_at(path), 0)
+
+
+def newest_steps(table: Table, path: str) -> Iterator[Step]:
+    """Yield the steps of `timeline`, and read older rows only as they are needed. Change no row meanwhile.
+
+    The first step is the current state, whatever its time. The times of the others never increase.
+    """
+    if path.startswith(HIDDEN):
+        return
+    if not table.has_rows_at(path):  # a conflict copy may still be shown here
+        yield from _steps_since(table, path, [], 0)
+        return
+    live = table.live_at(path)
+    row_count, yielded_count, since_ms = 1, 0, NEVER
+    while since_ms:
+        row_count *= _READ_GROWTH
+        ended, since_ms = latest_ended(table, path, row_count)
+        steps = _steps_since(table, path, live + ended, since_ms)
+        yield from steps[yielded_count:]
+        yielded_count = len(steps)
+
+
+def steps_after(table: Table, path: str, time_ms: int) -> Iterator[Step]:
+    """Yield the steps of `timeline` that are later than a time."""
+    for place, step in enumerate(newest_steps(table, path)):
+        if step.time_ms > time_ms:
+            yield step
+        elif place > 0:
+            return
+
+
+def _steps_since(table: Table, path: str, recent: Iterable[Row], since_ms: int) -> list[Step]:
+    """List the start of a timeline, back to a time. `recent` has the path's rows that had not ended before that time."""
+    rows, shown = [row for row in recent if row.content.kind is Kind.FILE], table.shown_at(path)
     present = [shown] if shown and shown.content.kind is Kind.FILE else []
     if present:
         present += [row for row in rows if row.ended == NEVER and row != shown and row.twin_key == present[0].twin_key]
     past = [row for row in rows if row.ended != NEVER]
     steps = [Step(row, False) for row in visible(table, [*present, *past])]
     steps += [Step(row, True) for row in _deleted([*past, *present]) if END not in hidden_parts(table, row)]
-    steps.sort(
-        key=lambda step: (step.row == shown and not step.is_deletion, step.time_ms, step.is_deletion, step.id),
-        reverse=True,
-    )
+
+    def is_current(step: Step) -> bool:
+        return step.row == shown and not step.is_deletion
+
+    steps = [step for step in steps if is_current(step) or step.time_ms >= since_ms]
+    steps.sort(key=lambda step: (is_current(step), step.time_ms, step.is_deletion, step.id), reverse=True)
     if steps and not (present or steps[0].is_deletion):  # the successor has expired, or writes were concurrent
         last = Step(steps[0].row, True)
         steps = [last, *(step for step in steps if step != last)]
@@ -72,7 +110,7 @@ def deletion(table: Table, path: str) -> Step | None:
         return None
     last = last_ended(table, path, Kind.FILE) if table.has_rows_at(path) else None
     if last and (END in hidden_parts(table, last) or not (last.content.root or _is_deletion(last))):
-        return next(iter(timeline(table, path)), None)
+        return next(newest_steps(table, path), None)
     return Step(last, True) if last else None
 
 

@@ -12,7 +12,7 @@ from ralnode.api import Root
 from ralnode.namespace.model.change_log import Changes
 from ralnode.namespace.model.mount_marks import mark_of
 from ralnode.namespace.model.policy import Policies
-from ralnode.namespace.model.rows import DAY_MS, NEVER, STALE_MS, Row, entry_of, is_within, joined
+from ralnode.namespace.model.rows import DAY_MS, NEVER, STALE_MS, Row, entry_of, is_within, joined, split
 from ralnode.namespace.model.state_index import HELD, WITH_CONTENT
 from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.model.trash import ENDED, count_rows
@@ -105,7 +105,7 @@ def find_victims(table: Table, now_ms: int, path: str = "", folder: str = "") ->
 
     With a `folder`, only the rows within it count. A content is left out if a row that must stay also refers to it.
     """
-    policies, due = Policies(table), {row.id for row in find_overdue(table, now_ms)}
+    policies, due = Policies(table), {row.id: row.ended for row in find_overdue(table, now_ms)}
     stale_ms = table.ages(now_ms).date_before(STALE_MS)
 
     def rank(row: Row) -> int:
@@ -117,8 +117,12 @@ def find_victims(table: Table, now_ms: int, path: str = "", folder: str = "") ->
         return 0 if is_own_intermediate else row.ended
 
     where, values = within(folder)
+    # No index sorts the trash by its end. SQLite passes over the rows that are too young much faster than `rank` would.
+    may_rank = "(+r.ended <= :latest OR (+r.parent = :own_parent AND +r.name = :own_name))"
+    own_parent, own_name = split(path)
+    limits = {"latest": max([stale_ms, *due.values()]), "own_parent": own_parent, "own_name": own_name}
     by_root: dict[Root, list[Row]] = {}
-    for row in table.rows(f"{ENDED} AND {where} ORDER BY r.ended", **values):
+    for row in table.rows(f"{ENDED} AND {where} AND {may_rank} ORDER BY r.ended", **values, **limits):
         if not row.is_held and rank(row) < NEVER:
             by_root.setdefault(row.content.root, []).append(row)
     found = [

@@ -84,6 +84,26 @@ def _latest_end_query(rows: str, states: States) -> str:
     return f"SELECT max(-1, {ends})"
 
 
+def latest_ended(table: Table, path: str, count: int) -> tuple[list[Row], int]:
+    """Return the `count` rows that have ended last at a path, and the time from which on they are complete.
+
+    Rows that ended at the same time are returned together. The time is 0 if the path has fewer ended rows than `count`.
+    """
+    parent, name = split(path)
+    query = _nth_latest_end_query(table.rows_by_state)
+    since_ms = table.number(query, {"parent": parent, "name": name, "count": count})
+    return ended_versions(table, path, ENDED, since_ms), since_ms
+
+
+@cache
+def _nth_latest_end_query(rows: str) -> str:
+    """Return a query for the end that is `:count` places from the latest, or 0. It has one lookup for each state."""
+    rest = f"{_AT_PATH} ORDER BY {DATE} DESC LIMIT :count"
+    lookups = [f"SELECT {DATE} AS date FROM {rows} WHERE {in_states(frozenset({state}))} AND {rest}" for state in ENDED]
+    ends = " UNION ALL ".join(f"SELECT date FROM ({lookup})" for lookup in lookups)
+    return f"SELECT coalesce((SELECT date FROM ({ends}) ORDER BY date DESC LIMIT 1 OFFSET :count - 1), 0)"
+
+
 def versions_with_content(table: Table, path: str, ended_since_ms: int = 0) -> list[Row]:
     """Return the rows of a path that still have content and did not end before a time, oldest first."""
     versions = with_live_versions(table, path, ended_versions(table, path, WITH_CONTENT, ended_since_ms))

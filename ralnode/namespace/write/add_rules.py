@@ -37,7 +37,7 @@ from ralnode.namespace.model.rows import (
 )
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import ReadTransaction
-from ralnode.namespace.query.timeline import timeline
+from ralnode.namespace.query.timeline import newest_steps, steps_after
 from ralnode.namespace.write.add_wins import note_added
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.keep_both import free_path, has_content, move_aside
@@ -101,7 +101,7 @@ def add(batch: WriteBatch, files: Sequence[NewFile], target: AddTarget) -> AddOu
         path = _path_of_earlier_attempt(batch.table, target.path, file.content, target.since_ms)
         if path and target.may_be_repeat:
             return AddOutcome(path, same_count=1)
-        if any(step.time_ms > target.since_ms for step in timeline(batch.table, target.path)):
+        if any(steps_after(batch.table, target.path, target.since_ms)):
             target = replace(target, keeps_both=True)
     return _Add(batch, files, target).run()
 
@@ -110,9 +110,8 @@ def _path_of_earlier_attempt(table: Table, path: str, content: Content, since_ms
     """Return the numbered path that got this content after `since_ms`, or "". That version may have been replaced,
     moved or deleted by now.
     """
-    paths = numbered_paths(path)
-    while steps := timeline(table, numbered := next(paths)):
-        later = (step for step in steps if step.time_ms > since_ms and not step.is_deletion)
+    for numbered in takewhile(lambda each: any(newest_steps(table, each)), numbered_paths(path)):
+        later = (step for step in steps_after(table, numbered, since_ms) if not step.is_deletion)
         if any(step.row.content.root == content.root for step in later):
             return numbered
     return ""
@@ -173,7 +172,7 @@ class _Add:
         """
         path = self._target.path
         if self._is_single and not self._is_free(path):
-            for numbered in takewhile(self._table.ever_at, numbered_paths(path)):
+            for numbered in takewhile(self._table.has_rows_at, numbered_paths(path)):
                 if has_content(self._table.shown_at(numbered), self._files[0].content, self._files[0].facts):
                     return numbered
         return next(filter(self._is_free, numbered_paths(path)))

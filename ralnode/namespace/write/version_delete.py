@@ -8,7 +8,7 @@ choose from.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from ralnode.api.policy import QuotaError
@@ -57,14 +57,19 @@ def add_deletion(batch: WriteBatch, path: str) -> Step | None:
     return found
 
 
-def successor(steps: Sequence[Step], is_chosen: Callable[[Step], bool]) -> Row | None:
+def successor(steps: Iterable[Step], is_chosen: Callable[[Step], bool]) -> Row | None:
     """Return the earlier version that becomes current when the chosen steps leave a timeline, if any does."""
-    first = next((step for step in steps if not is_chosen(step)), None)
-    return first.row if first and first != steps[0] and not first.is_deletion else None
+    for place, step in enumerate(steps):
+        if not is_chosen(step):
+            return step.row if place > 0 and not step.is_deletion else None
+    return None
 
 
 def delete_versions(batch: WriteBatch, path: str, is_chosen: Callable[[Step], bool]) -> list[Step]:
     """Hide the chosen steps of a file's timeline, make the newest remaining step current, and return the chosen steps.
+
+    This reads all rows of the path. An id does not lead to the rows that have restored its version, and the markers of
+    versions that were hidden earlier are completed here, once their deletions have left the timeline.
 
     Raises OccupiedError, and QuotaError if that would bring back a deleted file in a folder whose names far exceed its
     quota.
