@@ -72,12 +72,14 @@ class ListCache:
             emit(HeldListed(first, last, *held))
 
     def watch(self, events: Sequence[Event]) -> None:
-        """Queue for saving the block lists in events that the engine has handled."""
+        """Queue for saving the block lists in events that the engine has handled, and notice contents that leave."""
         for event in events if self._held is not None else ():
             is_change = isinstance(event, NamesChanged | ContentsChanged)
             for each in event.blocks if is_change else event.files if isinstance(event, BlocksListed) else ():  # type: ignore[union-attr]
                 if each.leaves is not None:
                     self._add(each.root, each.leaves, each.interior)
+            if isinstance(event, NamesChanged | ContentsChanged) and event.gone and self._is_mostly_obsolete():
+                self._has_work.set()
 
     async def run(self) -> None:
         """Write the queued frames, and compact the file when it is mostly obsolete. Start this after `recall`; it runs
@@ -91,8 +93,11 @@ class ListCache:
                     lists = self._frames.popleft()
                     self._end = await self._write(self._path, self._end, lists)
                     self._saved_count += len(lists.roots)
-                if self._saved_count > 2 * len(self._engine.content_set) + FRAME_FILES:
+                if self._is_mostly_obsolete():
                     await self._compact()
+
+    def _is_mostly_obsolete(self) -> bool:
+        return self._saved_count > 2 * len(self._engine.content_set) + FRAME_FILES
 
     def _add(self, root: Root, leaves: Leaves, interior: Keys) -> None:
         self._files.append((root, leaves, interior))
