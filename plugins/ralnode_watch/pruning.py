@@ -16,6 +16,7 @@ from typing import Final
 
 from ralnode.api import LocalError
 from ralnode.api.filenames import escape_target, unescape_path
+from ralnode.catch_up.reliability import are_names_reliable
 from ralnode.files.ingest.file_index import NO_VERSION, IndexEntry, Presence
 from ralnode.localfs.model import FILE, SYMLINK
 from ralnode.namespace.integrity.repair_state import has_gaps
@@ -81,9 +82,7 @@ class IndexPruner:
     def _are_names_reliable(self) -> bool:
         """Tell whether a file that this node's names lack has really left the pool."""
         node = self._publisher.node
-        is_under_repair = node.namespace_db.is_damaged.is_set() or node.engine.content_set.is_lost
-        may_be_behind = node.catch_up.is_behind() or node.catch_up.contact.is_in_doubt or node.engine.is_away()
-        return not (is_under_repair or may_be_behind)
+        return are_names_reliable(node.namespace_db, node.engine, node.catch_up)
 
     def _find_useless(self, entries: Sequence[IndexEntry], names: ReadTransaction) -> list[bytes]:
         """Return the paths of the entries of which the pool has neither the version, the content nor the name."""
