@@ -41,6 +41,7 @@ from ralnode.blocks.small_blocks import SmallBlocks
 from ralnode.blocks.staging_grace import StagingGrace
 from ralnode.catch_up import last_contact
 from ralnode.catch_up.gate import CatchUp
+from ralnode.catch_up.reliability import are_names_reliable
 from ralnode.compat.format1.readd import make_way
 from ralnode.compat.format1.upgrade import Format1Upgrade
 from ralnode.compat.node.adapter import ControlAdapter
@@ -68,6 +69,7 @@ from ralnode.engine.cluster.features import PATH_POLICY, SHORT_VECTORS, USERS
 from ralnode.engine.encoding.fields import INT_MAX
 from ralnode.engine.engine import Engine
 from ralnode.engine.version_vector import EMPTY_VECTOR
+from ralnode.files.ingest.departed_adds import DepartedAdds
 from ralnode.files.ingest.file_index import FileIndex
 from ralnode.files.ingest.ingest import Ingest
 from ralnode.files.ingest.model import Added
@@ -351,6 +353,7 @@ def open_cluster(node: Node, names: NamespaceStore) -> None:
     def watch(events: Sequence[ev.Event], effects: Sequence[ev.Effect]) -> None:
         node.meters.tally.watch(events, effects)
         node.list_cache.watch(events)
+        node.departed_adds.watch(events)
 
     node.core_loop = CoreLoop(engine, node.inbox, node.effects.carry_out, clock, watch)
     node.rates = Rates(node.identity.id, node.transport.traffic, observe_lag=node.meters.loop_lag.observe)
@@ -392,6 +395,8 @@ def open_files(node: Node, stack: AsyncExitStack) -> None:
     )  # fmt: skip
     node.file_index = FileIndex(node.data.path, node.data.monitor)
     previous_adds = partial(PreviousAdds, node.file_index, database, node.namespace.copies.whole)
+    is_reliable = partial(are_names_reliable, database, engine, node.catch_up)
+    node.departed_adds = DepartedAdds(node.file_index, database, engine, is_reliable)
     node.ingest = Ingest(node.writes, previous_adds)
     node.staging = StagingArea(node.writes, node.namespace.reader, node.namespace.check_write)
     browser = Browser(node.namespace, node.policies, engine, node.finder, node.status)
@@ -519,6 +524,7 @@ def _start_tasks(node: Node, *, is_loading: bool) -> None:
         "pushed blocks": node.leases.run(),
         "trash": node.trash.run(),
         "expired blocks": node.expired_blocks.run(),
+        "departed adds": node.departed_adds.run(),
     }
     for name, work in essential.items():
         node.core_tasks.spawn(name, run_essential(name, work))

@@ -70,6 +70,7 @@ from ralnode.core.process.memory import HeapTrimmer
 from ralnode.core.supervision.services import OptionalServices
 from ralnode.engine.cluster.fault_boundary import PeerFaultBoundary
 from ralnode.engine.engine import Engine
+from ralnode.files.ingest.departed_adds import DepartedAdds
 from ralnode.files.ingest.file_index import FileIndex
 from ralnode.files.ingest.ingest import Ingest
 from ralnode.files.ingest.model import Added
@@ -177,6 +178,7 @@ class Node:
     staging: StagingArea
     names_guard: IntegrityGuard
     file_index: FileIndex
+    departed_adds: DepartedAdds
     finder: BlockFinder
     verify_job: VerifyJob
 

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import sqlite3
 from collections import deque
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -120,6 +121,14 @@ class FileIndex:
         with self._connected() as db:
             found = db.execute("SELECT state FROM folders WHERE key = ?", (folder,)).fetchone()
             return dict(json.loads(found[0])) if found else {}
+
+    def keys_with_entries(self, prefix: str) -> list[str]:
+        """Return the keys with this prefix whose folders have entries. This does not create a missing database."""
+        query = "SELECT key FROM folders WHERE key GLOB ? AND EXISTS (SELECT 1 FROM files WHERE folder = folders.id)"
+        if not os.path.exists(self._path):  # noqa: PTH110 - `Path.exists` raises if the disk fails
+            return []
+        with self._connected() as db:
+            return [key for (key,) in db.execute(query, (f"{prefix}*",))]
 
     def get(self, folder: str, path: bytes) -> IndexEntry | None:
         return next(iter(self._select(folder, "parent = ? AND name = ?", *split_local(path))), None)
@@ -235,6 +244,11 @@ class FileIndex:
                     db.execute(
                         f"DELETE FROM files WHERE {_FOLDER} AND writer = ? AND number > ?", (folder, writer, known)
                     )
+
+    def forget_entries(self, folder: str) -> None:
+        """Drop all entries of a folder, and keep its state."""
+        with self._transaction() as db:
+            db.execute(f"DELETE FROM files WHERE {_FOLDER}", (folder,))
 
     def forget(self, folder: str) -> None:
         """Drop a folder with its state and all its entries."""

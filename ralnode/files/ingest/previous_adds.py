@@ -38,7 +38,7 @@ from ralnode.namespace.service.database import NamespaceDb
 
 _log = logging.getLogger(__name__)
 _Stored: TypeAlias = dict[bytes, tuple[IndexEntry, Content]]
-_KEY_PREFIX: Final = "add:"
+KEY_PREFIX: Final = "add:"
 _UNUSED_SECONDS_MAX: Final = 400 * 86_400
 """The time after which an unused source is forgotten. A yearly add still finds its entries."""
 _CACHED_ENTRIES_MAX: Final = 4096
@@ -68,7 +68,7 @@ class PreviousAdds:
         self._namespace_db = namespace_db
         self._whole = whole
         self._profile = options.profile.tag
-        self._key = _KEY_PREFIX + json.dumps([options.origin.partition(":/")[2], options.target.path])
+        self._key = KEY_PREFIX + json.dumps([options.origin.partition(":/")[2], options.target.path])
         self._folders: dict[bytes, _Stored] = {}
         self._refilled: set[bytes] = set()
         self._state: dict[str, Any] = {}
@@ -209,7 +209,7 @@ class PreviousAdds:
             state = {"profile": self._profile if is_last or is_same_profile or not self._state else "", "used": now}
             gone = self._gone(target, is_same_profile=is_same_profile) if is_last and self._state else []
             self._index.update(self._key, new, gone, state)
-            self._index.forget_unused(_KEY_PREFIX, now - _UNUSED_SECONDS_MAX)
+            self._index.forget_unused(KEY_PREFIX, now - _UNUSED_SECONDS_MAX)
         except LocalError as error:
             _log.warning("the next add of %s will read every file again: %s", target.path, error)
 
@@ -266,6 +266,12 @@ class PreviousAdds:
         while page := self._index.page(self._key, after, _PAGE_ENTRIES):
             yield from page
             after = page[-1].path
+
+
+def destination_of(key: str) -> str:
+    """Return the pool path to which the add with this key in the file index was made."""
+    _origin, destination = json.loads(key.removeprefix(KEY_PREFIX))
+    return str(destination)
 
 
 def _unchanged(item: Item, files: _Stored) -> Content | None:
