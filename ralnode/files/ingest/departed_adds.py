@@ -76,7 +76,10 @@ class DepartedAdds:
             await asyncio.to_thread(self._index.compact)
 
     async def _has_departed(self, key: str) -> bool:
-        lacks_destination = partial(_lacks_path, destination_of(key))
+        destination = destination_of(key)
+        if destination is None:  # `FileIndex.forget_unused` drops these entries in the end
+            return False
+        lacks_destination = partial(_lacks_path, destination)
         if not self._can_judge() or not await self._namespace_db.read(lacks_destination):
             return False
         if await self._has_content_in_pool(key):

@@ -268,9 +268,12 @@ class PreviousAdds:
             after = page[-1].path
 
 
-def destination_of(key: str) -> str:
-    """Return the pool path to which the add with this key in the file index was made."""
-    _origin, destination = json.loads(key.removeprefix(KEY_PREFIX))
+def destination_of(key: str) -> str | None:
+    """Return the pool path that an add's key in the file index names, or None if the key is damaged."""
+    try:
+        _origin, destination = json.loads(key.removeprefix(KEY_PREFIX))
+    except (ValueError, TypeError):
+        return None
     return str(destination)
 
 

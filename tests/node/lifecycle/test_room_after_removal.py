@@ -131,6 +131,17 @@ async def test_a_forgotten_folder_can_be_added_again_and_is_then_remembered(home
         assert await whole(a, "album/4") == b"photo 4"
 
 
+@pytest.mark.parametrize("damaged", ['{"/album", "album"]', '["/album"]', "7"])
+async def test_a_damaged_key_in_the_file_index_does_not_stop_a_pass(home, tmp_path, damaged):
+    async with home.node("a") as a:
+        await add_and_remember(a, make_album(tmp_path))
+        (key,) = remembered(a)
+        a.file_index.update(KEY_PREFIX + damaged, [a.file_index.get(key, b"0")])
+        await erase(a, "album")
+        await a.departed_adds.prune()
+        assert remembered(a) == [KEY_PREFIX + damaged]
+
+
 async def test_a_pass_creates_no_file_index(home):
     async with home.node("a") as a:
         await a.departed_adds.prune()
