@@ -42,21 +42,21 @@ class RendezvousPlanner:
         """Return a rule for this demand (`ScalingPlanner`). Return None for a subclass that overrides `plan`, and for a
         pool of `MANY_NODES` or more.
         """
-        if not self._can_use_rule(nodes):
+        if type(self).plan is not RendezvousPlanner.plan or len(nodes) >= MANY_NODES:
             return None
         return Rule.of(self.name, self.version, nodes, demand)
 
     def _exact_rule_for(self, nodes: tuple[PlanNode, ...], demand: Demand) -> Rule | None:
         """Return a rule that gives the same result as `plan` unless it overfills a node, or None if there is none.
 
-        The engine calls this with the exact demand. `plan` begins with open terms too, unless it works on a sample.
+        `demand` must not be rounded. The results are equal because `plan` also lets every node accept all blocks, until
+        one is overfilled. A subclass gets no exact rule, since the rule would bypass its `plan` and `explain`.
         """
-        if not self._can_use_rule(nodes) or demand.block_count > points_max(len(nodes)):
+        if type(self) is not RendezvousPlanner or len(nodes) >= MANY_NODES:
+            return None
+        if demand.block_count > points_max(len(nodes)):  # `plan` may then work on a sample
             return None
         return Rule.of(self.name, self.version, nodes, demand, is_open=True)
-
-    def _can_use_rule(self, nodes: tuple[PlanNode, ...]) -> bool:
-        return type(self).plan is RendezvousPlanner.plan and len(nodes) < MANY_NODES
 
     def explain(self, view: View, block: int) -> Sequence[str]:
         return explanation(Scheme.of(view), view, block)

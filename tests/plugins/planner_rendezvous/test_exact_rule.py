@@ -42,6 +42,17 @@ def test_a_new_file_has_only_its_own_blocks_placed(monkeypatch, with_groups):
     assert second.rule is first.rule, "pushes would look up their owners again"
 
 
+def test_a_subclass_gets_no_exact_rule_because_that_would_bypass_its_own_methods():
+    class ExplainingPlanner(RendezvousPlanner):
+        def explain(self, view, block):
+            return ["its own reasons"]
+
+    pool = PlannedPool([[90_000], [50_000], [70_000]])
+    pool.planner = ExplainingPlanner()
+    pool.add_new([1] * 1001)
+    assert pool.plan(may_use_rule=False).rule is None
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("with_groups", [False, True])
 @pytest.mark.parametrize(
