@@ -34,7 +34,7 @@ class SavedState:
     """The directories in the folder where a disk was mounted."""
     top_names: dict[str, str] = field(default_factory=dict)
     """The pool name of each top-level directory. It is used only if the folder's target is the top of the pool.
-    It has the directories that the index or the pool still has (pruning.py), and one for each clash of names.
+    pruning.py drops a directory once neither the index nor the pool has it, unless a clash gave it another name.
     """
 
     def pool_path(self, folder: WatchedFolder, path: bytes) -> str:

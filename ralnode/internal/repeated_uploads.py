@@ -43,8 +43,9 @@ class ReadsLatestVersions(Protocol):
     """What a node's tree offers to the page beyond `PoolTree`."""
 
     async def latest_two(self, path: str, root: Root = b"") -> Sequence[FileVersion]:
-        """Return the first two entries of `VersionedTree.timeline` without reading the others. One of them is the latest.
+        """Return the first two entries of `VersionedTree.timeline` without reading the others.
 
-        With a `root`, begin at the first version that has this content.
+        No other entry was written later than both. With a `root`, return the first version that has this content, and
+        the entry after it.
         """
         ...

@@ -1,8 +1,9 @@
-"""Deletes what the file index remembers of an add (previous_adds.py), once all that was added has left the pool.
+"""Deletes the file index's entries for an add (previous_adds.py), once all its files have left the pool.
 
 The entries let a later add skip unchanged files and replace edited ones. Neither is possible when the pool has neither
 the destination nor any of the contents, not even in the trash. A later add treats a file without an entry as a
-newcomer, which replaces nothing.
+newcomer, which replaces nothing, and `add --move` keeps its original. It is thus safe if a pass coincides with a new
+add and deletes that add's entries too.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ _PAUSE_SECONDS_MIN: Final = 10.0
 """The least time before a pass, so that one pass serves a whole series of removals."""
 _PAUSE_SECONDS_MAX: Final = 86_400.0
 _PAUSE_FACTOR: Final = 200
-"""The pause is at least this many times as long as the last pass, which bounds the cost of very many sources."""
+"""The pause is at least this many times as long as the last pass, which bounds the cost on a node with many adds."""
 _PAGE_ENTRIES: Final = 1024
 
 
@@ -88,7 +89,7 @@ class DepartedAdds:
         return await self._namespace_db.read(lacks_destination) and self._can_judge()
 
     def _can_judge(self) -> bool:
-        """Tell whether what this node lacks has really left the pool. If not, ask for another pass."""
+        """Tell whether this node's names and contents are complete. If they may not be, ask for another pass."""
         if self._are_names_reliable() and not self._engine.content_set.is_partial:
             return True
         self._is_due.set()

@@ -44,7 +44,7 @@ class FileVersions:
 
         def read(txn: ReadTransaction) -> list[FileVersion]:
             versions = (_version(path, step) for step in newest_steps(txn.table, path))
-            wanted = dropwhile(lambda each: root and each.item.cid != root, versions)
+            wanted = dropwhile(lambda each: each.item.cid != root, versions) if root else versions
             return list(islice(wanted, 2))
 
         return await self._namespace.read(read)

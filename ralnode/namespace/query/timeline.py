@@ -84,7 +84,7 @@ def steps_after(table: Table, path: str, time_ms: int) -> Iterator[Step]:
 
 
 def _steps_since(table: Table, path: str, recent: Iterable[Row], since_ms: int) -> list[Step]:
-    """List the start of a timeline, back to a time. `recent` has the path's rows that had not ended before that time."""
+    """List the start of a timeline, back to a time. `recent` must have all rows that are live or ended since then."""
     rows, shown = [row for row in recent if row.content.kind is Kind.FILE], table.shown_at(path)
     present = [shown] if shown and shown.content.kind is Kind.FILE else []
     if present:

@@ -85,9 +85,9 @@ def _latest_end_query(rows: str, states: States) -> str:
 
 
 def latest_ended(table: Table, path: str, count: int) -> tuple[list[Row], int]:
-    """Return the `count` rows that have ended last at a path, and the time from which on they are complete.
+    """Return all rows of a path that ended at or after some time, and that time.
 
-    Rows that ended at the same time are returned together. The time is 0 if the path has fewer ended rows than `count`.
+    The time is the latest that gives at least `count` rows. It is 0 if the path has fewer ended rows than that.
     """
     parent, name = split(path)
     query = _nth_latest_end_query(table.rows_by_state)

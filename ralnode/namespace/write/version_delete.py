@@ -68,8 +68,9 @@ def successor(steps: Iterable[Step], is_chosen: Callable[[Step], bool]) -> Row |
 def delete_versions(batch: WriteBatch, path: str, is_chosen: Callable[[Step], bool]) -> list[Step]:
     """Hide the chosen steps of a file's timeline, make the newest remaining step current, and return the chosen steps.
 
-    This reads all rows of the path. An id does not lead to the rows that have restored its version, and the markers of
-    versions that were hidden earlier are completed here, once their deletions have left the timeline.
+    This reads all rows of the path, for two reasons. A version's id does not lead to the rows that have restored that
+    version. And this call also completes the markers of versions that were hidden earlier, once their deletions have left
+    the timeline.
 
     Raises OccupiedError, and QuotaError if that would bring back a deleted file in a folder whose names far exceed its
     quota.
