@@ -5,6 +5,7 @@ import pytest
 from planned_pool import PlannedPool
 
 from ralnode.engine.blockmap import shards
+from ralnode_planner_rendezvous import points
 from ralnode_planner_rendezvous.planner import RendezvousPlanner
 from ralnode_planner_rendezvous.scheme import Scheme
 
@@ -51,6 +52,25 @@ def test_a_subclass_gets_no_exact_rule_because_that_would_bypass_its_own_methods
     pool.planner = ExplainingPlanner()
     pool.add_new([1] * 1001)
     assert pool.plan(may_use_rule=False).rule is None
+
+
+@pytest.mark.parametrize(
+    ("with_groups", "points_max", "file_count"),
+    [
+        pytest.param(True, 1024, 1000, id="where the rule of a large pool would differ"),
+        pytest.param(False, 512, 860, id="where the plan for all blocks works on a sample"),
+    ],
+)
+def test_a_nearly_full_pool_has_the_plan_for_all_blocks(monkeypatch, with_groups, points_max, file_count):
+    monkeypatch.setattr(points, "_POINTS_MIN", points_max)
+    monkeypatch.setattr(points, "_POINTS_MAX", points_max)
+    machines = [[900], [700], [600], [100]]
+    pools = [PlannedPool(machines, with_groups=with_groups) for _ in range(2)]
+    pools[1].planner = WholePlanner()
+    for pool in pools:
+        pool.add_new([1] * file_count)
+    ours, theirs = (result_of(pool, pool.plan(may_use_rule=False)) for pool in pools)
+    assert ours == theirs
 
 
 @pytest.mark.slow
