@@ -174,6 +174,8 @@ def _open_error(error: sqlite3.Error | OSError, store_dir: StoreDir) -> StorageE
         remedy = "Check the disk, and start again, which checks the index anew"
     else:
         path, reason, remedy = store_dir.index, str(error), remedy_for(error)
+    if isinstance(error, sqlite3.Error) and not is_full(error):
+        remedy += ". If that does not help, run `ralnode rebuild-index`"
     return StorageError(f"cannot open storage {path}: {reason}. No block was deleted. {remedy}.")
 
 

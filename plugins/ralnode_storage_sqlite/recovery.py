@@ -68,6 +68,8 @@ def recover(store_dir: StoreDir, disk: Disk, log: Logger, announce: Announce, ch
     check_version(store_dir.index, schema.SCHEMA)
     cause = _confirmed_cause(store_dir, disk, announce, check)
     if cause.reason:
+        if not segment_ids(store_dir.segments):
+            store_dir.check_disk_is_there(cause.reason)
         log.warning("%s: all segments are read again, every block that verifies is kept", cause.reason)
         announce(f"{cause.reason}: reading all blocks again; you can interrupt it; the next start begins again")
         rebuild = Rebuild(store_dir, disk, log, _throttled_progress("reading all blocks again", announce))
@@ -113,10 +115,13 @@ def _confirmed_cause(store_dir: StoreDir, disk: Disk, announce: Announce, check:
 
 
 def _rebuild_cause(store_dir: StoreDir, disk: Disk, announce: Announce, check: Check) -> _RebuildCause:
-    """Return an empty reason if the index can be used. Raises StorageError when a disk seems not to be mounted."""
+    """Return an empty reason if the index can be used. Raise StorageError when a disk seems not to be mounted."""
     sizes = _segment_sizes(store_dir, disk)
     if not store_dir.index.exists():
-        return _RebuildCause("there is no index.db" if sizes or store_dir.old_index.exists() else "")
+        if sizes or store_dir.old_index.exists():
+            return _RebuildCause("there is no index.db")
+        store_dir.write_marker()  # A new store gets it before its index, so that an interrupted start can be repeated.
+        return _RebuildCause("")
     _prefetch(store_dir, disk)
     try:
         with closing(schema.connect(store_dir.index)) as index:
@@ -124,9 +129,9 @@ def _rebuild_cause(store_dir: StoreDir, disk: Disk, announce: Announce, check: C
             schema.check_layout(index)
             if sizes and schema.has_first_generation(index) and store_dir.generation() is None:
                 store_dir.write_generation(schema.generation(index))  # or an upgrade would hash every block again
-            if not sizes:
-                store_dir.check_disk_is_there(_live_count(index))
-            elif mismatch := _generation_mismatch(store_dir, index, sizes):
+            if not sizes and (block_count := _live_count(index)):
+                store_dir.check_disk_is_there(f"its index says that there are {block_count} blocks")
+            if sizes and (mismatch := _generation_mismatch(store_dir, index, sizes)):
                 return _RebuildCause(mismatch)
             if check is Check.KNOWN_CORRUPT:
                 return _RebuildCause("index.db contradicts itself", is_damage=True)

@@ -95,14 +95,14 @@ class StoreDir:
                 f"have its blocks: rm {self.marker}"
             )
 
-    def check_disk_is_there(self, block_count: int) -> None:
-        """Raise StorageError if the index has blocks but the marker is missing. Call this when no segments were
-        found.
+    def check_disk_is_there(self, sign_of_use: str) -> None:
+        """Raise StorageError if the marker is missing. Call this when no segments were found, although the store was
+        used before. `sign_of_use` tells the user how that is known.
         """
-        if block_count and not self.marker.exists():
+        if not self.marker.exists():
             raise StorageError(
-                f"cannot open storage {self.data_dir}: its index says that there are {block_count} blocks, but "
-                f"{self.segments} is not the folder they are in: is a disk not mounted? Nothing was changed. "
+                f"cannot open storage {self.data_dir}: {sign_of_use}, but {self.segments} is not the folder with the "
+                "blocks: is a disk not mounted? Nothing was changed. "
                 "Mount it; if it is lost for good, run `ralnode rebuild-index`."
             )
 

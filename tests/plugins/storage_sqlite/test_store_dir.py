@@ -162,3 +162,45 @@ async def test_a_segment_cut_short_loses_just_the_blocks_behind_its_end(open_sto
     again = await open_store(lost=lost)
     assert await again.get_many(keys_of(blocks)) == [block.data for block in blocks]
     assert len(lost) == 8
+
+
+INDEX_DAMAGE = {
+    "a column's name": lambda data: data.replace(b"punched_bytes", b"qunched_bytes"),
+    "the file's signature": lambda data: b"X" + data[1:],
+    "the version for writing": lambda data: data[:18] + b"\x06" + data[19:],
+}
+
+
+def damage_index(folder, part):
+    (folder / "index.db").write_bytes(INDEX_DAMAGE[part]((folder / "index.db").read_bytes()))
+
+
+@pytest.mark.parametrize("part", INDEX_DAMAGE)
+async def test_a_damaged_index_is_not_rebuilt_while_its_segments_are_unmounted(open_store, filled, part):
+    damage_index(filled, part)
+    damaged = (filled / "index.db").read_bytes()
+    (filled / "segments").rename(filled / "elsewhere")
+    for _ in range(2):
+        with pytest.raises(StorageError, match=r"is a disk not mounted.*lost for good, run `ralnode rebuild-index`"):
+            await open_store()
+        assert (filled / "index.db").read_bytes() == damaged
+        assert list((filled / "segments").iterdir()) == []
+
+
+async def test_an_index_that_cannot_be_opened_names_the_command_that_mends_it(open_store, make_store, filled):
+    damage_index(filled, "the version for writing")
+    with pytest.raises(StorageError, match="run `ralnode rebuild-index`"):
+        await open_store()
+    assert await make_store(filled).rebuild_index(lambda done, total: None) == 10
+
+
+async def test_an_index_that_a_power_cut_garbled_in_the_first_start_is_rebuilt(open_store, tmp_path, monkeypatch):
+    def cut_power(connection, path, announce):
+        raise OSError("the power is off")
+
+    with monkeypatch.context() as patch:
+        patch.setattr("ralnode_storage_sqlite.schema.prepare", cut_power)
+        with pytest.raises(StorageError, match="the power is off"):
+            await open_store()
+    (tmp_path / "store/index.db").write_bytes(b"garbage" * 1000)
+    assert (await open_store()).usage().block_count == 0
