@@ -14,13 +14,13 @@ from itertools import dropwhile, groupby
 
 import pytest
 import typer
+from command_tree import load_all_commands, unknown_words
 from interop_gateways import is_open
 from interop_recipes import DOCS, filled, recipe
 from releases import ROOT, Pool, write_tree
 from waits import wait_for
 
 from ralnode.cli.arguments import split_line
-from ralnode.cli.assembly import build
 from ralnode.cli.main import main
 from ralnode.cliapi import CLUSTER
 from ralnode.core.config.effective import load as load_config
@@ -103,13 +103,7 @@ def command_lines(page):
 @each_page
 def test_commands_and_their_options_exist(page, whole_command_line):
     for words in command_lines(page):
-        command = whole_command_line
-        known = {"--help", *(name for each in command.params for name in each.opts)}
-        assert words[0] in command.commands, words
-        for word in words:
-            command = getattr(command, "commands", {}).get(word, command)
-            known |= {name for each in command.params for name in (*each.opts, *each.secondary_opts)}
-            assert not re.match("--?[a-z]", word) or word.partition("=")[0] in known, (word, words)
+        assert unknown_words(whole_command_line, words) == [], words
 
 
 def typed_arguments(page):
@@ -172,9 +166,7 @@ def test_the_help_lists_commands_under_pool_and_offers_key_for_token(capsys):
 
 @pytest.fixture(scope="module")
 def whole_command_line():
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("_RALNODE_COMPLETE", "none")  # loads every command
-        return typer.main.get_command(build(split_line([])))
+    return load_all_commands()
 
 
 EXAMPLES = [
