@@ -21,6 +21,9 @@ ANSWER_SECONDS = 120.0
 """The longest wait for smartctl. It outlasts a command to the disk that times out."""
 _TEXT_CHARS_MAX: Final = 120
 _ASLEEP: Final = "it was asleep, and was not woken"
+_SLEEP_MESSAGE: Final = "Device is in SLEEP mode"
+"""smartctl says this whenever the question about the power mode fails. A disk that has merely stopped is in STANDBY."""
+_SILENT: Final = "it did not answer, so it is faulty or in its deepest sleep"
 # By default, a sleeping disk has the same exit code as one that cannot be opened. The manual suggests these two.
 _EXIT_ASLEEP: Final = 3
 _EXIT_NO_POWER_MODE: Final = 5
@@ -66,7 +69,7 @@ def read_disk(device: str) -> Reading:
     except OSError as error:
         raise UnavailableError(f"smartctl cannot be started: {error.strerror}") from None
     if done.returncode == _EXIT_ASLEEP:
-        raise UnavailableError(_ASLEEP)
+        raise UnavailableError(_SILENT if _SLEEP_MESSAGE in done.stdout else _ASLEEP)
     if done.returncode == _EXIT_NO_POWER_MODE:
         raise UnavailableError("it does not tell whether it is asleep, so it was left alone")
     # The other codes are a bit mask. A failing disk sets some of its bits, and its answer is valid all the same.

@@ -91,6 +91,8 @@ def test_an_attribute_with_another_meaning_may_grow(machine):
 
 @pytest.mark.parametrize(("answer", "code", "reason"), [
     (PROGRAM, 3, "was asleep"),
+    ({"smartctl": {"messages": [{"string": "Device is in STANDBY mode, exit(3)"}]}}, 3, "was asleep"),
+    ({"smartctl": {"messages": [{"string": "Device is in SLEEP mode, exit(3)"}]}}, 3, "did not answer"),
     (PROGRAM, 5, "left alone"),
     ({**PROGRAM, "smart_support": {"available": False}}, 4, "no SMART"),
     ({**PROGRAM, "smart_support": {"available": True, "enabled": False}}, 0, "switched off"),
