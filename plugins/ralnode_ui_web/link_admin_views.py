@@ -48,7 +48,7 @@ class LinkManagementViews(Views):
     async def add(self, request: Request) -> Response:
         path, who = request.state.form.text("path"), request.state.who
         try:
-            seconds = parse_duration(request.state.form.text("expires", _USUAL))
+            seconds = parse_duration(request.state.form.text("expires", _USUAL), may_be_months=True)
         except ValueError as error:
             return await self._page(request, 400, path=path, problem=sentence(f"{error}. Nothing was changed"))
         params = {"path": path, "expires_seconds": seconds, "user": who.user_name}

@@ -10,7 +10,7 @@ from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from typing import Final
 
 from ralnode.api import NotFoundError
-from ralnode.api.quantities import parse_duration
+from ralnode.api.quantities import AmbiguousError, parse_duration
 from ralnode.api.typed_text import tidy
 
 _TEXT_MAX: Final = 80
@@ -35,6 +35,7 @@ def parse_time(text: str, now_ms: int) -> int:
     """
     phrase = tidy(text).lower()
     if len(phrase) <= _TEXT_MAX:
+        _refuse_ambiguous_age(text)
         for read in (_time_ago, _calendar_time, _iso_time):
             with suppress(ValueError, OverflowError, OSError):
                 return read(phrase, now_ms)
@@ -42,6 +43,15 @@ def parse_time(text: str, now_ms: int) -> int:
         f"{text[:_TEXT_MAX]!r} is neither part of a name nor a time. Times are yesterday, 14:30, 2026-12-01, "
         "2026-12-01T14:30, 3h or 2d"
     )
+
+
+def _refuse_ambiguous_age(text: str) -> None:
+    """Raise NotFoundError for an age such as `3M`. This needs the text as it was typed, since `3m` is minutes."""
+    with suppress(ValueError):
+        try:
+            parse_duration(re.sub(r"(?i) ago$", "", tidy(text)))
+        except AmbiguousError as error:
+            raise NotFoundError(str(error)) from None
 
 
 def _time_ago(phrase: str, now_ms: int) -> int:

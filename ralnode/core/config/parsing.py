@@ -39,6 +39,11 @@ Durations are limited to a century, since timers and dates overflow far below IN
 own narrower bounds.
 """
 
+_MAY_BE_MONTHS: Final = frozenset({"session_seconds", "expires_seconds", "within_seconds"})
+"""The durations for which months are as likely as minutes, so that `3m` is ambiguous."""
+_MONTHS_MAX: Final = 12
+"""A larger number before `m` is minutes. Refusing `session = "30m"` would keep an upgraded node from starting."""
+
 _REMEDIES: Final[Mapping[tuple[str, type], str]] = {
     ("a list", str): '; write it as ["a", "b"]',
     ("a text", int): "; put it in quotes",
@@ -224,7 +229,7 @@ def _is_blank(value: Any) -> bool:
 def _number(value: Any, annotation: type, name: str) -> Any:
     has_unit = name.endswith(("_bytes", "_seconds"))
     if isinstance(value, str) and has_unit:
-        value = parse_size(value) if name.endswith("_bytes") else parse_duration(value)
+        value = parse_size(value) if name.endswith("_bytes") else _duration(value, name)
         if annotation is int and value != int(value):
             raise ValueError("must be whole seconds")
     if isinstance(value, bool) or not isinstance(value, (int, float) if annotation is float or has_unit else int):
@@ -242,6 +247,13 @@ def _number(value: Any, annotation: type, name: str) -> Any:
     if value > high:
         raise ValueError(f"is too large: at most {high:,}")
     return annotation(value)
+
+
+def _duration(text: str, name: str) -> float:
+    seconds = parse_duration(text)
+    if name in _MAY_BE_MONTHS and seconds <= _MONTHS_MAX * 60:
+        return parse_duration(text, may_be_months=True)
+    return seconds
 
 
 def _one_of(value: Any, known: Iterable[Any]) -> Any:

@@ -7,8 +7,10 @@ import pytest
 
 from ralnode.api import ConfigError
 from ralnode.core.config.effective import Config, load
+from ralnode.core.config.parsing import parse
 from ralnode.identity.identity import KEY_FILE
 from ralnode.internal.config_file import read_settings
+from ralnode_ui_web.options import WebOptions
 
 
 def read(folder: Path, text: str, encoding: str = "utf-8", **environ: str) -> Config:
@@ -84,3 +86,14 @@ def test_a_wrong_value_of_a_plugin_is_quoted_too(tmp_path: Path, line: str) -> N
 def test_a_value_of_several_lines_is_named_by_its_key(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"line 2: capacity = \[1\]: "):
         read(tmp_path, "[node]\ncapacity = [\n1]")
+
+
+@pytest.mark.parametrize("text", ["3M", "3m"])
+def test_a_session_that_could_be_minutes_or_months_is_refused(text: str) -> None:
+    with pytest.raises(ConfigError, match="3min or 3mo"):
+        parse(WebOptions, {"session": text}, "[ui.web]")
+
+
+def test_minutes_that_nobody_would_take_for_months_still_start_a_node() -> None:
+    options = parse(WebOptions, {"session": "30m", "session_idle": "5m"}, "[ui.web]")
+    assert options.session_limits() == (300, 1800)

@@ -71,3 +71,9 @@ def test_a_time_may_name_its_zone() -> None:
 def test_anything_else_is_part_of_a_name_that_is_not_there(text: str) -> None:
     with pytest.raises(NotFoundError, match="neither part of a name nor a time"):
         parse_time(text, 0)
+
+
+@pytest.mark.parametrize("text", ["3M", "3M ago", "1y3m"])
+def test_an_age_that_could_be_minutes_or_months_is_refused(text):
+    with pytest.raises(NotFoundError, match="3min or 3mo"):
+        parse_time(text, 0)
