@@ -28,7 +28,7 @@ from ralnode.cli.text import clean, files
 from ralnode.control.protocol.frames import Tag
 from ralnode_backup.archive import pack, unpack
 from ralnode_backup.legacy_json import backup_keys
-from ralnode_backup.passphrase import read_passphrase
+from ralnode_backup.passphrase import read_new_passphrase
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +83,7 @@ def command(
             "For a copy of all files outside the house: ralnode offsite"
         )
     refuse_together(ctx, "--data", "--node")
-    passphrase = read_passphrase(passphrase_file, ask=encrypt, twice=True)
+    passphrase = read_new_passphrase(passphrase_file, ask=encrypt)
     archive, was_running = _archive(ctx, data)
     contents = unpack(archive)
     payload = archive

@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import json
 import os
+from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any, Final
 
 from cryptography.exceptions import InvalidTag
@@ -40,6 +42,14 @@ def seal(data: bytes, passphrase: str) -> bytes:
     table = {"kdf": "scrypt", "log_n": _LOG_N, "salt": salt.hex(), "cipher": "chacha20-poly1305", "nonce": nonce.hex()}
     header = json.dumps(table).encode() + b"\n"
     return MAGIC + header + ChaCha20Poly1305(_key(passphrase, salt, _LOG_N)).encrypt(nonce, data, MAGIC + header)
+
+
+def unseal_with_any(sealed: bytes, passphrases: Sequence[str]) -> bytes:
+    """Decrypt a backup with the first of these passphrases that fits. Raises as `unseal` does."""
+    for passphrase in passphrases[:-1]:
+        with suppress(UsageError):
+            return unseal(sealed, passphrase)
+    return unseal(sealed, passphrases[-1])
 
 
 def unseal(sealed: bytes, passphrase: str) -> bytes:

@@ -4,43 +4,75 @@ command line or the environment, where other users could see it.
 
 from __future__ import annotations
 
-import getpass
+import io
 import sys
+from contextlib import suppress
 from pathlib import Path
-from typing import Final
 
 from ralnode.api import LocalError, UsageError
+from ralnode.core.typed_secrets import ask_secret, check_typable, read_first_line, read_line_bytes
 
-_FILE_BYTES_MAX: Final = 4096
 
+def read_new_passphrase(path: Path | None, *, ask: bool) -> str:
+    """Read a new backup's passphrase from `path`, or prompt twice if `ask` is set; otherwise return an empty string.
 
-def read_passphrase(path: Path | None, *, ask: bool, twice: bool) -> str:
-    """Read the passphrase from `path`, or prompt for it if `ask` is set; otherwise return an empty string. Raises
-    UsageError if there is no terminal, or the passphrase is empty or repeated wrongly.
+    Raises LocalError if the file is unreadable, and UsageError if there is no terminal, or the passphrase is empty,
+    not text, or repeated wrongly.
     """
     if path is not None:
-        return _from_file(path)
-    if not ask:
+        passphrase = _first_line(path, _read_start(path))
+    elif ask:
+        passphrase = _ask("Passphrase: ")
+        if ask_secret("Repeat passphrase: ", "passphrase") != passphrase:
+            raise UsageError("the passphrases do not match. Nothing was done")
+    else:
         return ""
+    check_typable(passphrase, "passphrase")
+    return passphrase
+
+
+def read_passphrases_to_try(path: Path | None) -> list[str]:
+    """Return the passphrases that may open a backup, from `path` or else from a prompt. Raises as for a new one.
+
+    Releases up to 0.4.0 took a file's first line as UTF-8, with any byte order mark or zero bytes. That reading is
+    returned too, so that the same file still opens their backups.
+    """
+    if path is None:
+        return [_ask("Passphrase: ")]
+    data = _read_start(path)
+    earlier_reading = ""
+    with suppress(UnicodeDecodeError):
+        earlier_reading = data.partition(b"\n")[0].decode().strip("\r")
+    try:
+        passphrase = _first_line(path, data)
+        check_typable(passphrase, "passphrase")
+    except UsageError:
+        if not earlier_reading:
+            raise
+        return [earlier_reading]
+    return [passphrase] if earlier_reading in ("", passphrase) else [passphrase, earlier_reading]
+
+
+def _ask(prompt: str) -> str:
     if not sys.stdin.isatty():
         raise UsageError("cannot ask for the passphrase without a terminal; put it in a file: --passphrase-file FILE")
-    found = getpass.getpass("Passphrase: ", sys.stderr)
-    if twice and getpass.getpass("Repeat passphrase: ", sys.stderr) != found:
-        raise UsageError("the passphrases do not match. Nothing was done")
-    if not found:
+    passphrase = ask_secret(prompt, "passphrase")
+    if not passphrase:
         raise UsageError("the passphrase is empty. Nothing was done")
-    return found
+    return passphrase
 
 
-def _from_file(path: Path) -> str:
-    """Return the first line of a file. Raises LocalError if the file is unreadable, and UsageError if the line is
-    empty.
-    """
+def _read_start(path: Path) -> bytes:
+    """Return the bytes that hold a file's first line. The file is read only once, since it may be a pipe."""
     try:
         with path.open("rb") as file:
-            line = file.readline(_FILE_BYTES_MAX).decode().strip("\r\n")
-    except (OSError, UnicodeDecodeError) as error:
+            return read_line_bytes(file)
+    except OSError as error:
         raise LocalError(f"cannot read the passphrase from {path}: {error}. Nothing was done") from error
+
+
+def _first_line(path: Path, data: bytes) -> str:
+    line = read_first_line(io.BytesIO(data))
     if not line:
         raise UsageError(f"the first line of {path} is empty; it should be the passphrase. Nothing was done")
     return line

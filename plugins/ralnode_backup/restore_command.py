@@ -26,7 +26,7 @@ from ralnode.cli.path_arguments import file_path, local_path
 from ralnode.cli.text import clean, count, files
 from ralnode_backup.archive import Contents, Manifest, unpack
 from ralnode_backup.legacy_json import backup_keys
-from ralnode_backup.passphrase import read_passphrase
+from ralnode_backup.passphrase import read_passphrases_to_try
 
 if TYPE_CHECKING:
     from ralnode_backup.restore import Restored
@@ -71,12 +71,12 @@ def command(
 
 def _load_backup(file: Path, passphrase_file: Path | None) -> Contents:
     """Read, decrypt and unpack a backup. Prompt for the passphrase if one is needed and no file has it."""
-    from ralnode_backup.encryption import is_sealed, unseal
+    from ralnode_backup.encryption import is_sealed, unseal_with_any
 
     with _suggesting_undelete(file):
         raw = _read(file)
     if is_sealed(raw):
-        raw = unseal(raw, read_passphrase(passphrase_file, ask=True, twice=False))
+        raw = unseal_with_any(raw, read_passphrases_to_try(passphrase_file))
     elif passphrase_file is not None:
         raise UsageError(f"{file} is not encrypted; if it is the right file, leave --passphrase-file out")
     with _suggesting_undelete(file):

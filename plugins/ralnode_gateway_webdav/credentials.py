@@ -11,6 +11,7 @@ import base64
 import hmac
 import secrets
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final
 
 from ralnode.access.attempt_limit import ATTEMPTS_PER_MINUTE, AttemptLimit
@@ -117,8 +118,8 @@ def _too_many_attempts() -> DavError:
 
 
 def _decode(raw: bytes) -> str:
-    """Decode a name and password as UTF-8, or else as Latin-1, which some clients send whatever the server asks for."""
-    try:
-        return raw.decode()
-    except UnicodeDecodeError:
-        return raw.decode("latin-1")
+    """Decode a name and password as UTF-8. Some clients send Windows-1252 or Latin-1 whatever the server asks for."""
+    for encoding in ("utf-8", "cp1252"):
+        with suppress(UnicodeDecodeError):
+            return raw.decode(encoding)
+    return raw.decode("latin-1")

@@ -21,7 +21,7 @@ from typing import Any, Final
 from ralnode.access.passwords import (
     DUMMY_RECORD,
     PASSWORD_BYTES_MAX,
-    check_length,
+    check_new_password,
     is_password,
     parse_record,
     password_hash,
@@ -129,7 +129,7 @@ class Accounts:
         short or too long.
         """
         _check_role(role)
-        check_length(password)
+        check_new_password(password)
         await self._change_password(role, await self._run_hashing(password_hash, password))
 
     async def remove_password(self, role: str) -> None:

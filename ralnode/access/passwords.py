@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from ralnode.api import UsageError
+from ralnode.core.typed_secrets import check_typable
 
 PASSWORD_CHARS_MIN: Final = 8
 PASSWORD_BYTES_MAX: Final = 1024
@@ -22,9 +23,10 @@ _N_MAX, _R_MAX, _P_MAX = 1 << 18, 16, 16
 """Records with higher parameters are rejected."""
 
 
-def check_length(password: str) -> None:
-    """Raise UsageError if a new password is too short or too long."""
-    if len(password) < PASSWORD_CHARS_MIN or len(password.encode("utf-8", "replace")) > PASSWORD_BYTES_MAX:
+def check_new_password(password: str) -> None:
+    """Raise UsageError if a new password is not text, too short or too long."""
+    check_typable(password, "password")
+    if len(password) < PASSWORD_CHARS_MIN or len(password.encode()) > PASSWORD_BYTES_MAX:
         raise UsageError(
             f"a password needs at least {PASSWORD_CHARS_MIN} characters (at most {PASSWORD_BYTES_MAX} bytes). "
             "Nothing was changed"

@@ -15,7 +15,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from ralnode.access.passwords import check_length, encode_password
+from ralnode.access.passwords import check_new_password, encode_password
 from ralnode.api import Identity, Instant, Listed, NotFoundError, Reading, UsageError
 from ralnode.api.access import LockedLinkError
 from ralnode.api.filenames import escape_name
@@ -75,7 +75,7 @@ class SharedLinks:
         expires_ms = now_ms + round(seconds * 1000)
         link = SharedLink(self._digest(secret), self._pool(), path, now_ms, expires_ms, owner_id=owner_id)
         if password is not None:
-            check_length(password)
+            check_new_password(password)
             await self._require_feature(LINK_PASSWORDS, "a link with a password")
             link = replace(link, password_digest=self._digest(self._ticket(secret, password)))
         return await self._namespace.change(partial(rows.add_link, requested=link)), secret

@@ -214,7 +214,7 @@ class Users:
         return await self._namespace.change(work)
 
     async def _hash(self, password: str) -> str:
-        passwords.check_length(password)
+        passwords.check_new_password(password)
         async with self._hashing:
             return json.dumps(await asyncio.to_thread(passwords.password_hash, password))
 

@@ -10,6 +10,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from ralnode.core.typed_secrets import read_first_line
+
 _ARGUMENTS_FIELD: Final = 45
 """The index, after the process name, of the field in /proc/PID/stat with the address of the arguments. The next field
 has their end.
@@ -21,7 +23,7 @@ def read_secret(given: str) -> str:
     instead.
     """
     if given == "-":
-        return sys.stdin.readline().strip()
+        return read_first_line(sys.stdin.buffer).strip()
     with suppress(OSError, ValueError, IndexError):  # no /proc: not Linux
         _overwrite(given.encode())
     return given

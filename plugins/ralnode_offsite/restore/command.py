@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import getpass
 import os
 import signal
 import sys
@@ -15,9 +14,11 @@ from ralnode.api import LocalError, UsageError
 from ralnode.api.filenames import escape_typed
 from ralnode.api.paths import check_path
 from ralnode.api.quantities import format_size
+from ralnode.api.typed_text import decode_text
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.output import show
 from ralnode.cli.text import clean, count
+from ralnode.core.typed_secrets import ask_secret
 from ralnode_offsite import restic
 from ralnode_offsite.restore import procedure
 from ralnode_offsite.restore.messages import Restore, RestoreParams
@@ -94,13 +95,13 @@ def _set_variables(repository: str | None, password_file: Path | None) -> None:
         raise UsageError("name the repository, or set RESTIC_REPOSITORY. Nothing was changed")
     if password_file:
         try:  # it is read once, since it may be a pipe
-            password = password_file.read_text("utf-8-sig", "surrogateescape").strip()
+            password = decode_text(password_file.read_bytes()).strip()
         except OSError as error:
             raise UsageError(f"cannot read {password_file}: {error.strerror}. Nothing was changed") from None
     elif any(map(os.environ.get, restic.PASSWORD_VARIABLES)):
         return
     elif sys.stdin.isatty():
-        password = getpass.getpass("The repository's password: ", sys.stderr)
+        password = ask_secret("The repository's password: ", "password")
     else:
         raise UsageError("give the repository's password with --password-file. Nothing was changed")
     if not password or "\0" in password:

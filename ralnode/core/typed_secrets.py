@@ -1,0 +1,50 @@
+"""Reads passwords and other secrets from files and terminals. Nobody sees a secret, so nobody would notice a misreading."""
+
+from __future__ import annotations
+
+import getpass
+import json
+import re
+import sys
+from typing import BinaryIO, Final
+
+from ralnode.api import UsageError
+from ralnode.api.typed_text import decode_text
+
+_LINE_BYTES_MAX: Final = 4096
+_UNDECODED: Final = re.compile("[\ud800-\udfff\ufffd]")
+"""The characters that decoders put in the place of bytes which they cannot read."""
+_CONTROL: Final = re.compile("[\x00-\x08\x0a-\x1f\x7f-\x9f]")
+_NOT_TEXT: Final = (
+    "the {noun} {fault}. Nothing was changed. Save its file as UTF-8, or type it in a terminal that uses UTF-8"
+)
+_OTHER_ENCODING: Final = "is in another encoding than UTF-8, perhaps Windows-1252"
+
+
+def read_first_line(stream: BinaryIO) -> str:
+    """Return the first line of a stream in UTF-8, UTF-16 or UTF-32. Bytes that do not fit become lone surrogates."""
+    return decode_text(read_line_bytes(stream)).partition("\n")[0]
+
+
+def read_line_bytes(stream: BinaryIO) -> bytes:
+    """Read at least the bytes of a stream's first line. In UTF-8, this does not wait for the end of the stream."""
+    data = stream.readline(_LINE_BYTES_MAX)
+    if not json.detect_encoding(data).startswith("utf-8"):  # the line may have been cut within a character
+        data += stream.read(_LINE_BYTES_MAX - len(data))
+    return data
+
+
+def ask_secret(prompt: str, noun: str) -> str:
+    """Prompt on the terminal without an echo. Raise UsageError, which calls the answer `noun`, if it cannot be decoded."""
+    try:
+        return getpass.getpass(prompt, sys.stderr)
+    except UnicodeDecodeError:
+        raise UsageError(_NOT_TEXT.format(noun=noun, fault=_OTHER_ENCODING)) from None
+
+
+def check_typable(secret: str, noun: str) -> None:
+    """Raise UsageError if nobody could type a new secret again. Code pages cannot be told apart, so none is guessed."""
+    if _UNDECODED.search(secret):
+        raise UsageError(_NOT_TEXT.format(noun=noun, fault=_OTHER_ENCODING))
+    if found := _CONTROL.search(secret):
+        raise UsageError(_NOT_TEXT.format(noun=noun, fault=f"has the control character U+{ord(found[0]):04X}"))
