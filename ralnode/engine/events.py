@@ -390,6 +390,7 @@ class PlannerLoaded:
     needs_files: bool = False
     obstacle: str = ""
     """The reason why this is not the planner that was asked for; see cluster/planner_records.py."""
+    code_digest: bytes = b""
 
 
 @dataclass(frozen=True, slots=True)

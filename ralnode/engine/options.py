@@ -21,6 +21,7 @@ class EngineOptions:
     planner: str = "rendezvous/1"
     """The name and version of the planner with which the node starts."""
     planner_options_digest: bytes = b""
+    planner_code_digest: bytes = b""
     repair_grace_seconds: float = GRACE_SECONDS
     repair_grace_last_copy_seconds: float = GRACE_LAST_COPY_SECONDS
     record_interval_seconds: float = 5.0

@@ -25,6 +25,7 @@ from ralnode.engine.cluster.fault_boundary import PeerFaultBoundary
 from ralnode.engine.cluster.hosts import Machines
 from ralnode.engine.cluster.membership import Membership
 from ralnode.engine.cluster.node_records import NodeRecords
+from ralnode.engine.cluster.planner_records import PlannerReport
 from ralnode.engine.cluster.record_schedule import RecordSchedule
 from ralnode.engine.cluster.sync_scheduler import SyncScheduler
 from ralnode.engine.event_log import EventLog
@@ -113,7 +114,8 @@ class EngineState:
         self.planning = PlanScheduler(
             options.plan, options.planner, self.table, self.eligibility, self.membership, stalls, self.content_set
         )
-        self.changeover = Changeover(me.id, self.node_records, self.planning, options.planner_options_digest)
+        report = PlannerReport(options.planner_options_digest, code_digest=options.planner_code_digest)
+        self.changeover = Changeover(me.id, self.node_records, self.planning, report)
         self.plan_changes = PlanChanges(options.planner, self.name, self.membership.liveness)
         self.space_offer = SpaceOffer()
         self.fetcher = FetchScheduler(self.table, rng)

@@ -307,11 +307,12 @@ def open_cluster(node: Node, names: NamespaceStore) -> None:
     options, settings = node.config.node, node.settings
     me = info_of(node.identity.id, settings, node.addresses(), node.udp.port)
     me = replace(me, laptop=LaptopReport()) if node.data.is_laptop() else replace(me, draining=node.data.is_draining())
+    name = node.chosen.one("planner").provider.name
     node.engine = engine = Engine(
         replace(me, replaces=node.data.replaced()),
         node.identity,
         node.gossip,
-        engine_options(options, node.planner, node.planners.options_digest(node.chosen.one("planner").provider.name)),
+        engine_options(options, node.planner, node.planners.options_digest(name), node.planners.code_digest(name)),
         random.Random(secrets.randbits(64)),
         Address(settings.listen_host, node.udp.port),
         node.fault_boundary,

@@ -43,8 +43,9 @@ class PlannerSwitch:
         node.push_targets.use(planner)
         self._thread = PlannerThread(planner, node.inbox, node.tasks, node.log_event)  # the former thread may hang
         options_digest = node.planners.options_digest(offer.provider.name)
+        code_digest = node.planners.code_digest(offer.provider.name)
         needs_files = getattr(planner, "needs_files", False)
-        node.core_loop.turn([PlannerLoaded(planner_label(planner), options_digest, needs_files, obstacle)])
+        node.core_loop.turn([PlannerLoaded(planner_label(planner), options_digest, needs_files, obstacle, code_digest)])
 
     async def _planner_for(self, chosen: str) -> tuple[Offer, Planner, str]:
         """Return the planner to run under the pool's choice, and the obstacle if it is not the chosen one."""

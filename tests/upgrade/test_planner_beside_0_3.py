@@ -1,9 +1,9 @@
-"""A planner with options agrees with 0.3.0, and `ralnode plan use` waits for the upgrade."""
+"""A planner with options agrees with 0.3.0 and 0.4.0, and `ralnode plan use` waits for the upgrade."""
 
 import os
 
 import pytest
-from releases import V0_3, release
+from releases import V0_3, V0_4, release
 from waits import wait_for
 
 pytestmark = pytest.mark.release
@@ -29,13 +29,34 @@ def provide_planner():
 """
 
 
-def test_a_pinned_pool_agrees_across_releases_and_chooses_its_planner_after_the_upgrade(pool):
+def pinned_machines(pool):
     new, old = pool.machine("new"), pool.machine("old")
     for machine in (new, old):
         (plugins := machine.folder / ".config/ralnode/plugins").mkdir(parents=True)
         (plugins / "ralnode_mirror.py").write_text(PLUGIN)
         text = machine.config.read_text().replace("[use]\n", f"[use]\n{PIN}")
         machine.config.write_text(f"{text}[planner.mirror]\ndepth = 2\n")
+    return new, old
+
+
+def test_the_hash_of_a_planners_code_counts_once_both_machines_report_it(pool):
+    new, old = pinned_machines(pool)
+    (old.folder / ".config/ralnode/plugins/ralnode_mirror.py").write_text(f"{PLUGIN}\nMirror.is_edited = True\n")
+    new.start()
+    old.start(release(V0_4))
+    new.add("film", os.urandom(3_000_000))
+    pool.settle(1)
+    assert new.status()["plan_agreement"] and old.status()["plan_agreement"]
+    for machine in (new, old):
+        machine.run("plan", "use", "mirror", "--dry-run")
+
+    old.stop()
+    old.start()
+    wait_for(lambda: "has other code on old than on new" in new.status()["sentence"])
+
+
+def test_a_pinned_pool_agrees_across_releases_and_chooses_its_planner_after_the_upgrade(pool):
+    new, old = pinned_machines(pool)
     new.start()
     old.start(release(V0_3))
     new.add("film", film := os.urandom(3_000_000))

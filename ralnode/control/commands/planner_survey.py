@@ -20,6 +20,7 @@ from ralnode.control.protocol.wire import decode_answer, encode
 from ralnode.core.config.effective import SYSTEM_FILE, Config
 from ralnode.core.plugins.planners import BUILD_SECONDS_MAX, planner_label
 from ralnode.engine.cluster.features import PLANNER_CHOICE
+from ralnode.engine.cluster.planner_records import is_other_code
 from ralnode.engine.health.pool_status import has_left
 
 _ANSWER_SECONDS_MAX: Final = BUILD_SECONDS_MAX + 2
@@ -33,7 +34,7 @@ class Surveyed(NamedTuple):
 
 @command("planner_check")
 async def planner_check(node: ControlAccess, params: PlannerParams) -> PlannerCheck:
-    """Tell whether this node could run a planner, and with which version and options."""
+    """Tell whether this node could run a planner, and with which version, code and options."""
     # Building the status records that the pool has all its replicas. The moves that follow are then not taken for repairs.
     node.status()
     planners = node.planners
@@ -44,7 +45,12 @@ async def planner_check(node: ControlAccess, params: PlannerParams) -> PlannerCh
         return check
     except PluginError as error:
         return replace(check, fault=str(error))
-    return replace(check, label=planner_label(planner), options_digest=planners.options_digest(params.name).hex())
+    return replace(
+        check,
+        label=planner_label(planner),
+        options_digest=planners.options_digest(params.name).hex(),
+        code_digest=planners.code_digest(params.name).hex(),
+    )
 
 
 def pin_remedy(config: Config) -> str:
@@ -101,6 +107,11 @@ def obstacles(name: str, surveyed: Surveyed, model: Surveyed) -> Iterator[str]:
         yield (
             f"{machine} has {check.label}, and {model.info.name} has {wanted.label}. "
             "Install the same version on both, and restart ralnode."
+        )
+    elif is_other_code(check.code_digest, wanted.code_digest):
+        yield (
+            f"{machine} has other code for {name} than {model.info.name}. "
+            "Install the same files of its plugin on both, and restart ralnode."
         )
     elif check.options_digest != wanted.options_digest:
         yield (

@@ -46,6 +46,8 @@ class PlannerCheck:
     """The planner that the node's settings name, if any."""
     pin_remedy: str = ""
     """A clause that tells the owner how to remove the pin."""
+    code_digest: str = ""
+    """A hash of a third-party planner's source, or empty if the node has none."""
 
 
 @dataclass(frozen=True, slots=True)

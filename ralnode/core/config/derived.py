@@ -57,13 +57,14 @@ def info_of(me: NodeId, settings: Settings, addresses: tuple[Address, ...], goss
     )
 
 
-def engine_options(node: NodeOptions, planner: Planner, planner_options_digest: bytes) -> EngineOptions:
+def engine_options(node: NodeOptions, planner: Planner, options_digest: bytes, code_digest: bytes) -> EngineOptions:
     """Return the engine's options. They name the planner and its version, so that nodes can compare their planners."""
     return EngineOptions(
         group=node.group,
         version=__version__,
         planner=planner_label(planner),
-        planner_options_digest=planner_options_digest,
+        planner_options_digest=options_digest,
+        planner_code_digest=code_digest,
         plan=PlanOptions(needs_files=getattr(planner, "needs_files", False)),
         repair_grace_seconds=node.repair_grace_seconds,
         repair_grace_last_copy_seconds=node.repair_grace_last_copy_seconds,

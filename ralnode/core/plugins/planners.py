@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import sys
 from collections.abc import Callable, Mapping, Set
 from dataclasses import fields, is_dataclass
+from pathlib import Path
 from typing import Any, Final
 
 from ralnode.api import NotFoundError, Planner, PluginError, RalnodeError
@@ -17,7 +19,7 @@ from ralnode.core.config.effective import Config
 from ralnode.core.plugins import rarest
 from ralnode.core.plugins.host import Offer, PluginSet
 from ralnode.core.plugins.roles import DEFAULTS
-from ralnode.engine.cluster.planner_records import OPTIONS_DIGEST_BYTES
+from ralnode.engine.cluster.planner_records import DIGEST_BYTES
 from ralnode.engine.cluster.signed_records import SHORT_TEXT_BYTES_MAX
 from ralnode.engine.encoding.fields import text
 
@@ -34,6 +36,8 @@ class InstalledPlanners:
         pin = config.use.planner or ""
         self.pin: Final = rarest.SUCCESSOR if pin == rarest.NAME and pin not in self.offers else pin
         """The planner that this node's settings name, or "". The node runs it whatever the pool has chosen."""
+        self._code_digests = {name: source_digest(offer.module) for name, offer in self.offers.items()}
+        """The hash of each planner's source. It is taken at the start, since a later edit changes nothing that runs."""
         self._config = config
         self._build = build
         self._late_builds: dict[str, asyncio.Future[Planner | PluginError]] = {}
@@ -65,6 +69,10 @@ class InstalledPlanners:
             return PluginError(f"cannot build the planner {name!r}: {type(error).__name__}: {error}")
         return planner
 
+    def code_digest(self, name: str) -> bytes:
+        """Return the hash of a third-party planner's source, or b"" if there is none."""
+        return self._code_digests.get(name, b"")
+
     def options_digest(self, name: str) -> bytes:
         """Hash the options of a planner that differ from their defaults. Return b"" if there are none."""
         if name not in self.offers or not self._config.tables.get("planner", {}).get(name):
@@ -78,12 +86,29 @@ class InstalledPlanners:
         changed = {key: getattr(options, key) for key, default in defaults.items() if getattr(options, key) != default}
         if not changed:
             return b""
-        return hashlib.blake2b(_canonical(changed).encode(), digest_size=OPTIONS_DIGEST_BYTES).digest()
+        return hashlib.blake2b(_canonical(changed).encode(), digest_size=DIGEST_BYTES).digest()
 
 
 def planner_label(planner: Planner) -> str:
     """Return the name and version by which nodes compare their planners, such as `rendezvous/2`."""
     return f"{planner.name}/{planner.version}"
+
+
+def source_digest(module_name: str) -> bytes:
+    """Hash the Python files of a plugin's module or package, regardless of their location and line endings.
+
+    Return b"" for a bundled plugin, whose `module_name` is empty, and for a plugin whose source cannot be read.
+    """
+    module = sys.modules.get(module_name)
+    paths = [path for folder in getattr(module, "__path__", ()) for path in sorted(Path(folder).rglob("[!.]*.py"))]
+    file = getattr(module, "__file__", None) or ""
+    if not paths and file.endswith(".py"):
+        paths = [Path(file)]
+    try:
+        source = b"".join(path.read_bytes() for path in paths)
+    except OSError:
+        return b""
+    return hashlib.blake2b(source.replace(b"\r\n", b"\n"), digest_size=DIGEST_BYTES).digest() if source else b""
 
 
 def _canonical(value: Any) -> str:

@@ -139,7 +139,8 @@ class LocalRecord:
         infos = {info.id: info for info in (*self._state.nodes(), self._describe())}
         planning = self._state.planning
         other_options = set(filter(self._state.changeover.has_other_options, planning.holders))
-        return self._reports.read(planning.holders, infos, planning.digest, other_options)
+        other_code = set(filter(self._state.changeover.has_other_code, planning.holders))
+        return self._reports.read(planning.holders, infos, planning.digest, other_options, other_code)
 
     @property
     def is_drained(self) -> bool:

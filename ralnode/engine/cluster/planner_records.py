@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 from ralnode.engine.cluster.hybrid_clock import CLOCK_MAX
 from ralnode.engine.encoding import fields
 
-OPTIONS_DIGEST_BYTES: Final = 8
+DIGEST_BYTES: Final = 8
 _NAME_BYTES_MAX: Final = 64
 _OBSTACLE_BYTES_MAX: Final = 16
 
@@ -42,6 +42,8 @@ class PlannerReport(NamedTuple):
     """The clock value of the latest choice after which the node has finished a plan, or has failed to."""
     obstacle: str = ""
     """`PINNED`, `MISSING` or `FAILING`, or empty if nothing keeps the node from following the choice."""
+    code_digest: bytes = b""
+    """A hash of a third-party planner's source. It is empty for a bundled planner, and in releases up to 0.4.0."""
 
 
 def read_choice(value: Any, record_clock: int) -> PlannerChoice:
@@ -53,10 +55,21 @@ def read_choice(value: Any, record_clock: int) -> PlannerChoice:
     )
 
 
+def pack_report(report: PlannerReport) -> list[Any]:
+    """Return the report's place in a record. An empty hash of the code is left out."""
+    return list(report if report.code_digest else report[:-1])
+
+
 def read_report(value: Any) -> PlannerReport:
-    options_digest, followed_clock, obstacle = fields.array(value, "the planner's report", 3)[:3]
+    options_digest, followed_clock, obstacle, *more = fields.array(value, "the planner's report", 3)
     return PlannerReport(
-        fields.binary(options_digest, "the planner's options", OPTIONS_DIGEST_BYTES),
+        fields.binary(options_digest, "the planner's options", DIGEST_BYTES),
         fields.integer(followed_clock, "the date of the followed choice", CLOCK_MAX),
         fields.text(obstacle, "the planner's obstacle", _OBSTACLE_BYTES_MAX),
+        fields.binary(more[0], "the planner's code", DIGEST_BYTES) if more else b"",
     )
+
+
+def is_other_code(first_digest: bytes | str, second_digest: bytes | str) -> bool:
+    """Tell whether two hashes prove that planners have different code. A missing hash agrees with any other."""
+    return bool(first_digest and second_digest) and first_digest != second_digest

@@ -187,7 +187,7 @@ def _pack(record: Record) -> list[Any]:
         list(info.unreachable),
         _pack_laptop(info.laptop) if info.laptop else None,
         list(record.planner_choice),
-        list(record.planner_report) if record.planner_report else None,
+        planner_records.pack_report(record.planner_report) if record.planner_report else None,
     ]  # fmt: skip
 
 

@@ -46,6 +46,11 @@ def find_caveat(
             f"The planner {me.planner} has other options on {listed(names, 'and')} than on {me.name}, so copies cannot be "
             "counted. Give it the same options in the settings of all machines."
         )
+    if names := [info.name for info in compared if info.id in copies.other_code]:
+        return (
+            f"The planner {me.planner} has other code on {listed(names, 'and')} than on {me.name}, so copies cannot be "
+            "counted. Install the same files of its plugin on all machines, and restart ralnode."
+        )
     old = listed([info.name for info in planned if not info.host] or ["every machine"], "and")
     if health is Health.CHECKING and not copies.is_counted:
         return f"Copies cannot be counted with this planner until you upgrade ralnode on {old}."

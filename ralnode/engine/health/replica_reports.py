@@ -38,6 +38,8 @@ class ReplicaSummary:
     """The planned nodes that have a different plan, or none yet."""
     other_options: Set[NodeId] = field(default=frozenset(), kw_only=True)
     """The disagreeing nodes whose planners have other options than this node's."""
+    other_code: Set[NodeId] = field(default=frozenset(), kw_only=True)
+    """The disagreeing nodes whose planners have other code than this node's."""
     missing_bytes: int = 0
     """The bytes still to be copied."""
     unplaced_bytes: int = 0
@@ -120,11 +122,12 @@ class ReplicaReports:
         infos: Mapping[NodeId, NodeInfo],
         digest: bytes,
         other_options: Set[NodeId] = frozenset(),
+        other_code: Set[NodeId] = frozenset(),
     ) -> ReplicaSummary:
         """Sum up the reports of the `planned` nodes. `digest` identifies this node's active plan.
 
-        `other_options` are the nodes whose planners have other options. The digest leaves options out, so that it equals
-        the digest of a node of release 0.3.0.
+        `other_options` and `other_code` are the nodes whose planners differ in those ways. The digest leaves both out, so
+        that it equals the digest of a node of an earlier release.
         """
         planned = list(planned)
         reports = {node: infos[node].report for node in planned if node in infos}
@@ -133,6 +136,7 @@ class ReplicaReports:
             for node in planned
             if node not in reports
             or node in other_options
+            or node in other_code
             or not digest
             or (reports[node].digest != digest and not _is_full(infos[node]))
         )
@@ -160,6 +164,7 @@ class ReplicaReports:
         return ReplicaSummary(
             disagreeing=disagreeing,
             other_options=other_options,
+            other_code=other_code,
             missing_bytes=missing_bytes,
             unplaced_bytes=unplaced_bytes + sum(report.missing_bytes for report in reports.values()) - missing_bytes,
             missing_files=frozenset(files),

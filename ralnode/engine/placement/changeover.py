@@ -12,14 +12,14 @@ from __future__ import annotations
 
 from ralnode.api import Instant, NodeId
 from ralnode.engine.cluster.node_records import NodeRecords
-from ralnode.engine.cluster.planner_records import FAILING, MISSING, NO_CHOICE, PlannerReport
+from ralnode.engine.cluster.planner_records import FAILING, MISSING, NO_CHOICE, PlannerReport, is_other_code
 from ralnode.engine.events import LoadPlanner, PlannerLoaded
 from ralnode.engine.placement.plan_scheduler import PlanScheduler
 
 
 class Changeover:
-    def __init__(self, me: NodeId, records: NodeRecords, planning: PlanScheduler, options_digest: bytes) -> None:
-        self.report = PlannerReport(options_digest)
+    def __init__(self, me: NodeId, records: NodeRecords, planning: PlanScheduler, report: PlannerReport) -> None:
+        self.report = report
         """The report for this node's next record."""
         self._me = me
         self._records = records
@@ -42,7 +42,9 @@ class Changeover:
         return LoadPlanner(self._choice.name)
 
     def loaded(self, event: PlannerLoaded, now: Instant) -> None:
-        self.report = self.report._replace(options_digest=event.options_digest, obstacle=event.obstacle)
+        self.report = self.report._replace(
+            options_digest=event.options_digest, code_digest=event.code_digest, obstacle=event.obstacle
+        )
         self._planning.resume(event.planner, now, needs_files=event.needs_files)
 
     def planned(self, *, has_failed: bool) -> None:
@@ -66,6 +68,11 @@ class Changeover:
         """Tell whether a node's planner is known to have other options. Releases up to 0.3.0 do not report theirs."""
         report = self._report_of(node)
         return report is not None and report.options_digest != self.report.options_digest
+
+    def has_other_code(self, node: NodeId) -> bool:
+        """Tell whether a node's planner is known to have other code."""
+        report = self._report_of(node)
+        return report is not None and is_other_code(report.code_digest, self.report.code_digest)
 
     def _report_of(self, node: NodeId) -> PlannerReport | None:
         return self.report if node == self._me else self._records.planner_report_of(node)

@@ -5,6 +5,7 @@ import sys
 import threading
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
+from types import ModuleType, SimpleNamespace
 
 import numpy as np
 import pytest
@@ -18,10 +19,12 @@ from ralnode.api.safety import is_safe
 from ralnode.control.commands import queries
 from ralnode.control.protocol.parameters import Nothing
 from ralnode.core.plugins.host import Offer
+from ralnode.core.plugins.planners import source_digest
 from ralnode.engine.cluster.features import PLANNER_CHOICE
 
 pytestmark = pytest.mark.slow
 BLOCK_COUNT = 12
+MODULE = "ralnode_lab_mirror"
 
 
 @dataclass(frozen=True)
@@ -53,12 +56,17 @@ class Lab(Home):
     def load_plugins(self):
         plugins = super().load_plugins()
         if build := self.build:
-            plugins.offers.append(Offer("planner", Provider("mirror", lambda *_: build(), Options), "mirror", "test"))
+            provider = Provider("mirror", lambda *_: build(), Options)
+            plugins.offers.append(Offer("planner", provider, "mirror", "test", MODULE))
         return plugins
 
-    async def start(self, name, capacity="100 MB", *, has_mirror=True, build=None, settings=""):
-        """Start a node, or restart it."""
+    async def start(self, name, capacity="100 MB", *, has_mirror=True, build=None, settings="", code=""):
+        """Start a node, or restart it. `code` is the text of the file from which the planner seems to come."""
         await self.stop(name)
+        sys.modules[MODULE] = module = ModuleType(MODULE)
+        if code:
+            (source := self.path / "mirror.py").write_text(code)
+            module.__file__ = str(source)
         self.build = has_mirror and (build or (lambda: self.mirror))
         (self.path / f"{name}.toml").write_text(settings)
         self.environ["RALNODE_CONFIG"] = str(self.path / f"{name}.toml")
@@ -83,6 +91,7 @@ async def lab(tmp_path, monkeypatch):
     lab = Lab(tmp_path)
     yield lab
     lab.released.set()
+    sys.modules.pop(MODULE, None)
     for name in list(lab.stacks):
         await lab.stop(name)
 
@@ -368,3 +377,28 @@ async def test_the_settings_say_where_the_planner_comes_from(lab):
     assert await shown(node) == ("rendezvous", "in place of the pool's choice, mirror")
     node = await lab.start("attic", settings='[use]\nplanner = "random"')
     assert await shown(node) == ("random", str(lab.path / "attic.toml"))
+
+
+async def test_an_edited_planner_does_not_agree_and_is_named_as_the_cause(lab):
+    pin = '[use]\nplanner = "mirror"\n'
+    a, b = await lab.start("a", settings=pin, code="first"), await lab.start("b", settings=pin, code="edited")
+    await until(lambda: know_each_other(a, b) and len({info.report.digest for info in a.engine.nodes()}) == 1)
+    await until(lambda: len(a.engine.active_plan.holders) == 2)
+    assert not a.status().plan_agreement and not is_safe(a.status().health)
+    assert "has other code on b than on a" in a.status().sentence
+    assert "b has other code for mirror than a" in await refusal(a)
+    for code in ("first", ""):  # a planner without source has no hash, and agrees
+        await lab.start("b", settings=pin, code=code)
+        await until(lambda: a.status().plan_agreement and is_safe(a.status().health))
+
+
+def test_the_hash_of_a_planner_covers_every_file_of_its_package_wherever_it_lies(tmp_path, monkeypatch):
+    def digest(folder, rule):
+        (tmp_path / folder / "parts").mkdir(parents=True)
+        (tmp_path / folder / "__init__.py").write_text("from .parts import rule")
+        (tmp_path / folder / "parts/rule.py").write_bytes(rule)
+        monkeypatch.setitem(sys.modules, MODULE, SimpleNamespace(__path__=[tmp_path / folder]))
+        return source_digest(MODULE)
+
+    assert digest("a", b"depth = 1\n") == digest("b", b"depth = 1\r\n") != digest("c", b"depth = 2\n")
+    assert source_digest("") == b""
