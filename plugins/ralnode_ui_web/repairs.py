@@ -23,6 +23,10 @@ _ROOM_PART: Final = 0.1
 """A warning appears when the remaining space is less than this fraction of the stored data."""
 _CAPACITY_FACTOR: Final = 1.05
 """An advised capacity has this margin, because a node's space offer leaves out its index and ignores a small rise."""
+_FREE_PART_MIN: Final = 0.9
+"""The least part of a node's unused capacity that its disk should have free. A smaller lack may vanish in the rounding of
+sizes, and arises by itself where the capacity is the whole disk.
+"""
 _RECENT_MS: Final = 3_600_000
 
 
@@ -146,7 +150,7 @@ def _spare_bytes(node: NodeStatus) -> int:
 def _overpromised(status: ClusterStatus) -> Iterator[Repair]:
     for node in _up(status):
         left = node.capacity_bytes - node.used_bytes
-        if node.disk_total_bytes and node.disk_free_bytes < left:
+        if node.disk_total_bytes and node.disk_free_bytes < _FREE_PART_MIN * left:
             title = f"{node.name} shares more space than its disk has"
             text = f"Its capacity allows another {format_size(left)}, but only {format_size(node.disk_free_bytes)} are free. Lower the capacity, or free up disk space."
             yield _capacity_repair(DISK_FILLED, node, title, text)

@@ -48,3 +48,13 @@ def test_more_capacity_is_not_advised_for_a_failed_disk():
 
     assert advice().startswith("The disk of attic has room")
     assert advice(Problem(DISK_GONE)).startswith("Add a machine")
+
+
+@pytest.mark.parametrize(
+    ("left_bytes", "free_bytes", "is_warned"),
+    [(11_440_000_000, 11_360_000_000, False), (11_451_000_000, 11_449_000_000, False), (12 * 10**9, 10**10, True)],
+)
+def test_a_capacity_that_barely_exceeds_the_disk_needs_no_attention(left_bytes, free_bytes, is_warned):
+    attic = node("attic", capacity_bytes=left_bytes, used_bytes=0, disk_free_bytes=free_bytes)
+    titles = [each.title for each in repairs(replace(status(0), nodes=(attic, node("cellar"))))]
+    assert titles == ["attic shares more space than its disk has"] * is_warned
