@@ -11,8 +11,9 @@ from time import strftime, time
 from typing import Final
 
 from ralnode.api import Liveness, NotFoundError, RalnodeError
-from ralnode.api.checks import Finding
+from ralnode.api.checks import Finding, Level
 from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
+from ralnode.api.problems import CLOCK_WRONG
 from ralnode.api.quantities import format_duration
 from ralnode.cli import system
 from ralnode.cli.text import clean
@@ -26,14 +27,38 @@ _REMEDY: Final = "set the clock, best with a time server: timedatectl set-ntp tr
 
 
 def check(target: Target) -> Iterator[Finding]:
-    """Report faults of this machine's clock, and its skew against at most `PEERS_MAX` live peers."""
+    """Report all faults of clocks as one finding, since each check sees the same wrong clock in another way."""
+    own = list(_own_clock(target))
+    if any(each.level is Level.BAD for each in own):  # a wrong clock cannot measure others
+        yield from own
+        return
+    findings = [*own, *_time_server(), *_peer_clocks(target)]
+    yield from (each for each in findings if each.level is Level.OK)
+    faults = [each for each in findings if each.level is not Level.OK]
+    faults.sort(key=lambda each: each.level is not Level.BAD)
+    if faults:
+        remedies = dict.fromkeys(each.remedy for each in faults)
+        distinct = [each for each in remedies if not any(each in other for other in remedies if other != each)]
+        found = "; ".join(each.found.removesuffix(".") for each in faults)
+        yield Finding(faults[0].level, "clock", found, "; ".join(distinct))
+
+
+def _time_server() -> Iterator[Finding]:
     if shutil.which("timedatectl"):
         command = ["timedatectl", "show", "--property=NTPSynchronized", "--value"]
         if system.run(command).stdout.strip() == "no":
             yield warning("clock", "not synchronised with a time server", _REMEDY)
-    yield from _own_clock(target)
-    nodes = target.status.nodes if target.status else ()
-    others = [node for node in nodes if not node.is_me and node.liveness is Liveness.ALIVE]
+
+
+def _peer_clocks(target: Target) -> Iterator[Finding]:
+    """Yield the wrong clocks that the status names, and the skew against at most `PEERS_MAX` other live peers."""
+    others = []
+    for node in target.status.nodes if target.status else ():
+        wrong = next((each for each in node.problems if each.kind == CLOCK_WRONG), None)
+        if wrong:
+            yield bad("clock", clean(f"on {node.name}, {wrong.text or wrong.summary}"), wrong.advice)
+        elif not node.is_me and node.liveness is Liveness.ALIVE:
+            others.append(node)
     for node in others[:PEERS_MAX]:
         try:
             began = time()

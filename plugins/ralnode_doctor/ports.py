@@ -4,13 +4,18 @@ repeats the node's own warning.
 
 from __future__ import annotations
 
+import re
 import socket
 from collections.abc import Iterator
+from typing import Final
 
 from ralnode.api.checks import Finding
 from ralnode.api.sockets import socket_for
 from ralnode.core.config.addresses import is_dual_stack
 from ralnode_doctor.finding import Target, bad, ok, warning
+
+_CLOCK_WARNING: Final = re.compile(r"\bits clock[^;]*(; see `ralnode clock`)?(; )?")
+"""The part of a node's warning that clock.py reports."""
 
 
 def check(target: Target) -> Iterator[Finding]:
@@ -19,11 +24,12 @@ def check(target: Target) -> Iterator[Finding]:
     """
     if target.status is not None:  # the node holds its ports, and warns of any that a gateway could not bind
         for me in target.status.nodes:
-            if me.is_me and me.other_warning:
+            text = _CLOCK_WARNING.sub("", me.other_warning).removesuffix("; ")
+            if me.is_me and text:
                 remedy = "mend the cause"
-                if "already in use" in me.other_warning:
+                if "already in use" in text:
                     remedy += "; `ss -lntup` shows which program uses the port"
-                yield warning("this machine", me.other_warning, remedy)
+                yield warning("this machine", text, remedy)
         return
     node = target.config.node
     listen_host = "::" if is_dual_stack(node.listen_host) else node.listen_host

@@ -9,7 +9,7 @@ from typing import Final
 
 from ralnode.api import ClusterStatus, Health, Liveness
 from ralnode.api.checks import Finding
-from ralnode.api.problems import DISK_KINDS, NAMES_BEHIND
+from ralnode.api.problems import CLOCK_WRONG, DISK_KINDS, NAMES_BEHIND
 from ralnode_doctor.finding import Target, bad, ok, warning
 
 _REMEDIES: Final = {
@@ -25,7 +25,9 @@ def check(target: Target) -> Iterator[Finding]:
     node is an error.
     """
     for node in target.status.nodes if target.status else ():
-        for problem in node.problems:
+        for problem in node.primary_problems:
+            if problem.kind == CLOCK_WRONG:  # clock.py reports it
+                continue
             found = f"on {node.name}, {problem.summary}" + (problem.text and f": {problem.text}")
             if node.liveness is Liveness.DEAD and not node.laptop:
                 yield warning(

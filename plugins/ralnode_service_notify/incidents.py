@@ -157,7 +157,7 @@ def _causes(before: ClusterStatus, status: ClusterStatus) -> Iterator[tuple[str,
     earlier = {node.id: node for node in before.nodes}
     for node in status.nodes:
         was = earlier.get(node.id, node)
-        for problem in node.problems:
+        for problem in node.primary_problems:
             if problem.kind == OFFSITE_OVERDUE:  # every machine shows it as its own
                 yield _OFFSITE, Cause("the off-site copy is overdue")
             elif problem.kind == RESTORE_UNFINISHED:

@@ -55,7 +55,7 @@ def help_link(subject: str) -> Markup:
 
 def subject_of(status: ClusterStatus) -> str:
     """Return the subject of the pool's headline, or "" if it reports no problem."""
-    kinds = {each.kind for node in status.nodes for each in node.problems if not each.is_transient}
+    kinds = {each.kind for node in status.nodes for each in node.primary_problems if not each.is_transient}
     if status.health is Health.AT_RISK and status.stored_health is not Health.AT_RISK and len(kinds) == 1:
         return kinds.pop()
     return status.health if status.health in TOPICS else ""

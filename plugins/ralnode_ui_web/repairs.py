@@ -165,7 +165,7 @@ def _warned(status: ClusterStatus) -> Iterator[Repair]:
 
 def _reported(status: ClusterStatus) -> Iterator[Repair]:
     for node in status.nodes:
-        for problem in node.problems:
+        for problem in node.primary_problems:
             if not problem.is_transient:
                 text = f"{problem.text}. {sentence(problem.advice)}".removeprefix(". ")
                 link = "/watched" if problem.kind in WATCH_KINDS else ""

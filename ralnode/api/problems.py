@@ -150,6 +150,8 @@ class Problem:
     """Whether the problem ends without anybody's help while the node runs."""
     words: ProblemKind | None = field(default=None, compare=False)
     """The words for a plugin's kind, if the node that made the status has that plugin. Only the node sets this."""
+    is_consequence: bool = False
+    """Whether it only follows from a wrong clock that the status names, and so is not shown. Only the node sets this."""
 
     @property
     def summary(self) -> str:

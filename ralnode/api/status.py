@@ -142,8 +142,13 @@ class NodeStatus:
         return self.laptop is not None and self.liveness in (Liveness.SUSPECT, Liveness.DEAD)
 
     @property
+    def primary_problems(self) -> tuple[Problem, ...]:
+        """The problems to show: all but those that only follow from another fault."""
+        return tuple(each for each in self.problems if not each.is_consequence)
+
+    @property
     def _problems_needing_help(self) -> list[Problem]:
-        own = (each for each in self.problems if each.kind not in (OFFSITE_OVERDUE, RESTORE_UNFINISHED))
+        own = (each for each in self.primary_problems if each.kind not in (OFFSITE_OVERDUE, RESTORE_UNFINISHED))
         return [each for each in own if not each.is_transient]
 
     @property

@@ -5,7 +5,8 @@ from random import Random
 import pytest
 
 from ralnode.api import Health
-from ralnode.api.problems import CLOCK_WRONG
+from ralnode.api.problems import CLOCK_WRONG, NAMES_STUCK
+from ralnode.engine.events import ProblemsChanged
 from ralnode.namespace.model.rows import DAY_MS, HOUR_MS
 from ralnode.testing.chaos_schedule import ChaosSchedule
 from ralnode.testing.clock import START_UNIX_MS
@@ -69,6 +70,23 @@ def test_a_machine_with_a_wrong_clock_is_named_and_changes_no_row(hosts, offset_
     for node in c.up():
         assert (rows_of(node), node.engine.content_set.expired_ms) == (history, date_ms)
         assert "clock" not in node.engine.status(node.now).sentence
+
+
+def test_changes_that_wait_for_a_wrong_clock_are_no_second_finding(parts):
+    c = pool_with_history("abc", parts)
+    wrong = c["n0"]
+    wrong.skew_ms = -32 * DAY_MS
+    assert c.add_source("n1", 2, name="film")
+    c.run(60)
+    wrong.send_event(ProblemsChanged(tuple(wrong.engine.problems())))
+    c.run(10)
+    for node in c.up():
+        status = node.engine.status(node.now)
+        assert "clock" in status.sentence and "cannot be taken in" not in status.sentence
+    problems = [each for line in wrong.engine.status(wrong.now).nodes for each in line.problems]
+    assert [(each.kind, each.is_consequence, "malformed" in each.text) for each in problems] == [
+        (NAMES_STUCK, True, False)
+    ]
 
 
 def test_machines_that_all_start_in_1970_meet_and_change_nothing(parts):

@@ -125,7 +125,7 @@ class LabNode:
         try:
             self._turn(self.names.merge(peer.names.delta_for(self.names.version_vector()), self.now.unix_ms))
         except PeerError as error:
-            assert any(each in str(error) for each in ("dated ahead", "clock of the trash", "may be behind"))
+            assert any(each in str(error) for each in ("dated ahead", "may be behind"))
 
     def rows(self):
         return {row.id: row for row in self.table.rows("r.root != x''")}

@@ -8,7 +8,7 @@ node's running time (trusted_time.py). A laptop's clock is judged by the storing
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence, Set
 from dataclasses import replace
 from typing import Final, NamedTuple
 
@@ -16,7 +16,7 @@ import numpy as np
 
 from ralnode.api import Instant, NodeId, NodeInfo
 from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
-from ralnode.api.problems import CLOCK_WRONG, Problem
+from ralnode.api.problems import CLOCK_WRONG, NAMES_STUCK, Problem
 from ralnode.api.quantities import format_duration
 from ralnode.engine.blockmap.content_set import ContentSet
 from ralnode.engine.cluster.membership import Membership
@@ -269,11 +269,25 @@ class ClockGuard:
             return f"its clock says {_date(now.unix_ms)}"
         return "its clock has jumped ahead; see `ralnode clock`" if self.describe_jump(now) else ""
 
-    def with_problem(self, info: NodeInfo, now: Instant) -> NodeInfo:
-        """Add a peer's wrong clock to its problems. It cannot report that itself, since its record may be refused."""
-        if info.id != self._me.id and self._membership.is_live(info.id) and (text := self.warning_of(info.id, now)):
-            return replace(info, problems=(Problem(CLOCK_WRONG, text=text), *info.problems))
-        return info
+    def with_problems(self, infos: Sequence[NodeInfo], now: Instant) -> list[NodeInfo]:
+        """Add each peer's wrong clock to its problems, and mark the problems that only follow from a wrong clock.
+
+        A peer cannot report its clock itself, since its record may be refused.
+        """
+        peers = [info for info in infos if info.id != self._me.id and self._membership.is_live(info.id)]
+        warnings = {info.id: self.warning_of(info.id, now) for info in peers}
+        wrong = {info.name for info in peers if warnings[info.id]}
+        if self.fault(now):
+            wrong.add(self._name(self._me.id))
+        if not wrong:
+            return list(infos)
+        judged = []
+        for info in infos:
+            problems = [replace(each, is_consequence=_waits_for(wrong, each, info.name)) for each in info.problems]
+            if text := warnings.get(info.id):
+                problems.insert(0, Problem(CLOCK_WRONG, text=text))
+            judged.append(replace(info, problems=tuple(problems)))
+        return judged
 
     # --- machines ---------------------------------------------------------------------------------------------------
 
@@ -355,6 +369,17 @@ class ClockGuard:
             fields.boolean(has_initial, "a flag") and bool(gaps),
             steady_since_ms=now.unix_ms,
         )
+
+
+def _waits_for(wrong: Set[str], problem: Problem, reporter: str) -> bool:
+    """Tell whether a problem says only that changes are refused because of the clocks of the `wrong` machines.
+
+    Every release writes the text of `NAMES_STUCK` as "PEER: REASON", for the first of the peers that it counts.
+    """
+    peer, _, reason = problem.text.partition(": ")
+    if problem.kind != NAMES_STUCK or "clock" not in reason:
+        return False
+    return reporter in wrong or (peer in wrong and problem.count <= len(wrong))
 
 
 def _computer(info: NodeInfo) -> str | NodeId:

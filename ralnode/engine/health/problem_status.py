@@ -18,7 +18,7 @@ def with_problems(status: ClusterStatus) -> ClusterStatus:
     """Return the status with its health and headline adjusted for the nodes' problems. An offline node's last report
     still counts.
     """
-    found = [(node, problem) for node in status.nodes for problem in node.problems]
+    found = [(node, problem) for node in status.nodes for problem in node.primary_problems]
     if not found:
         return status
     found.sort(key=lambda pair: not _needs_help(*pair))

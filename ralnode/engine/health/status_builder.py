@@ -57,7 +57,7 @@ class StatusBuilder:
             replace(info, problems=own, laptop=laptop) if info.id == state.me.id else info
             for info in self._record.all_nodes()
         ]
-        infos = [state.clocks.with_problem(info, now) for info in infos]
+        infos = state.clocks.with_problems(infos, now)
         is_urgent, twins = state.planning.is_urgent(), self._on_one_kernel()
         disagreeing_since, copies = self._cluster.disagreeing_since, self._record.copies()
         plan = state.planning.active_plan

@@ -175,7 +175,7 @@ def read_delta(data: bytes | DeltaSpool, now_ms: int, known_ms: int = 0, base: V
     try:
         frames = _frames(data)
         head = fields.array(decode_plain(next(frames), 8, _ELEMENTS_MAX), "the delta", 6)
-        fields.integer(head[1], "the clock of the trash", now_ms + AHEAD_MS_MAX + DAY_MS)
+        fields.integer(head[1], "the clock of the trash")
         fields.integer(head[2], "a time")
         if head[0] == FULL_FORM:
             delta = _read_full_form(data, head)
@@ -185,7 +185,8 @@ def read_delta(data: bytes | DeltaSpool, now_ms: int, known_ms: int = 0, base: V
             raise ValueError("made by another version of ralnode")
     except ValueError as error:
         raise _malformed(error) from error
-    if delta.latest > (known_ms if known_ms > now_ms + CLOCK_AHEAD_MS_MAX else now_ms) + CLOCK_AHEAD_MS_MAX:
+    latest_ms_max = (known_ms if known_ms > now_ms + CLOCK_AHEAD_MS_MAX else now_ms) + CLOCK_AHEAD_MS_MAX
+    if delta.latest > latest_ms_max or delta.expired > now_ms + AHEAD_MS_MAX + DAY_MS:
         raise PeerError("the names that another node has sent are dated ahead: one of the two clocks is wrong")
     return delta
 

@@ -145,7 +145,7 @@ def test_only_a_warning_about_a_port_in_use_gets_advice_about_ports(tmp_path: Pa
         status = replace(STATUS, nodes=(replace(ME, warning=text),))
         return worst(ports, "this machine", target(tmp_path, status)).remedy
 
-    assert "port" not in remedy("its clock is 2 h behind")
+    assert "port" not in remedy("it shares a computer with another node")
     assert "ss -lntup" in remedy("the gateway s3 is down: cannot listen on port 9000: Address already in use")
 
 

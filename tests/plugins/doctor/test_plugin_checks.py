@@ -1,9 +1,10 @@
 """`ralnode doctor` runs the checks that drop-in plugins offer through the hook `provide_checks`."""
 
 import sys
-from types import SimpleNamespace
+from dataclasses import replace
 
 import pytest
+from page_status import node, status
 
 from ralnode.api.checks import Finding, Level
 from ralnode.api.problems import Problem
@@ -74,8 +75,8 @@ def test_a_plugin_that_cannot_be_imported_is_reported_once_and_other_plugins_sti
 
 
 def test_a_problem_of_a_plugin_is_shown_with_its_own_words_and_advice(diagnose, monkeypatch):
-    node = SimpleNamespace(name="attic", is_me=True, liveness=None, planner="", problems=[Problem("reel full", 2)])
-    monkeypatch.setattr(command, "_running", lambda _: (SimpleNamespace(nodes=[node], stored_health=None), None))
+    now = replace(status(0), nodes=(node("attic", problems=(Problem("reel full", 2),)),))
+    monkeypatch.setattr(command, "_running", lambda _: (now, None))
     monkeypatch.setattr(command, "CHECK_MODULES", (problems,))
     provider = """[]
 from ralnode.api import Provider
