@@ -20,13 +20,12 @@ from ralnode.api.access import Grant, Right
 from ralnode.namespace.model import spelling
 from ralnode.namespace.model.access_keys import delete_disallowed_keys, is_allowed, keys_in
 from ralnode.namespace.model.encodings import KEYS, USERS
-from ralnode.namespace.model.moved_rights import move_row
+from ralnode.namespace.model.moved_rights import move_row, rows_in_force
 from ralnode.namespace.model.rows import Kind, check_path, decode_facts, folders_above, is_within, split
 from ralnode.namespace.model.shared_links import delete_disallowed_links
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.model.users import right_row_name, users_in
 from ralnode.namespace.query import by_path
-from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 
 
@@ -144,7 +143,7 @@ def move_rights(batch: WriteBatch, old: str, new: str) -> None:
     delete_disallowed_keys(batch)  # a moved right must not revive a key or link that has ended
     delete_disallowed_links(batch)
     for parent in (USERS, KEYS):
-        for name, row in ReadTransaction(batch.table).files_in(parent).items():
+        for name, row in rows_in_force(batch.table, parent).items():
             fields = decode_facts(row.facts).meta
             if is_within(fields.get("folder", ""), old):
                 folder = new + fields["folder"][len(old) :]

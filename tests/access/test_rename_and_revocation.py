@@ -9,6 +9,7 @@ from name_tables import Tables
 from ralnode.access.moves import move_rights
 from ralnode.api.access import User
 from ralnode.engine.events import GivenKey
+from ralnode.namespace.model import moved_rights
 from ralnode.namespace.model.access_keys import add_key, keys_in, remove_key
 from ralnode.namespace.model.rows import DAY_MS, NEVER
 from ralnode.namespace.model.users import user_grant, users_in, write_user
@@ -103,3 +104,37 @@ def test_a_new_right_on_the_old_name_does_not_save_the_moved_one(pool):
     grant(attic, "family", "last year", "own")
     pool.meet()
     assert list(map(access, pool.nodes)) == [(("family", "own"), [])] * 3
+
+
+@pytest.mark.parametrize("listener", [0, 1])
+def test_a_revocation_after_a_rename_holds_against_another_rename(pool, listener):
+    attic, cellar, _ = pool.nodes
+    rename(attic, "family", "home")
+    revoke(attic)
+    rename(cellar, "family", "house")
+    pool.nodes[listener].pull(pool.nodes[1 - listener])
+    assert access(pool.nodes[listener]) == (("own",), [])
+
+
+def test_each_of_two_new_names_can_be_revoked_on_its_own(pool):
+    attic, cellar, _ = pool.nodes
+    rename(attic, "family", "home")
+    rename(cellar, "family", "house")
+    pool.meet()
+    grant(attic, "house", "own")
+    assert access(attic)[0] == ("house", "own")
+    grant(cellar, "home", "own")
+    pool.meet()
+    assert access(attic)[0] == ("own",)
+
+
+def test_a_right_that_0_4_has_moved_ends_with_its_original(pool, monkeypatch):
+    attic, cellar, _ = pool.nodes
+    monkeypatch.setattr(moved_rights, "_list_originals", lambda _rows: {})
+    rename(attic, "family", "home")
+    rename(attic, "home", "house")
+    pool.nodes[2].pull(attic)
+    assert access(pool.nodes[2])[0] == ("house", "own")
+    revoke(cellar)
+    pool.meet()
+    assert access(attic) == (("own",), [])

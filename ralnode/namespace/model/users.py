@@ -15,10 +15,9 @@ from typing import Final
 from ralnode.api import NotFoundError, RefusedError
 from ralnode.api.access import FULL_CONTROL, Grant, Right, User
 from ralnode.namespace.model.encodings import USERS
-from ralnode.namespace.model.moved_rights import put_row
+from ralnode.namespace.model.moved_rights import delete_row, put_row, rows_in_force
 from ralnode.namespace.model.rows import decode_facts, joined
 from ralnode.namespace.model.table import Table
-from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 
 USERS_MAX: Final = 64
@@ -98,11 +97,11 @@ def _replace_rows(batch: WriteBatch, user: User, wanted: Mapping[str, _Fields]) 
     stored = _rows(batch.table)
     for name, fields in sorted(stored.items()):
         if name not in wanted and user.id in (fields.get("account"), fields.get("user")):
-            batch.delete(joined(USERS, name))
+            delete_row(batch, joined(USERS, name))
     for name, fields in wanted.items():
         if stored.get(name) != fields:
             put_row(batch, joined(USERS, name), fields)
 
 
 def _rows(table: Table) -> dict[str, _Fields]:
-    return {name: decode_facts(row.facts).meta for name, row in ReadTransaction(table).files_in(USERS).items()}
+    return {name: decode_facts(row.facts).meta for name, row in rows_in_force(table, USERS).items()}
