@@ -132,3 +132,55 @@ def test_a_restored_node_leaves_what_it_once_wrote_under_the_old_name_on_purpose
     cellar.put("family/private", content("private"))
     pool.nodes.append(restored)
     assert_files(pool, {"home/list": "first", "family/private": "private"})
+
+
+YEAR_SECONDS = 365 * 86_400
+
+
+@pytest.mark.parametrize("is_shared", [True, False])
+def test_settings_that_protect_files_follow_and_the_others_are_logged(pool, is_shared):
+    attic, cellar, _ = pool.nodes
+    rename(attic, is_shared=is_shared)
+    rename(attic, "home", "house", is_shared=is_shared)
+    cellar.set_policy("family", {"keep_seconds": YEAR_SECONDS, "copies": 3, "quota_bytes": 5000, "sync": 1})
+    cellar.set_policy("family/list", {"keep_seconds": 60, "priority": 1})
+    cellar.pull(attic)
+    assert [note.partition(" did not follow")[0] for note in cellar.told.notes] == [
+        "the change of quota on family",
+        "the change of keep and priority on family/list",
+    ]
+    pool.meet()
+    policy = attic.policy("house/list")
+    assert (policy.keep_seconds, policy.copies, policy.sync, policy.quota_bytes) == (YEAR_SECONDS, 3, True, 0)
+
+
+def test_a_setting_that_the_rename_took_along_does_not_follow_again(pool):
+    attic, cellar, _ = pool.nodes
+    cellar.set_policy("family", {"keep_seconds": YEAR_SECONDS, "quota_bytes": 5000})
+    pool.meet()
+    rename(attic)
+    attic.set_policy("home", {"keep_seconds": 60, "quota_bytes": None})
+    cellar.pull(attic)
+    assert (cellar.policy("home").keep_seconds, cellar.told.notes) == (60, ())
+
+
+def test_the_removal_of_a_setting_is_logged(pool):
+    attic, cellar, _ = pool.nodes
+    cellar.set_policy("family", {"sync": 1})
+    pool.meet()
+    rename(attic)
+    cellar.set_policy("family", {"sync": None})
+    cellar.pull(attic)
+    assert cellar.policy("home").sync
+    assert "the change of sync on family did not follow" in cellar.told.notes[0]
+
+
+def test_the_settings_of_a_new_folder_of_the_old_name_stay_there(pool):
+    attic, cellar, garage = pool.nodes
+    rename(cellar, new="house")
+    cellar.put("family/private", content("private"))
+    cellar.set_policy("family", {"sync": 1})
+    garage.pull(cellar)
+    rename(attic)
+    pool.meet()
+    assert [attic.policy(each).sync for each in ("family", "home", "house")] == [True, False, False]

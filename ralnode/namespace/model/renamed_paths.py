@@ -33,7 +33,7 @@ _HEARING_MS: Final = 10_000
 def note_rename(batch: WriteBatch, old: str, new: str, *, is_shared: bool = False) -> None:
     """Record a rename. `is_shared` means that rights have moved, so that late writes must move too."""
     try:
-        _insert_note(batch, _note_path(old), {"new": new, "old": old} if is_shared else {"new": new})
+        _insert_note(batch, note_path(old), {"new": new, "old": old} if is_shared else {"new": new})
     except ValueError:
         batch.touched.notes.append(f"the name {new} is too long for running writes to follow it")
 
@@ -50,7 +50,7 @@ def _insert_note(batch: WriteBatch, path: str, fields: dict[str, str]) -> None:
 
 def notes_along(table: Table, path: str) -> list[tuple[Row, str, str]]:
     """List the note, old path and new path of each rename of a path or of a folder above it."""
-    notes = ((note, old) for old in (*folders_above(path), path) for note in table.ever_at(_note_path(old)))
+    notes = ((note, old) for old in (*folders_above(path), path) for note in table.ever_at(note_path(old)))
     return [(note, old, new) for note, old in notes if (new := decode_facts(note.facts).meta.get("new"))]
 
 
@@ -87,5 +87,6 @@ def _is_used_again(table: Table, note: Row, old: str) -> bool:
     return any(row.born > heard_ms.get(row.id.writer, assumed_ms) for row in later)
 
 
-def _note_path(old: str) -> str:
+def note_path(old: str) -> str:
+    """Return the hidden path of the notes on the renames of a folder."""
     return joined(RENAMES, hashlib.sha256(old.encode()).hexdigest()[:32])

@@ -2,7 +2,7 @@
 
 The rights have gone to the new name, so the authors could no longer reach these *late writes* under the old one. Each
 node moves only its own, in the merge that brings the rename's note (model/renamed_paths.py). That is an ordinary
-change, which earlier releases follow.
+change, which earlier releases follow. Late settings follow any noted rename, also that of a folder which is not shared.
 """
 
 from __future__ import annotations
@@ -11,10 +11,23 @@ from collections.abc import Callable
 
 from ralnode.api import RalnodeError
 from ralnode.namespace.model.conflicts import resolve_one
-from ralnode.namespace.model.encodings import HIDDEN
-from ralnode.namespace.model.renamed_paths import current_path, notes_along, write_receipt
-from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, Writer, decode_facts, is_within, node_of, split
+from ralnode.namespace.model.encodings import HIDDEN, POLICY_ROW
+from ralnode.namespace.model.policy import path_in
+from ralnode.namespace.model.renamed_paths import current_path, note_path, notes_along, write_receipt
+from ralnode.namespace.model.rows import (
+    NEVER,
+    Dot,
+    Kind,
+    Row,
+    Writer,
+    decode_facts,
+    folders_above,
+    is_within,
+    node_of,
+    split,
+)
 from ralnode.namespace.model.table import within
+from ralnode.namespace.sync.late_settings import carry_late_settings
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.keep_both import free_path
 
@@ -22,23 +35,45 @@ from ralnode.namespace.write.keep_both import free_path
 def move_late_writes(batch: WriteBatch, note: Row, was_known: Callable[[Dot], bool]) -> None:
     """Apply a newly merged note to this node's rows. `was_known` tells whether a row was here before the merge."""
     fields, table = decode_facts(note.facts).meta, batch.table
-    old, new = fields.get("old"), fields.get("new")
-    if not old or not new or old == new or split(old)[0] != split(new)[0]:
+    new, is_shared = fields.get("new", ""), "old" in fields
+    if not new:  # the row is a receipt
+        return
+    old = fields["old"] if is_shared else _old_path_with_settings(batch, note)
+    if not old or old == new or split(old)[0] != split(new)[0]:
         return
     if old.startswith(HIDDEN) or new.startswith(HIDDEN):
         return
     batch.rows.clock += 1
-    if _is_newcomer(batch, old, new, was_known):  # its folder of the old name has never been the shared one
-        write_receipt(batch, note)
-        return
 
     def renamed(path: str) -> str:
         return current_path(table, new + path[len(old) :], since_ms=note.born, begun_ms=note.born)
 
+    def is_late_setting(path: str, row: Row) -> bool:
+        if not was_known(row.id) or _is_under_reused_name(batch, path, row, was_known):
+            return False
+        return row.ended == NEVER or _was_replaced(batch, row, was_known)
+
+    if not _is_newcomer(batch, old, new, was_known):  # a newcomer's folder of the old name is another folder
+        if is_shared:
+            _move_own_rows(batch, old, new, renamed, was_known)
+        carry_late_settings(batch, old, new, renamed, is_late_setting)
+    if is_shared:
+        write_receipt(batch, note)
+
+
+def _old_path_with_settings(batch: WriteBatch, note: Row) -> str:
+    """Return the old path of a note that holds only its hash, or "" if no setting at or below that path is known."""
+    paths = {path_in(row.facts) for row in batch.table.rows(POLICY_ROW)}
+    folders = {folder for path in paths for folder in (*folders_above(path), path)}
+    return next((folder for folder in folders if note_path(folder) == note.path), "")
+
+
+def _move_own_rows(
+    batch: WriteBatch, old: str, new: str, renamed: Callable[[str], str], was_known: Callable[[Dot], bool]
+) -> None:
     staying = []
     for row in _own_rows(batch, old, was_known):
-        # A name that this node had already seen renamed stands for another folder, which may have other readers.
-        if any(was_known(each.id) and each.born < row.born for each, _, _ in notes_along(table, row.path)):
+        if _is_under_reused_name(batch, row.path, row, was_known):
             staying.append(row.path)
             continue
         try:
@@ -50,12 +85,15 @@ def move_late_writes(batch: WriteBatch, note: Row, was_known: Callable[[Dot], bo
     for row in _own_rows(batch, old, was_known):
         if row.content.kind is Kind.FOLDER and not any(is_within(path, row.path) for path in staying):
             batch.end([row])
-            batch.touched.add_roots(resolve_one(table, row.path))
-    for path, settings in batch.policies.within(old).items():
-        target = renamed(path)
-        if table.exists(target) and settings.get("copies", 0) > batch.policies.for_write(target, 0).copies:
-            batch.carry_settings(target, {"copies": settings["copies"]})
-    write_receipt(batch, note)
+            batch.touched.add_roots(resolve_one(batch.table, row.path))
+
+
+def _is_under_reused_name(batch: WriteBatch, path: str, row: Row, was_known: Callable[[Dot], bool]) -> bool:
+    """Tell whether a row for a path is later than a rename of it that this node had already seen.
+
+    The name then stands for another folder, which may have other readers.
+    """
+    return any(was_known(note.id) and note.born < row.born for note, _, _ in notes_along(batch.table, path))
 
 
 def _is_this_node(batch: WriteBatch, writer: Writer) -> bool:
