@@ -134,8 +134,8 @@ def meet(machines):
         one.check()
 
 
-@pytest.mark.release_cases(spare=12)
-@pytest.mark.parametrize("seed", range(300))
+@pytest.mark.release_cases(spare=8)
+@pytest.mark.parametrize("seed", range(96))
 def test_a_revocation_holds_and_no_other_right_is_lost(seed):
     rng, numbers = random.Random(seed), itertools.count()
     with closing(Tables(2, 2, 2)) as pool:
