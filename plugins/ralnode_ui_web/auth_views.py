@@ -126,7 +126,8 @@ class AuthViews(Views):
 
     async def sign_out(self, request: Request) -> Response:
         answer = go_to("/sign-in")
-        answer.headers.append("Set-Cookie", await self._auth.sign_out(request.scope))
+        for cookie in await self._auth.sign_out(request.scope):
+            answer.headers.append("Set-Cookie", cookie)
         return answer
 
     async def account(self, request: Request) -> Response:
@@ -195,7 +196,8 @@ class AuthViews(Views):
         self._node.note("info", f"{role} signed in from {request.state.who.address}")
         answer = go_to(where)
         remember = request.state.form.text("remember") == "yes"
-        answer.headers.append("Set-Cookie", await self._auth.sign_in(request.scope, role, user, remember=remember))
+        for cookie in await self._auth.sign_in(request.scope, role, user, remember=remember):
+            answer.headers.append("Set-Cookie", cookie)
         return answer
 
     def _form(

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import ipaddress
+import re
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
@@ -25,6 +26,8 @@ from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.pool_sessions import PoolSessions, may_be_remembered
 from ralnode_ui_web.sessions import Session, Sessions
 
+_ANY_COOKIE_NAME: Final = re.compile(r"(__Host-|__Secure-)?ralnode-[0-9]+(-.*)?")
+"""Matches the name of a sign-in's cookie for any scheme, port and prefix."""
 _VIEWER: Final = Grant(read=("",), rights=frozenset({Right.STATUS, Right.METRICS, Right.DIAGNOSTICS}))
 _ROLE_GRANTS: Final = {"admin": FULL_CONTROL, "viewer": _VIEWER}
 _ROLE_SCOPES: Final = {"admin": frozenset(SCOPES), "viewer": frozenset({"view", "metrics"})}
@@ -228,12 +231,13 @@ class Authenticator:
             return not session.is_ended
         return session is None or self.sessions.is_live(session, time.monotonic())
 
-    async def sign_in(self, scope: Scope, role: str, user: User | None = None, *, remember: bool = False) -> str:
-        """Replace the browser's session with a new one, and return the Set-Cookie header for it.
+    async def sign_in(self, scope: Scope, role: str, user: User | None = None, *, remember: bool = False) -> list[str]:
+        """Replace the browser's sessions with this page, also one over HTTP, and return the Set-Cookie headers.
 
         With `remember`, a user's cookie outlives the browser. If that cannot be granted, the next page says so.
         """
-        await self.sign_out(scope)
+        own_names = (self._cookie_name(scope), self._plain_cookie_name(scope))
+        await self._end_sessions([value for name, value in _sent_cookies(scope) if name in own_names])
         scheme, now = scope["scheme"], wall_ms() / 1000
         is_remembered = remember and user is not None and may_be_remembered(user, scheme)
         if user and (cookie := await self._pool_sessions.begin(user, scheme, now, is_remembered=is_remembered)):
@@ -243,15 +247,22 @@ class Authenticator:
             session, notice = self.sessions.find(cookie, time.monotonic()), _ONLY_HERE
         if session and remember and not is_remembered:
             session.flashes.append(notice)
-        return self._cookie(scope, cookie, f"; Max-Age={self.remembered_seconds}" if is_remembered else "")
+        lifetime = f"; Max-Age={self.remembered_seconds}" if is_remembered else ""
+        return self._cookie_headers(scope, cookie, lifetime)
 
-    async def sign_out(self, scope: Scope) -> str:
-        """End the browser's session, and return the Set-Cookie header that deletes the cookie."""
-        cookie = self._sent_cookie(scope)
-        self.sessions.end(cookie)
-        if not await self._pool_sessions.end(cookie):
-            self._node.note("warning", "a sign-out holds only on this machine, until it can store changes again")
-        return self._cookie(scope, "", "; Max-Age=0")
+    async def sign_out(self, scope: Scope) -> list[str]:
+        """End every session that the browser presents, and return the Set-Cookie headers that delete this page's cookies.
+
+        The cookie of another port or prefix counts too, because a user's sign-in holds on every machine of the pool.
+        """
+        await self._end_sessions([value for name, value in _sent_cookies(scope) if _ANY_COOKIE_NAME.fullmatch(name)])
+        return self._cookie_headers(scope, "", "; Max-Age=0")
+
+    async def _end_sessions(self, cookies: Sequence[str]) -> None:
+        for cookie in dict.fromkeys(cookies):
+            self.sessions.end(cookie)
+            if not await self._pool_sessions.end(cookie):
+                self._node.note("warning", "a sign-out holds only on this machine, until it can store changes again")
 
     def _sent_cookie(self, scope: Scope) -> str:
         if scope.get("path") == "/healthz":  # open pages poll this, which must not keep an idle session alive
@@ -262,18 +273,29 @@ class Authenticator:
         """Return the cookie's name. It includes the port, because browsers share cookies across ports and two nodes on
         one machine would sign each other out. A proxy's prefix tells apart the nodes behind one proxy.
         """
-        prefix = prefix_of(scope)
-        protection = "__Secure-" if prefix else "__Host-"  # browsers accept __Host- only with Path=/
-        return f"{protection if scope['scheme'] == 'https' else ''}ralnode-{self._port()}{prefix.replace('/', '-')}"
+        protection = "__Secure-" if prefix_of(scope) else "__Host-"  # browsers accept __Host- only with Path=/
+        return (protection if scope["scheme"] == "https" else "") + self._plain_cookie_name(scope)
 
-    def _cookie(self, scope: Scope, value: str, more: str = "") -> str:
-        """Return a Set-Cookie header. Browsers also send the cookie with a link from another site, so no GET route may
-        change anything.
+    def _plain_cookie_name(self, scope: Scope) -> str:
+        return f"ralnode-{self._port()}{prefix_of(scope).replace('/', '-')}"
+
+    def _cookie_headers(self, scope: Scope, value: str, lifetime: str) -> list[str]:
+        """Return the Set-Cookie header for this scheme. Over HTTPS, add one that deletes a cookie from HTTP.
+
+        Browsers also send the cookie with a link from another site, so no GET route may change anything.
         """
-        secure = "; Secure" if scope["scheme"] == "https" else ""
-        return (
-            f"{self._cookie_name(scope)}={value}; Path={prefix_of(scope) or '/'}; HttpOnly; SameSite=Lax{secure}{more}"
-        )
+        attributes = f"Path={prefix_of(scope) or '/'}; HttpOnly; SameSite=Lax"
+        plain_name, is_secure = self._plain_cookie_name(scope), scope["scheme"] == "https"
+        headers = [f"{self._cookie_name(scope)}={value}; {attributes}{'; Secure' if is_secure else ''}{lifetime}"]
+        if is_secure and plain_name in HTTPConnection(scope).cookies:
+            headers.append(f"{plain_name}=; {attributes}; Max-Age=0")
+        return headers
+
+
+def _sent_cookies(scope: Scope) -> list[tuple[str, str]]:
+    """Return the name and value of each cookie of a request. A name may occur several times."""
+    pairs = (each.partition("=") for line in Headers(scope=scope).getlist("cookie") for each in line.split(";"))
+    return [(name.strip(), value.strip()) for name, _, value in pairs]
 
 
 def _token_grant(token: Token, *, reads_metrics: bool) -> Grant:

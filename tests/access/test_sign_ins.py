@@ -210,3 +210,19 @@ async def test_a_sign_out_is_stored_on_a_disk_that_takes_only_removals(house, mo
     monkeypatch.setattr(house.node.namespace, "change", refuse)
     await browser.post("/sign-out")
     assert not await rows_of(house)
+
+
+@pytest.mark.parametrize("name", ["teen", "admin"])
+@pytest.mark.parametrize("route", ["/sign-out", "/sign-in"])
+async def test_signing_in_or_out_over_https_ends_the_sign_in_over_http(tmp_path, route, name):
+    async with household(Home(tmp_path), settings=PROXY) as house:
+        await house.run("user_add", name="teen", password=PASSWORD, write=["own"])
+        await house.run("page", action="password", role="admin", password=PASSWORD)
+        plain, secure, other = [(await sign_in(house, name, scheme))[0] for scheme in ("http", "https", "http")]
+        browser = house.browser()
+        own_name = f"ralnode-{browser.port}"
+        browser.cookies = {own_name: plain, f"__Host-{own_name}": secure, "ralnode-1": other}
+        await browser.post(route, {"name": name, "password": PASSWORD}, **headers_for(browser, "https"))
+        assert not await admits(house, plain) and not await admits(house, secure, "https")
+        assert own_name not in browser.cookies
+        assert await admits(house, other) == (route == "/sign-in"), "only a sign-out concerns another port"

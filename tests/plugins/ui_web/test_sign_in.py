@@ -359,7 +359,7 @@ async def test_over_tls_the_cookie_stays_with_tls(tmp_path: Path) -> None:
     await web.ui.start()
     try:
         assert web.ui.url.startswith("https://")
-        cookie = await web.ui._auth.sign_in({"type": "http", "scheme": "https", "headers": []}, "admin")
+        (cookie,) = await web.ui._auth.sign_in({"type": "http", "scheme": "https", "headers": []}, "admin")
         assert cookie.startswith(f"__Host-ralnode-{web.port}=") and "; Secure" in cookie
     finally:
         await web.ui.stop()
