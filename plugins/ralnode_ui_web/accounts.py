@@ -26,7 +26,9 @@ from ralnode.access.passwords import (
     parse_record,
     password_hash,
 )
-from ralnode.api import ConfigError, LocalError, NodeApi, NotFoundError, RefusedError, UsageError
+from ralnode.access.reset_links import PageCredentials, rows_to_delete
+from ralnode.access.sign_ins import RESET_LINKS_OWNER, SHARED_PASSWORDS_OWNER
+from ralnode.api import ConfigError, Identity, LocalError, NodeApi, NotFoundError, RefusedError, UsageError
 from ralnode.api.files import atomic_write, read_private
 from ralnode_ui_web import bounds, hashing
 
@@ -35,10 +37,6 @@ SCOPES: Final = ("view", "add", "admin", "metrics")
 TOKEN_PREFIX: Final = "ral_"  # noqa: S105  not a secret: it tells scanners of leaked secrets what they found
 _DAY_MS: Final = 86_400_000
 _FILE: Final = "page.json"
-_OWNER: Final = "web"
-"""The owner name under which the pool's settings hold each role's password hash as JSON, or `null` after its
-removal.
-"""
 _FILE_BYTES_MAX: Final = 256 * 1024
 
 
@@ -88,6 +86,8 @@ class Accounts:
         self._links: list[Link] = []
         self.signed_out: frozenset[str] = frozenset()
         """The rows of the sign-ins that were ended here, and that this machine has yet to delete from the pool."""
+        self._has_credential_ended = False
+        """Whether the admin password or an admin key has ended since `end_reset_links` last succeeded."""
         self._changing = asyncio.Lock()
         self._hashing = asyncio.Lock()
 
@@ -140,8 +140,9 @@ class Accounts:
     async def _change_password(self, role: str, record: dict[str, Any] | None) -> None:
         async with self._changing:
             if self._pool is not None:
-                await self._pool.change_pool_settings(_OWNER, {role: json.dumps(record)})
+                await self._pool.change_pool_settings(SHARED_PASSWORDS_OWNER, {role: json.dumps(record)})
             self._adopted -= {role}
+            self._has_credential_ended |= role == "admin"
             await self._save(passwords=_with_password(self._passwords, role, record))
 
     async def adopt(self, role: str, changed: Callable[[str], None]) -> None:
@@ -153,12 +154,13 @@ class Accounts:
         if self._pool is None:
             return
         async with self._changing:
-            text = (await self._pool.pool_settings(_OWNER)).get(role)
+            text = (await self._pool.pool_settings(SHARED_PASSWORDS_OWNER)).get(role)
             if text is None or (record := _parse_password(role, text)) == self._passwords.get(role):
                 return
             if role not in self._passwords:
                 self._adopted |= {role}
             self._passwords = _with_password(self._passwords, role, record)
+            self._has_credential_ended |= role == "admin"
             changed(role)
             await self._save()
 
@@ -208,6 +210,7 @@ class Accounts:
             raise NotFoundError(f"there is no key {word[:80]!r}; see: ralnode key list")
         async with self._changing:
             await self._save(tokens=[token for token in self._tokens if token != found])
+        self._has_credential_ended |= "admin" in found.scopes
         return found
 
     async def remove_orphaned_tokens(self, admin_ids: Collection[str]) -> None:
@@ -216,6 +219,30 @@ class Accounts:
             kept = [token for token in self._tokens if not token.owner_id or token.owner_id in admin_ids]
             if kept != self._tokens:
                 await self._save(tokens=kept)
+
+    def describe(self) -> dict[str, Any]:
+        """Return the roles with passwords and the tokens, as `ManagedUi.administer` lists them."""
+        tokens = [
+            {"id": each.id, "name": each.name, "scopes": each.scopes, "expires_unix_ms": each.expires_unix_ms}
+            for each in self._tokens
+        ]
+        return {"accounts": self.roles, "tokens": tokens}
+
+    async def end_reset_links(self, identity: Identity) -> None:
+        """Delete the reset links that have ended with a credential of this page, so that other machines refuse them too.
+
+        Raises RalnodeError if the pool's settings cannot be read or changed. The next call then tries again.
+        """
+        if self._pool is None:
+            return
+        async with self._changing:
+            has_ended = self._has_credential_ended
+            rows = await self._pool.pool_settings(RESET_LINKS_OWNER)
+            page = PageCredentials.from_answer(self.describe())
+            if names := rows_to_delete(rows, identity, page, has_credential_ended=has_ended):
+                await self._pool.change_pool_settings(RESET_LINKS_OWNER, dict.fromkeys(names))
+            if has_ended:
+                self._has_credential_ended = False
 
     def token(self, secret: str) -> Token | None:
         """Return the token with this secret, or None if it is unknown or has expired."""

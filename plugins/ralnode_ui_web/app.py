@@ -66,7 +66,7 @@ class Site:
         parts = (
             self._status_views,
             AuthViews(node, auth, self._replies, password_changed),
-            UserViews(node, self._replies),
+            UserViews(node, auth, self._replies),
             LinkPasswordViews(node, self._replies),  # before the pattern /s/{path}
             NotificationViews(node, self._replies),
             CertificateViews(hosts, self._replies),

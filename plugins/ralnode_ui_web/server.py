@@ -211,11 +211,7 @@ class WebUi:
             await self._follow_pool()  # a user who was just added changes the page's address
         else:
             raise UsageError(f"the status page has no action {action[:80]!r}")
-        tokens = [
-            {"id": t.id, "name": t.name, "scopes": t.scopes, "expires_unix_ms": t.expires_unix_ms}
-            for t in self._accounts.tokens
-        ]
-        return {**found, "accounts": self._accounts.roles, "tokens": tokens}
+        return {**found, **self._accounts.describe()}
 
     @property
     def _port(self) -> int:
@@ -267,6 +263,8 @@ class WebUi:
         await self._adopt_passwords()
         with suppress(UnavailableError, LocalError):  # the next round tries again, and requests check for themselves
             await self._follow_users()
+        with suppress(RalnodeError):  # the next round tries again, and the status reports the disk or the clock
+            await self._accounts.end_reset_links(self._context.identity)
         if self._wanted_host() != self._last_wanted_host:
             await self._move()
 

@@ -10,14 +10,19 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from ralnode.access.passwords import PASSWORD_CHARS_MIN
-from ralnode.api import NotFoundError, RalnodeError, UsageError
+from ralnode.api import NodeApi, NotFoundError, RalnodeError, UsageError
 from ralnode_ui_web.guard import Form
-from ralnode_ui_web.replies import Views, go_to, node_of, status_of
+from ralnode_ui_web.replies import ForbiddenError, Replies, Views, go_to, node_of, status_of
 from ralnode_ui_web.text_format import sentence
+from ralnode_ui_web.visitors import Authenticator
 
 
 class UserViews(Views):
     """The routes under /account/users."""
+
+    def __init__(self, node: NodeApi, auth: Authenticator, replies: Replies) -> None:
+        super().__init__(node, replies)
+        self._auth = auth
 
     def routes(self) -> list[Route]:
         return [
@@ -60,6 +65,10 @@ class UserViews(Views):
 
     async def add_reset_link(self, request: Request) -> Response:
         answer = await node_of(request).command("user_reset_link", request.path_params)
+        # The link does not list a credential that ended while this request was under way, and so would outlive it.
+        who = self._auth.recognise(request.scope)
+        if who is None or not who.is_admin:
+            raise ForbiddenError("your sign-in or key has ended, so the link is not shown")
         node_of(request).note(
             "info", f"{request.state.who.name} created a reset link for {request.path_params['name']}"
         )

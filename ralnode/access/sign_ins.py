@@ -16,6 +16,8 @@ from ralnode.namespace.write.batch import WriteBatch
 
 SIGN_INS_OWNER: Final = "sign-ins"
 RESET_LINKS_OWNER: Final = "reset-links"
+SHARED_PASSWORDS_OWNER: Final = "web"
+"""The owner of the settings that hold each role's password hash as JSON, or `null` after its removal."""
 USED_SUFFIX: Final = ".used"
 """The end of the name of the row that holds a sign-in's last use, in Unix milliseconds."""
 

@@ -328,7 +328,7 @@ def _end_revoked_sign_ins(batch: WriteBatch, old: User) -> None:
     users = rows.users_in(batch.table)
     if not old.is_still_valid(users):
         sign_ins.end_sign_ins(batch, old.id)
-        # Whoever had an admin's account may have made links for other users.
+        # Links that 0.4.0 has made do not list the admins who could have made them (reset_links.py).
         sign_ins.end_reset_links(batch, "" if old.grant.has(Right.ADMIN) else old.id)
 
 

@@ -16,7 +16,7 @@ from ralnode.cli.context import node_client
 from ralnode.cli.option_checks import refuse_given, refuse_together
 from ralnode.cli.password_input import read_password
 from ralnode.cli.table import grid
-from ralnode.cli.text import clean
+from ralnode.cli.text import clean, format_time
 from ralnode.control.protocol.users import ResetLinkAnswer, UserAnswer, UserLine, UsersAnswer
 
 _OPTIONS: Final = ("--write", "--read", "--revoke", "--admin", "--password", "--password-stdin")
@@ -116,4 +116,9 @@ def _format_users(users: Sequence[UserLine]) -> RenderableType:
         for right, folder in rights or [("admin", "/") if user.is_admin else ("none", "")]:
             remark = " (does not exist)" if folder in user.missing else ""
             table.add_row(plain(user.name), plain(right), plain(folder + remark))
-    return table
+    links = [
+        plain(f"{user.name} has an open reset link until {format_time(user.reset_link_expires_unix_ms)}.")
+        for user in users
+        if user.reset_link_expires_unix_ms
+    ]
+    return Group(table, *links)

@@ -58,12 +58,13 @@ async def add(node: ControlAccess, params: AddUserParams) -> UserAnswer:
         notes += [_VIEWER] if "viewer" in shown.get("accounts", ()) else []
     notes += [_SHARED_WITH_LAN] if node.readers() == "lan" else []
     notes += _clear_text_notes(node)
-    return UserAnswer(await _line_of(node, user), notes=tuple(notes))
+    return UserAnswer(await _line_of(node, user, {}), notes=tuple(notes))
 
 
 @command("user_list", from_peer=False, from_page=True, needs_names=True)
 async def list_users(node: ControlAccess, _params: parameters.Nothing) -> UsersAnswer:
-    return UsersAnswer(tuple([await _line_of(node, user) for user in node.users.all().values()]))
+    link_expiries = await _link_expiries(node)
+    return UsersAnswer(tuple([await _line_of(node, user, link_expiries) for user in node.users.all().values()]))
 
 
 @command("user_set", from_peer=False, from_page=True, needs_names=True)
@@ -82,7 +83,7 @@ async def set_user(node: ControlAccess, params: SetUserParams) -> UserAnswer:
     notes += (f"A folder above {each} still gives {user.name} access to it." for each in readable)
     if params.password is not None:
         notes += _clear_text_notes(node)
-    return UserAnswer(await _line_of(node, user), *ended, tuple(notes))
+    return UserAnswer(await _line_of(node, user, await _link_expiries(node)), *ended, tuple(notes))
 
 
 @command("user_remove", from_peer=False, from_page=True, needs_names=True)
@@ -93,7 +94,7 @@ async def remove(node: ControlAccess, params: RemoveUserParams) -> UserAnswer:
     notes = ["No files were deleted.", *await _consequences(node, ended)]
     if user.grant.has(Right.ADMIN):
         notes.append(_FORMER_ADMIN.format(name=user.name))
-    return UserAnswer(await _line_of(node, user), *ended, tuple(notes))
+    return UserAnswer(await _line_of(node, user, {}), *ended, tuple(notes))
 
 
 @command("user_reset_link", from_peer=False, from_page=True, needs_names=True)
@@ -101,10 +102,14 @@ async def add_reset_link(node: ControlAccess, params: ResetLinkParams) -> ResetL
     user, page_url = node.users.named(params.name), _page_url(node)
     if not page_url:
         raise NotFoundError(NO_PAGE)
-    code, expires_ms = await reset_links.add_link(node.namespace, node.identity, user, clock().unix_ms)
+    page, now_ms = await _page_credentials(node), clock().unix_ms
+    code, expires_ms = await reset_links.add_link(node.namespace, node.identity, page, user, now_ms)
+    is_shortened = expires_ms in page.key_expiries_ms.values()
+    limit = "until the next admin key expires" if is_shortened else f"within {reset_links.RESET_HOURS} hours"
     node.log_event("info", f"the user {user.name} has a new reset link")
+    await refresh_page(node)  # the page checks its visitor again, and must know every change that the link knows
     advice = (
-        f"Give this link only to {user.name}. It works once, within {reset_links.RESET_HOURS} hours, and replaces any "
+        f"Give this link only to {user.name}. It works once, {limit}, and replaces any "
         "earlier link. The old password works until the link is used."
     )
     url = f"{page_url.rstrip('/')}/sign-in/reset?code={code}"
@@ -113,14 +118,25 @@ async def add_reset_link(node: ControlAccess, params: ResetLinkParams) -> ResetL
 
 @command("user_reset", from_peer=False, from_page=True, needs_names=True)
 async def reset_password(node: ControlAccess, params: ResetParams) -> ResetAnswer:
+    page = await _page_credentials(node)
     find_user = partial(
-        reset_links.user_of_link, identity=node.identity, code=params.code[:200], now_ms=clock().unix_ms
+        reset_links.user_of_link, identity=node.identity, page=page, code=params.code[:200], now_ms=clock().unix_ms
     )
     user = await node.namespace.read(find_user)
     if params.password is not None:
         await node.users.change(user.name, params.password, RightsChange(), precondition=find_user)
         node.log_event("info", f"the user {user.name} chose a password through a reset link")
     return ResetAnswer(user.name)
+
+
+async def _page_credentials(node: ControlAccess) -> reset_links.PageCredentials:
+    page = page_of(node)
+    return reset_links.PageCredentials.from_answer(await page.administer("show", {}) if page else {})
+
+
+async def _link_expiries(node: ControlAccess) -> dict[str, int]:
+    page, now_ms = await _page_credentials(node), clock().unix_ms
+    return await node.namespace.read(lambda txn: reset_links.open_link_expiries(txn, node.identity, page, now_ms))
 
 
 def _page_url(node: ControlAccess) -> str:
@@ -147,14 +163,15 @@ async def _consequences(node: ControlAccess, ended: Ended) -> list[str]:
     return [*notes, *await describe_unreached(node)]
 
 
-async def _line_of(node: ControlAccess, user: User) -> UserLine:
-    grant = user.grant
+async def _line_of(node: ControlAccess, user: User, link_expiries: Mapping[str, int]) -> UserLine:
+    grant, link_expires_ms = user.grant, link_expiries.get(user.id, 0)
     if grant.has(Right.ADMIN):
-        return UserLine(user.name, is_admin=True, read=(), write=())
+        return UserLine(user.name, is_admin=True, read=(), write=(), reset_link_expires_unix_ms=link_expires_ms)
     return UserLine(
         user.name,
         is_admin=False,
         read=tuple(each or "/" for each in grant.read),
         write=tuple(each or "/" for each in grant.write),
         missing=tuple([each for each in (*grant.read, *grant.write) if not await node.tree.is_folder(each)]),
+        reset_link_expires_unix_ms=link_expires_ms,
     )

@@ -39,6 +39,8 @@ class UserLine:
     write: tuple[str, ...]
     missing: tuple[str, ...] = ()
     """The user's folders that do not exist, because they were moved or deleted."""
+    reset_link_expires_unix_ms: int = 0
+    """The expiry of the user's open reset link, or 0 if there is none."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,7 @@ from typing import Final
 
 from ralnode.api import Facts, RefusedError, UsageError
 from ralnode.namespace.model.encodings import SETTINGS
-from ralnode.namespace.model.rows import Content, Kind, decode_facts, encode_facts, joined
+from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts, encode_facts, joined
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 
@@ -29,6 +29,11 @@ def read_settings(txn: ReadTransaction, owner: str) -> dict[str, str]:
     rows = txn.files_in(_folder(owner))
     metas = {key: decode_facts(row.facts).meta for key, row in rows.items()}
     return {key: meta["value"] for key, meta in metas.items() if "value" in meta}
+
+
+def setting_row(txn: ReadTransaction, owner: str, key: str) -> Row | None:
+    """Return the row that holds a value, whose dot and date tell one write from another."""
+    return txn.table.shown_at(joined(_folder(owner), key))
 
 
 def write_settings(batch: WriteBatch, owner: str, changes: Mapping[str, str | None]) -> None:
