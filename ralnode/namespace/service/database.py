@@ -144,6 +144,10 @@ class NamespaceDb:
                 os.close(self._descriptor)
                 self._descriptor = None
 
+    @property
+    def is_closed(self) -> bool:
+        return self._is_closed
+
     async def close(self) -> None:
         """Close the table after the work in progress has finished. Deltas that are being sent or merged are aborted."""
         for spool in list(self._spools):
@@ -290,14 +294,22 @@ class NamespaceDb:
                 (self._folder / UNCHECKED_FILE).unlink()
 
     async def check(self) -> None:
-        """Verify the whole file while changes go on, and set `is_damaged` if it is damaged. Raises LocalError."""
+        """Verify the whole file while changes go on, and set `is_damaged` if it is damaged.
+
+        Raises LocalError, or UnavailableError if the table is closed meanwhile.
+        """
 
         def work() -> None:
             self._monitor.check_folder()
             with closing(Table(self._folder / FILE, is_reader=True)) as table:
                 table.db.set_progress_handler(lambda: self._is_closed, _INSTRUCTIONS)
                 table.db.execute("BEGIN")
-                check_all(table.db)
+                try:
+                    check_all(table.db)
+                except sqlite3.OperationalError as error:
+                    if error.sqlite_errorcode == sqlite3.SQLITE_INTERRUPT:
+                        raise UnavailableError("this node is stopping") from error
+                    raise
 
         with suppress(DamagedError):
             await self._run_read(self._checker, work)

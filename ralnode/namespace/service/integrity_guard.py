@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from ralnode.api import LocalError, NodeId, RalnodeError
+from ralnode.api import LocalError, NodeId, RalnodeError, UnavailableError
 from ralnode.api.problems import NAMES_DAMAGED, NAMES_DIFFERED, NAMES_MISSING, NAMES_TOO_LARGE, Problem
 from ralnode.api.quantities import format_size
 from ralnode.engine.pool_view import PoolView
@@ -108,6 +108,10 @@ class IntegrityGuard:
         while True:
             try:
                 return await step()
+            except UnavailableError:
+                # A stopping node closes the table before it cancels this task.
+                if not self._namespace_db.is_closed:
+                    raise
             except LocalError as error:
                 if str(error) != last_error:
                     self._log_event("error", f"{error}. The node keeps trying")

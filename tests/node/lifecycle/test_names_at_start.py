@@ -1,6 +1,7 @@
 """Real nodes before they have all names: while a large table is being checked, and during the first pull."""
 
 import asyncio
+import socket
 import sqlite3
 import threading
 from collections.abc import Iterator
@@ -11,11 +12,12 @@ import pytest
 from home_nodes import Home, add, know_each_other, whole
 from waits import LIMIT_SECONDS, until
 
-from ralnode.api import Health
+from ralnode.api import Health, RalnodeError
 from ralnode.api.problems import NAMES_MISSING
 from ralnode.namespace.integrity import salvage
 from ralnode.namespace.model.table import FILE
 from ralnode.namespace.service import database
+from ralnode.node import assembly
 
 pytestmark = pytest.mark.slow
 
@@ -75,6 +77,28 @@ async def test_after_a_start_that_failed_the_table_is_checked_first(home: Home, 
     (home.path / "a" / salvage.UNCHECKED_FILE).touch()
     async with home.node("a") as a:
         assert a.namespace_db.is_checked.is_set() and not (home.path / "a" / salvage.UNCHECKED_FILE).exists()
+
+
+async def test_a_start_that_fails_during_the_check_reports_only_its_own_reason(home: Home, monkeypatch, caplog) -> None:
+    endless = "WITH RECURSIVE numbers(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers) SELECT max(n) FROM numbers"
+    is_checking = threading.Event()
+
+    def check_until_interrupted(connection):
+        is_checking.set()
+        connection.execute(endless).fetchall()
+
+    async def start_services_during_the_check(*arguments):
+        await until(is_checking.is_set)
+        await start_services(*arguments)
+
+    start_services = assembly._start_services
+    monkeypatch.setattr(assembly, "_start_services", start_services_during_the_check)
+    monkeypatch.setattr(database, "check_all", check_until_interrupted)
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        port = str(taken.getsockname()[1])
+        with pytest.raises(RalnodeError, match=port):
+            await home.create("a", **{"node.page_port": port}).run()
+    assert "table of names" not in caplog.text
 
 
 async def test_an_empty_pool_awaits_no_names_after_the_date_of_its_trash_has_moved(tmp_path: Path) -> None:
