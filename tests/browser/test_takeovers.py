@@ -173,6 +173,20 @@ def test_the_answer_to_a_put_alone_shows_the_change_of_machine(scene):
     assert scene.names_on(scene.new) == ["first", "second"]
 
 
+@pytest.mark.release
+def test_files_that_are_sent_again_do_not_add_to_the_size_of_the_choice(scene):
+    scene.upload(scene.write("film", UNCOPIED_BYTES))
+    scene.page.route(lambda url: "name=slow" in url, lambda route: route.abort())
+    scene.page.set_input_files("#add-files", [scene.write("slow", 2_000_000), scene.write("clip", UNCOPIED_BYTES)])
+    scene.page.get_by_text("Adding 2 of 2: 60.0 MB of 62.0 MB").wait_for(timeout=FAILOVER_MS)
+    scene.take_over()
+    scene.page.get_by_text("Files that it lacks are sent again").wait_for(timeout=FAILOVER_MS)
+    summary = scene.page.locator(".uploads .all")
+    wait_for(lambda: summary.inner_text() and scene.sent.count("film") == scene.sent.count("clip") == 2)
+    assert "of 122 MB" in summary.inner_text(), "only the film of the earlier choice is added"
+
+
+@pytest.mark.release
 def test_a_successor_gets_the_uploads_that_it_never_heard_of_even_if_they_are_small(scene):
     scene.upload(scene.write("note", 1000))
     wait_for(lambda: scene.names_on(scene.new) == ["note"])

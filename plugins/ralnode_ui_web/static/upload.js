@@ -20,7 +20,8 @@
   const failures = new Set();
   const recent = new Set(); // the finished uploads that a successor must check
   const checks = new Set(); // the finished uploads whose check is waiting or running
-  const total = { round: 0, files: 0, done: 0, renamed: 0, bytes: 0, sent: 0, startedAt: 0 }; // `round` grows at each reset
+  const total = { round: 0, files: 0, done: 0, renamed: 0, bytes: 0, sent: 0, lost: 0, startedAt: 0 }; // `round` grows at each reset
+  const measured = new Set(); // the uploads that are part of `total.bytes`; `total.lost` has what they sent in vain
   let busy = 0;
   let base = here; // the path of this page's folder, which an admin may rename
   let shownMs = form.dataset.shownMs; // the node's time at which the folder had that path
@@ -75,7 +76,7 @@
     whole.value = sent;
     const seconds = (performance.now() - total.startedAt) / 1000;
     const isMoving = sent && seconds > 2 && !list.querySelector(".paused");
-    const left = isMoving ? ", about " + time((bytes - sent) * seconds / sent) + " left" : "";
+    const left = isMoving ? ", about " + time((bytes - sent) * seconds / (sent + total.lost)) + " left" : "";
     const failed = failures.size ? `, ${failures.size.toLocaleString()} failed` : "";
     const added = `${done.toLocaleString()} added${renamed ? `, ${renamed} under a new name` : ""}${failed}`;
     const adding = `Adding ${ended + 1} of ${files.toLocaleString()}: ${size(sent)} of ${size(bytes)}${left}${failed}`;
@@ -140,13 +141,24 @@
     sum();
   };
 
+  // Counts an upload as unsent. Its size is part of the total only once, however often it is sent.
+  const countFromStart = (upload) => {
+    if (measured.has(upload)) {
+      total.sent -= upload.sent;
+      total.lost += upload.sent;
+    } else {
+      total.bytes += upload.file.size;
+      measured.add(upload);
+    }
+    upload.sent = upload.offset = 0;
+  };
+
   // Puts an upload back into the totals if it was being checked and must be sent again. It may be from an earlier round.
   const countAsUnfinished = (upload) => {
     if (!checks.delete(upload)) return;
     if (upload.round === total.round) total.done--;
     else total.files++;
-    total.bytes += upload.file.size;
-    upload.sent = upload.offset = 0;
+    countFromStart(upload);
     if (!resendNote.isConnected) list.append(resendNote);
     sum();
   };
@@ -298,7 +310,9 @@
   };
 
   const resetBytesIfIdle = () => {
-    if (!busy) Object.assign(total, { bytes: 0, sent: 0, startedAt: performance.now() });
+    if (busy) return;
+    Object.assign(total, { bytes: 0, sent: 0, lost: 0, startedAt: performance.now() });
+    measured.clear();
   };
 
   // Each choice and each Retry is an upload with a new id, which resumes nothing: the file may have changed meanwhile.
@@ -306,8 +320,8 @@
     resetBytesIfIdle();
     for (const upload of uploads) {
       const id = crypto.getRandomValues(new Uint32Array(3)).join("-");
-      waiting.push(Object.assign(upload, { id, sent: 0, offset: 0, mayBeStored: false, receipt: null, askedInstances: new Set() }));
-      total.bytes += upload.file.size;
+      countFromStart(upload);
+      waiting.push(Object.assign(upload, { id, mayBeStored: false, receipt: null, askedInstances: new Set() }));
     }
     startWork();
   };
