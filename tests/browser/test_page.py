@@ -152,7 +152,7 @@ def test_a_file_is_added_without_scripts(
 
 def test_a_dropped_file_with_a_script_for_a_name_is_added_and_comes_back_the_same(page: Any) -> None:
     assert page.locator("#add button").count() == 0, "files go as soon as they are chosen or dropped"
-    assert page.get_by_label("Choose a folder").count() == 1
+    assert page.get_by_label("Upload a folder").count() == 1
     transfer = page.evaluate_handle(SCRIPT_MAKES_FILE, [EVIL, EVIL_BYTES])
     page.dispatch_event("#add", "drop", {"dataTransfer": transfer})
     page.locator(".uploads .done", has_text="1 added").wait_for()
@@ -162,6 +162,24 @@ def test_a_dropped_file_with_a_script_for_a_name_is_added_and_comes_back_the_sam
     data = Path(download.value.path()).read_bytes()
     assert hashlib.sha256(data).digest() == hashlib.sha256(evil_bytes()).digest()
     assert page.locator("img").count() == page.locator("pre.preview").count() == 0
+
+
+def test_on_a_phone_the_first_button_of_a_folder_uploads(page: Any, cluster: Any) -> None:
+    origin = {"Origin": cluster.address}
+    for query in ("folder=phone/letters&name=a.txt", "folder=phone/gallery&name=a.jpg"):
+        assert page.request.put(f"{cluster.address}/actions/upload?{query}", data=b"x", headers=origin).ok
+    assert page.request.post(
+        f"{cluster.address}/files/phone", form={"do": "folder", "name": "empty"}, headers=origin
+    ).ok
+    page.set_viewport_size({"width": 390, "height": 760})
+    for folder in ("empty", "letters", "gallery"):
+        page.goto(f"{cluster.address}/files/phone/{folder}")
+        buttons = page.locator("main > :not(section) :is(button, .button, .tool):visible").all()
+        first = min(buttons, key=lambda each: each.bounding_box()["y"])
+        assert first.inner_text() == "Upload files"
+        assert page.get_by_role("link", name="Download folder").is_visible() == (folder == "letters")
+        with page.expect_file_chooser():
+            first.click()
 
 
 def test_the_page_of_a_file_shows_which_machines_have_it(page: Any, cluster: Any) -> None:

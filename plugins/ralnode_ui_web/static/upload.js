@@ -466,8 +466,8 @@
   const folders = input.cloneNode();
   folders.id = "add-folder";
   folders.webkitdirectory = true;
-  const label = make("label", "Choose a folder", "button");
-  const first = make("label", "Choose files", "button");
+  const label = make("label", "Upload a folder", "tool");
+  const first = make("label", "Upload files", "button");
   label.htmlFor = folders.id;
   first.htmlFor = input.id;
   form.querySelector("label").textContent = "Drop files and folders here, or";
@@ -476,6 +476,11 @@
     each.classList.add("unseen");
     each.addEventListener("change", () => { chosen(each.files); each.value = ""; });
   }
+
+  // A phone folds the form away above a gallery, and shows this button instead.
+  const shortcut = button("Upload files", "Upload files", () => input.click());
+  shortcut.className = "upload-shortcut";
+  document.getElementById("tools")?.before(shortcut);
 
   const isDrag = (event) => event.dataTransfer && [...event.dataTransfer.types].includes("Files");
   for (const kind of ["dragenter", "dragover"]) {
