@@ -36,13 +36,13 @@ def fitting_capacity(usage: Usage, wanted_bytes: int | None) -> int:
     return wanted_bytes if room is None else max(CAPACITY_BYTES_MIN, min(wanted_bytes, room))
 
 
-def refusal(usage: Usage, capacity_bytes: int) -> str:
+def refusal(usage: Usage | None, capacity_bytes: int) -> str:
     """Return why this capacity is too small or too large, with the nearest allowed value, or an empty string if it is
-    acceptable.
+    acceptable. Without the `usage` of an open store, no capacity is too large.
 
     Whether peers have room for the blocks that the node would give up is checked in control/commands/departure.py.
     """
-    most_bytes = room_bytes(usage)
+    most_bytes = None if usage is None else room_bytes(usage)
     if capacity_bytes < CAPACITY_BYTES_MIN:
         return f"that is too small. Choose at least {format_size(CAPACITY_BYTES_MIN)}"
     if most_bytes is not None and capacity_bytes > most_bytes:

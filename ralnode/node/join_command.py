@@ -16,16 +16,19 @@ from rich.text import Text
 
 from ralnode.api import RefusedError, UnavailableError
 from ralnode.api.machines import by_host, unit_of_copies
+from ralnode.api.quantities import format_size
 from ralnode.cli.client import NodeClient
 from ralnode.cli.commands.capacity import parse_capacity
 from ralnode.cli.commands.stop import wait_until_gone
 from ralnode.cli.commands.storage import FULL_ACCESS
-from ralnode.cli.context import data_dir, global_options, node_client
+from ralnode.cli.context import data_dir, global_options, load_config, node_client
 from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import show
 from ralnode.cli.secret_arguments import read_secret
 from ralnode.cli.text import clean, count, files
 from ralnode.control.protocol.answers import NodesAnswer
+from ralnode.internal.layout import Layout
+from ralnode.internal.node_room import NodeRoom, ask_room, describe_room, describe_shortage, measure_room
 
 if TYPE_CHECKING:
     from ralnode.identity.data_dir import DataDir
@@ -46,6 +49,7 @@ class Joined:
     state: str
     data_dir: str
     addresses: tuple[str, ...]
+    room: NodeRoom
     warning: str = ""
     """The caution for a machine that joins without storage."""
 
@@ -60,7 +64,7 @@ def command(
         str,
         typer.Option(
             metavar="SIZE",
-            help="How much space this machine shares, such as 500GB.",
+            help="How much space this machine shares, such as 500GB; less while its disk lacks the room.",
             show_default="half of what is free; at most 10 GB with --no-storage",
         ),
     ] = "",
@@ -99,27 +103,49 @@ def command(
     pasted = " ".join(read_secret(word) for word in code if word not in ("sudo", "ralnode", "join"))
     found = JoinCode.decode(pasted)
     folder = data_dir(ctx)
-    capacity_bytes = parse_capacity(capacity) if capacity else 0
+    options = load_config(ctx).node
+    capacity_bytes = _checked_capacity(capacity) if capacity else None
     state = _join(ctx, found, folder, again=again, as_laptop=no_storage)
     if capacity_bytes and state == "told":
         node_client(ctx).command("capacity", {"capacity_bytes": capacity_bytes})
     elif capacity_bytes:
-        from ralnode.identity.data_dir import DataDir
-
-        with DataDir(folder) as opened:
-            opened.declare_capacity(capacity_bytes)
-        systemd_service.chown_to_folder_owner(folder)
+        _store_capacity(folder, capacity_bytes, options.capacity_bytes)
     is_usual = global_options(ctx).config is None and global_options(ctx).socket is None
     if state == "stored" and run is not True and is_usual and systemd_service.start(os.environ):
         state = "started"
     at_terminal = sys.stdout.isatty() and not global_options(ctx).json
     runs = state == "stored" and (at_terminal if run is None else run)
     warning = f"A laptop keeps no copies for others. {FULL_ACCESS}" if no_storage else ""
-    show(ctx, Joined(state, str(folder), tuple(map(str, found.addresses)), warning), partial(_format, runs=runs))
+    room = None if state == "stored" else ask_room(node_client(ctx), folder)
+    if room is None:
+        room = measure_room(folder, options.disk_floor_bytes, capacity_bytes)
+    addresses = tuple(map(str, found.addresses))
+    show(ctx, Joined(state, str(folder), addresses, room, warning), partial(_format, runs=runs))
     if runs:
         from ralnode.node import run_command
 
         ctx.invoke(run_command.command, ctx=ctx)
+
+
+def _checked_capacity(text: str) -> int:
+    """Parse `--capacity` into bytes, and raise RalnodeError if no node could have it. The node fits it to its disk."""
+    from ralnode.blocks.capacity import refusal
+
+    capacity_bytes = parse_capacity(text)
+    if reason := refusal(None, capacity_bytes):
+        raise RefusedError(f"cannot set the capacity to {format_size(capacity_bytes)}: {reason}. Nothing was changed")
+    return capacity_bytes
+
+
+def _store_capacity(folder: Path, capacity_bytes: int, configured_bytes: int | None) -> None:
+    """Save a stopped node's capacity, which then applies until the configuration names another."""
+    from ralnode.cli import systemd_service
+    from ralnode.identity.data_dir import DataDir
+
+    with DataDir(folder) as opened:
+        opened.wanted_capacity(configured_bytes)  # or the next start would take the configured value for the newer one
+        opened.declare_capacity(capacity_bytes)
+    systemd_service.chown_to_folder_owner(folder)
 
 
 def _join(ctx: typer.Context, found: JoinCode, folder: Path, *, again: bool, as_laptop: bool) -> str:
@@ -218,9 +244,11 @@ def _make_laptop(data: DataDir, code: JoinCode, *, again: bool) -> None:
 
 
 def _format(joined: Joined, *, runs: bool) -> Text:
-    return Text("\n").join(
-        [_format_state(joined, runs=runs), *([Text(joined.warning, "yellow")] if joined.warning else [])]
-    )
+    lines = [_format_state(joined, runs=runs), Text(clean(describe_room(joined.room)))]
+    service_config = Layout().config if joined.state == "started" else None
+    warnings = (describe_shortage(joined.room, service_config), joined.warning)
+    lines += [Text(warning, "yellow") for warning in warnings if warning]
+    return Text("\n").join(lines)
 
 
 def _format_state(joined: Joined, *, runs: bool) -> Text:

@@ -187,4 +187,6 @@ def _capacity(node: ControlAccess, before_bytes: int | None) -> answers.Capacity
         node=node.engine.me.name,
         before_bytes=before_bytes,
         is_laptop=bool(node.engine.me.laptop),
+        data_dir=str(node.data.path),
+        wanted_bytes=node.data.wanted_capacity(None),
     )

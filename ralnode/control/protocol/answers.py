@@ -22,6 +22,9 @@ class CapacityAnswer(Usage):
     before_bytes: int | None = None
     """The capacity until this command changed it; None when it only asked."""
     is_laptop: bool = False
+    data_dir: str = ""
+    wanted_bytes: int | None = None
+    """The capacity that was asked for. The node has less while its disk lacks the room."""
 
 
 @dataclass(frozen=True, slots=True)
