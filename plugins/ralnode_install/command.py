@@ -19,6 +19,8 @@ from ralnode.cli.path_arguments import file_path
 from ralnode.cli.text import clean
 from ralnode.internal import account, units
 from ralnode.internal.layout import Layout
+from ralnode.internal.node_room import NodeRoom, describe_room, describe_shortage
+from ralnode_install.findings import describe_services_off, find_rooms, was_uninstalled
 from ralnode_install.install_steps import check, install_steps, packaged_install_steps
 from ralnode_install.node_migration import Choice, hold_service, plan_nodes
 from ralnode_install.plan import Plan, StepReport, carry_out_and_print
@@ -32,6 +34,7 @@ The service has started. To set up a pool:
   sudo ralnode invite                  on the first machine: prints the join code
   sudo ralnode join CODE               on each of the others
   sudo ralnode user add NAME --admin   opens the page to your other devices
+To keep the data on another disk, set data_dir in /etc/ralnode/ralnode.toml and run: sudo ralnode install
 To see whether your files are safe: sudo ralnode status"""
 
 
@@ -42,6 +45,8 @@ class Installed:
     build: str
     steps: list[StepReport]
     notes: list[str]
+    nodes: list[NodeRoom]
+    """The folder and room of each node. A dry run lists none."""
 
 
 def command(
@@ -92,6 +97,7 @@ def command(
         return
     plugin_notes = [] if is_packaged else check_upgrade(layout, program)
     has_run_before = bool(layout.data_dirs)
+    is_reinstall = was_uninstalled(layout)
     nodes = _plan(layout, Choice(account.invoker(), source, is_new=new_node))
     nodes.notes += plugin_notes
     if is_packaged:
@@ -101,14 +107,22 @@ def command(
     reports = carry_out_and_print(steps, dry_run=dry_run, is_json=is_json)
     if layout == Layout() and os.geteuid() == 0 and account.exists(layout):
         nodes.notes += unreadable_notes(layout)
+    nodes.notes += describe_services_off(layout, is_reinstall=is_reinstall)
+    rooms = {} if dry_run else find_rooms(layout, nodes)
+    for config, room in rooms.items():
+        if shortage := describe_shortage(room, config):
+            nodes.notes.append(shortage)
     if is_json:
-        show_json(Installed(program.build, reports, nodes.notes))
+        show_json(Installed(program.build, reports, nodes.notes, list(rooms.values())))
     elif not (reports or nodes.notes or nodes.faults):
         typer.echo(f"ralnode {program.version} is already installed by its Debian package; there is nothing to do")
     elif not (dry_run or now or is_packaged or _starts_at_boot(layout)):
         typer.echo("to start it now and at every boot: systemctl enable --now ralnode")
-    for note in () if is_json else nodes.notes:
-        typer.echo(f"! {clean(note)}")
+    if not is_json:
+        for room in rooms.values():
+            typer.echo(clean(describe_room(room)))
+        for note in nodes.notes:
+            typer.echo(f"! {clean(note)}")
     if nodes.faults:
         raise LocalError("; ".join(f"{unit} keeps its earlier folders: {why}" for unit, why in nodes.faults.items()))
     if now and layout.is_running_system and not (dry_run or is_json):

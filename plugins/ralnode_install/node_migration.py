@@ -71,6 +71,7 @@ def plan_nodes(layout: Layout, choice: Choice) -> Plan:
                 raise
             plan.faults[unit] = error
             continue
+        plan.located.append(unit)
         if config == layout.config and (node := _choose_user_node(layout, found, choice, plan)):
             found = node.folder
             if access.configured_path(config, "data_dir") is None and not _is_in_home(node):

@@ -22,6 +22,8 @@ class Plan:
     """The steps that change this machine's nodes, with the findings of planning them."""
 
     steps: list[Step] = field(default_factory=list)
+    located: list[str] = field(default_factory=list)
+    """Units whose data folder is known to be the one that their configuration names."""
     moved: list[str] = field(default_factory=list)
     """Units whose node the steps move."""
     faults: dict[str, RalnodeError] = field(default_factory=dict)
