@@ -19,7 +19,8 @@ sys.exit(code)' nsenter -t "$1" -m -u -i -n -p -C -r -w /usr/bin/setpriv --reuid
 
 blank_machine() { # NAME: boots it with the user anna, who may use sudo and has dist/ralnode in her private home
     boot "$1"
-    mount -o remount,size=2T "$place/$1" # room for the README's capacity; only what is written takes memory
+    # Only this disk has room for the README's capacity, and only what is written takes memory.
+    on "$booted" sh -ec 'mkdir /mnt/disk1; mount -t tmpfs -o size=2T,mode=0755 disk1 /mnt/disk1'
     on "$booted" useradd --create-home --key HOME_MODE=0700 anna
     echo 'anna ALL=(ALL) NOPASSWD: ALL' | into "$booted" /etc/sudoers.d/anna
     on "$booted" sh -ec "echo '127.0.0.1 localhost $1' >/etc/hosts
@@ -62,13 +63,17 @@ follow_readme() { # SUITE
         *'# on each of the others'*) targets=$second ;;
         *) targets=$first ;;
         esac
-        line=$(echo "$line" | sed 's/ *#.*//')
+        line=$(echo "$line" | sed 's/  *# .*//')
         for target in $targets; do
             must "$(on "$target" uname -n)\$ $line" typed "$target" "$(echo "$line" | sed "s/CODE/$code/")"
+            cat "$place/screen" >>"$place/screens"
         done
         code=$(grep -oE '\bral1\w{20,}' "$place/screen" || echo "$code")
     done <"$place/commands"
 
+    for room in "first-$1 .* /mnt/disk1/ralnode and shares 1.1 TB" "second-$1 .* /mnt/disk1/ralnode and shares 500 GB"; do
+        must "the commands have said: $room" grep -q "$room" "$place/screens"
+    done
     must "the second machine reads the folder back, with its private files" until_true "$patience" is_read_back "$first" "$second"
     must "the user saves another private file" typed "$first" 'umask 077; echo later >Pictures/later.jpg'
     must "... which is read back too" until_true "$patience" is_read_back "$first" "$second"
