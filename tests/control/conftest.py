@@ -384,7 +384,7 @@ class ControlNode:
         self.history = HistoryRecorder(self.storage, self.engine, self.engine.events, lambda: self.now, self.log_event)
         self.ingest = Ingest(self.writes)
         self.config = Config(NodeOptions(name=name, group="lab", copies=2), UseOptions())
-        self.data = SimpleNamespace(path=Path("/nowhere"))
+        self.data = SimpleNamespace(path=Path("/nowhere"), wanted_capacity=lambda _configured_bytes: None)
         self.gateways = getattr(self, "gateways", [])
         self.api = FakeControl(self)
         self.namespace.reader.open = self.api.open
