@@ -8,15 +8,14 @@ from collections.abc import Iterator
 from typing import Final
 
 from ralnode.api import ClusterStatus, Health, Liveness
+from ralnode.api._status_text import problem_remedy
 from ralnode.api.checks import Finding
 from ralnode.api.problems import CLOCK_WRONG, DISK_KINDS, NAMES_BEHIND
 from ralnode_doctor.finding import Target, bad, ok, warning
 
 _REMEDIES: Final = {
     Health.TOO_FEW_MACHINES: "switch on or add a machine, or ask for fewer copies: ralnode set PATH --copies N",
-    Health.NO_ROOM: "add a machine or a disk, raise `ralnode capacity`, or remove files",
     Health.REPAIRING: "wait, or switch on the machines that are offline",
-    Health.UNAVAILABLE: "switch on the machines that are offline; `ralnode get FOLDER` saves what can be read",
 }
 
 
@@ -30,9 +29,7 @@ def check(target: Target) -> Iterator[Finding]:
                 continue
             found = f"on {node.name}, {problem.summary}" + (problem.text and f": {problem.text}")
             if node.liveness is Liveness.DEAD and not node.laptop:
-                yield warning(
-                    problem.kind, found, f"switch on {node.name}, or `ralnode forget` it if it is gone for good"
-                )
+                yield warning(problem.kind, found, problem_remedy(node, problem))
             elif problem.is_transient and problem.kind != NAMES_BEHIND:
                 yield ok(problem.kind, found)
             elif node.is_me and problem.kind in DISK_KINDS:
@@ -40,30 +37,22 @@ def check(target: Target) -> Iterator[Finding]:
             else:
                 yield warning(problem.kind, found, problem.advice)
     if target.status:
-        yield from _check_planners(target.status)
+        for each in target.status.findings:
+            yield warning("planner" if each.kind == "planners differ" else "files", each.found, each.remedy)
         yield from _check_files(target.status)
 
 
 def _check_files(status: ClusterStatus) -> Iterator[Finding]:
-    """Warn of missing copies. The headline describes them, unless it would repeat the nodes' problems."""
+    """Warn of missing copies that no finding covers. The headline describes them, unless it would repeat the nodes'
+    problems.
+    """
     health = status.stored_health
-    if health not in _REMEDIES:
+    lacks_finding = health in (Health.NO_ROOM, Health.UNAVAILABLE) and not status.findings  # releases up to 0.4.0
+    if health not in _REMEDIES and not lacks_finding:
         return
-    fault = "some cannot be read" if health is Health.UNAVAILABLE else "some have too few copies"
-    is_problem_reported = status.health_without_problems is not None
-    found = f"{fault}; see `ralnode status`" if is_problem_reported else status.sentence
-    blames_planner = health is Health.NO_ROOM and status.is_planner_at_fault
-    remedy = "choose another planner: ralnode plan use NAME" if blames_planner else _REMEDIES[health]
-    yield warning("files", found, remedy)
-
-
-def _check_planners(status: ClusterStatus) -> Iterator[Finding]:
-    """Warn if this node and the storing nodes that are online do not all use the same planner."""
-    users: dict[str, list[str]] = {}
-    for node in status.nodes:
-        if node.planner and node.liveness is Liveness.ALIVE and (node.is_me or not node.laptop):
-            users.setdefault(node.planner, []).append(node.name)
-    if len(users) > 1 and status.stored_health is not Health.MOVING:  # they differ briefly during a changeover
-        found = "; ".join(f"{planner} on {', '.join(names)}" for planner, names in sorted(users.items()))
-        remedy = "run `ralnode plan use NAME`, which names each machine that lacks it or pins another in [use] planner"
-        yield warning("planner", f"copies cannot be counted, because the planners differ: {found}", remedy)
+    if status.health_without_problems is None:
+        found = f"{status.sentence} {status.details}".rstrip()
+    else:
+        found = "some cannot be read" if health is Health.UNAVAILABLE else "some have too few copies"
+        found += "; see `ralnode status`"
+    yield warning("files", found, _REMEDIES.get(health, "follow the advice of `ralnode status`"))

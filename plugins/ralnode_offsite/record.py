@@ -22,6 +22,7 @@ from typing import Final
 from weakref import WeakKeyDictionary
 
 from ralnode.api import ClusterStatus, Health
+from ralnode.api._status_text import with_faults
 from ralnode.api.offsite import OffsiteStatus
 from ralnode.api.problems import OFFSITE_OVERDUE, RESTORE_UNFINISHED, Problem
 from ralnode.internal.extension import NodeAccess
@@ -98,9 +99,8 @@ def with_offsite(status: ClusterStatus, copy: OffsiteStatus | None) -> ClusterSt
 
 def _with_problem(status: ClusterStatus, problem: Problem, sentence: str) -> ClusterStatus:
     return replace(
-        status,
+        with_faults(status, [sentence]),
         health=max(status.health, Health.AT_RISK, key=list(Health).index),
         health_without_problems=status.stored_health,
-        sentence=f"{status.sentence} {sentence}",
         nodes=tuple(replace(n, problems=(*n.problems, problem)) if n.is_me else n for n in status.nodes),
     )

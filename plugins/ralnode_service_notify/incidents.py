@@ -7,12 +7,13 @@ are passed in as `reported`, since the pool remembers them (ledger.py).
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
+from ralnode.api._status_text import causes
 from ralnode.api.problems import (
     DISK_KINDS,
     DISK_PREDICTS_FAILURE,
@@ -41,6 +42,7 @@ themselves.
 """
 _LINES_MAX: Final = 10
 _DETAIL_CHARS_MAX: Final = 300
+_STATUS_CHARS_MAX: Final = 1000
 _LINE_CHARS_MAX: Final = 200
 """The limits on lines and their length keep a message near the 4,096 bytes that ntfy shows."""
 _AS_CONSEQUENCE: Final = ""
@@ -143,9 +145,18 @@ class Incidents:
         lines += [f"Still open: {text}." for text in earlier]
         if len(lines) > _LINES_MAX:
             lines[_LINES_MAX:] = [f"And {len(lines) - _LINES_MAX} more."]
-        text = "\n".join([*lines, "", one_line(status.sentence, 600), f"Sent by {machine}. More: ralnode status"])
+        text = "\n".join([*lines, "", *status_lines(status, lines), f"Sent by {machine}. More: ralnode status"])
         problems = tuple(_texts(still_open)[:100])
         return Message(event, f"ralnode: {headline}", text.lstrip(), machine, status.health.value, problems)
+
+
+def status_lines(status: ClusterStatus, above: Sequence[str] = ()) -> list[str]:
+    """Return the status sentence, and a line with its details. Causes that end one of the lines `above` are left out."""
+    untold = [
+        each for each in causes(status) if not any(line.endswith(each.partition(": ")[2] or each) for line in above)
+    ]
+    details = " ".join([status.details, *untold]).strip()
+    return [one_line(each, _STATUS_CHARS_MAX) for each in (status.sentence, details) if each]
 
 
 def _causes(before: ClusterStatus, status: ClusterStatus) -> Iterator[tuple[str, Cause]]:

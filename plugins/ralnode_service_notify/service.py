@@ -16,7 +16,7 @@ from typing import Final
 from ralnode.api import Context, NoOptions, NotFoundError, RalnodeError, RefusedError
 from ralnode.api._ticks import next_tick
 from ralnode_service_notify.courier import Courier
-from ralnode_service_notify.incidents import Due, Incidents, one_line
+from ralnode_service_notify.incidents import Due, Incidents, one_line, status_lines
 from ralnode_service_notify.ledger import Ledger
 from ralnode_service_notify.model import AddParams, Message, NotifyOptions, Overview, TargetParams, TargetStatus
 from ralnode_service_notify.relay import deliver
@@ -151,7 +151,7 @@ class Notifications:
         if target is None:
             raise RefusedError(_UNREADABLE)
         status, machine = self._node.status(), one_line(self._context.settings.name)
-        text = f"{machine} can send you messages.\n\n{one_line(status.sentence, 600)}"
+        text = "\n".join([f"{machine} can send you messages.", "", *status_lines(status)])
         await deliver(target, Message("test", f"ralnode: test from {machine}", text, machine, status.health.value))
         if self._ledger.failure(params.id):
             await self._ledger.record(params.id, {}, None)

@@ -55,8 +55,9 @@ def fragments_of(templates: Templates, page: Page, view: View) -> Fragments:
     """
 
     def part(name: str) -> Markup:
+        html = templates.get_template(f"parts/{name}.html").render(page=page, may_change=view.may_change, tab=view.tab)
         # The template has autoescape on, so its output is safe to mark as HTML.
-        return Markup(templates.get_template(f"parts/{name}.html").render(page=page, may_change=view.may_change))  # noqa: S704
+        return Markup(html)  # noqa: S704
 
     found = {"truth": part("truth"), "spoken": escape(page.headline.spoken)}
     found |= {name: part(name) for name in _PARTS.get(view.tab, ())}

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import Final
 
 from ralnode.api import READERS_SENTENCES, Activity, ClusterStatus, Health, PlanChange
+from ralnode.api._status_text import causes, full_text, statements_in
 from ralnode.api.policy_text import format_change, format_keep, format_quota_use
 from ralnode.api.quantities import format_size
 from ralnode_ui_web.copies import Copies
@@ -39,6 +40,10 @@ class Headline:
         css = status.health.value.replace(" ", "-")
         nodes = online_summary(status)
         self.sentence = status.sentence
+        self.full_text = full_text(status)
+        self.details = " ".join([status.details, *causes(status)]).strip()
+        self.unlisted_details = _without_findings(status)
+        """The details for the Machines tab, which lists causes and findings under "Needs attention"."""
         self.spoken = status.sentence.partition(":")[0].replace("`", "")
         """The sentence without changing figures, for screen readers."""
         self.health = status.health.value
@@ -47,6 +52,14 @@ class Headline:
         self.icon = _ICONS.get(status.health, css)
         self.summary = " · ".join([nodes, counted(files, "file", "files"), *map(_progress, status.activities)])
         """The number of machines and files, for the line below."""
+
+
+def _without_findings(status: ClusterStatus) -> str:
+    details = status.details
+    for finding in status.findings:
+        for statement in (finding.found, *statements_in(finding.remedy)):
+            details = details.replace(statement, "")
+    return details.strip()
 
 
 class Page:

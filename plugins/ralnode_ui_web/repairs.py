@@ -12,22 +12,27 @@ from typing import Final
 from urllib.parse import quote
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
-from ralnode.api.problems import DISK_FILLED, DISK_KINDS, WATCH_KINDS
+from ralnode.api._status_text import problem_remedy
+from ralnode.api.problems import DISK_FILLED, WATCH_KINDS
 from ralnode.api.quantities import format_duration, format_size
-from ralnode_ui_web.copies import left_bytes
 from ralnode_ui_web.nodecards import DRAINED, UP, WELL
 from ralnode_ui_web.text_format import counted, listed, sentence
 
 _SHOWN_MAX: Final = 20
 _ROOM_PART: Final = 0.1
 """A warning appears when the remaining space is less than this fraction of the stored data."""
-_CAPACITY_FACTOR: Final = 1.05
-"""An advised capacity has this margin, because a node's space offer leaves out its index and ignores a small rise."""
 _FREE_PART_MIN: Final = 0.9
 """The least part of a node's unused capacity that its disk should have free. A smaller lack may vanish in the rounding of
 sizes, and arises by itself where the capacity is the whole disk.
 """
 _RECENT_MS: Final = 3_600_000
+FINDING_TITLES: Final[dict[str, tuple[str, str]]] = {
+    Health.UNAVAILABLE: (Health.UNAVAILABLE, "Some files cannot be opened"),
+    Health.NO_ROOM: (Health.NO_ROOM, "No room for some copies"),
+    "planner at fault": ("planner", "Some copies have no place"),
+    "planners differ": ("planner", "Machines use different planners"),
+}
+"""The subject in the manual and the title for each kind of `PoolFinding`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,18 +61,18 @@ def repairs(status: ClusterStatus) -> tuple[Repair, ...]:
     return tuple(found[:_SHOWN_MAX])
 
 
-def _unreadable(status: ClusterStatus) -> Iterator[Repair]:
-    lost = [entry for entry in status.entries if entry.health is Health.UNAVAILABLE]
-    if not lost:
-        return
-    is_any_away = any(node.liveness is Liveness.DEAD for node in status.nodes)
-    advice = (
-        "The top of this page says which machine to switch on"
-        if is_any_away
-        else "If you still have the file, add it again"
-    )
-    text = f"{listed([entry.name for entry in lost])}: parts are on no machine that is online. {advice}."
-    yield Repair(Health.UNAVAILABLE, "error", "Some files cannot be opened", text, "/damaged", "Show them")
+def _found(status: ClusterStatus) -> Iterator[Repair]:
+    """Yield the faults of the whole pool, in the words of the status."""
+    for each in status.findings:
+        text = f"{each.found} {each.remedy}"
+        subject, title = FINDING_TITLES.get(each.kind, ("other", "The pool needs attention"))
+        if each.kind == Health.UNAVAILABLE:
+            lost = listed([entry.name for entry in status.entries if entry.health is Health.UNAVAILABLE])
+            yield Repair(subject, "error", title, f"{lost}: {text}", "/damaged", "Show them")
+        elif each.node_id:
+            yield _capacity_repair(subject, each.node_id, title, text)
+        else:
+            yield Repair(subject, "warning", title, text)
 
 
 def _away(status: ClusterStatus) -> Iterator[Repair]:
@@ -105,46 +110,20 @@ def _drained(status: ClusterStatus) -> Iterator[Repair]:
             yield Repair("drained", "info", title, text, link, "Stop it", needs_admin=True)
 
 
-def _room(status: ClusterStatus) -> Iterator[Repair]:
-    """Yield a warning if some replicas have no room, or if the pool is almost full."""
+def _almost_full(status: ClusterStatus) -> Iterator[Repair]:
+    if any(entry.health is Health.NO_ROOM for entry in status.entries):  # a finding says more
+        return
     kept_bytes = sum(entry.size_bytes for entry in status.entries)
-    if not any(entry.health is Health.NO_ROOM for entry in status.entries):
-        is_enough = len([*_up(status)]) >= status.default_copies
-        if is_enough and status.storable_bytes < _ROOM_PART * kept_bytes:
-            text = f"{format_size(status.storable_bytes)} more can be stored. Raise a capacity, add a machine, or remove files."
-            yield Repair(Health.FULL, "warning", "Almost no free space", text)
-        return
-    if status.is_planner_at_fault:
-        text = f"The machines have room for them, but the planner {status.planner} does not use it. Choose another planner."
-        yield Repair("planner", "warning", "Some copies have no place", text)
-        return
-    short_bytes = status.deficit_bytes - left_bytes(status)
-    title = f"No room for {format_size(short_bytes)} of copies"
-    # More capacity helps only on a node that does not hold everything yet, because two replicas on one node count as
-    # one.
-    roomy = (node for node in _up(status) if _spare_bytes(node) >= max(1, short_bytes))
-    fit = [node for node in roomy if node.copy_bytes + short_bytes <= kept_bytes]
-    if fit:
-        node = max(fit, key=_spare_bytes)
-        wanted_bytes = round((node.capacity_bytes + short_bytes) * _CAPACITY_FACTOR)
-        advised_bytes = min(wanted_bytes, node.capacity_bytes + _spare_bytes(node))
-        text = f"The disk of {node.name} has room: raise its capacity to at least {format_size(advised_bytes)}."
-        yield _capacity_repair(Health.NO_ROOM, node, title, text)
-    else:
-        yield Repair(Health.NO_ROOM, "warning", title, "Add a machine, free up disk space, or remove files.")
+    is_enough = len([*_up(status)]) >= status.default_copies
+    if is_enough and status.storable_bytes < _ROOM_PART * kept_bytes:
+        text = f"{format_size(status.storable_bytes)} more can be stored. Raise a capacity, add a machine, or remove files."
+        yield Repair(Health.FULL, "warning", "Almost no free space", text)
 
 
-def _capacity_repair(subject: str, node: NodeStatus, title: str, text: str) -> Repair:
+def _capacity_repair(subject: str, node_id: str, title: str, text: str) -> Repair:
     return Repair(
-        subject, "warning", title, text, f"/machines/{quote(node.id)}", "Change its capacity", needs_admin=True
+        subject, "warning", title, text, f"/machines/{quote(node_id)}", "Change its capacity", needs_admin=True
     )
-
-
-def _spare_bytes(node: NodeStatus) -> int:
-    """Return the free space on a node's disk beyond what its capacity already claims. A failing disk has none."""
-    if any(problem.kind in DISK_KINDS for problem in node.problems):
-        return 0
-    return node.disk_free_bytes - max(0, node.capacity_bytes - node.used_bytes)
 
 
 def _overpromised(status: ClusterStatus) -> Iterator[Repair]:
@@ -153,7 +132,7 @@ def _overpromised(status: ClusterStatus) -> Iterator[Repair]:
         if node.disk_total_bytes and node.disk_free_bytes < _FREE_PART_MIN * left:
             title = f"{node.name} shares more space than its disk has"
             text = f"Its capacity allows another {format_size(left)}, but only {format_size(node.disk_free_bytes)} are free. Lower the capacity, or free up disk space."
-            yield _capacity_repair(DISK_FILLED, node, title, text)
+            yield _capacity_repair(DISK_FILLED, node.id, title, text)
 
 
 def _warned(status: ClusterStatus) -> Iterator[Repair]:
@@ -167,7 +146,7 @@ def _reported(status: ClusterStatus) -> Iterator[Repair]:
     for node in status.nodes:
         for problem in node.primary_problems:
             if not problem.is_transient:
-                text = f"{problem.text}. {sentence(problem.advice)}".removeprefix(". ")
+                text = f"{problem.text}. {sentence(problem_remedy(node, problem))}".removeprefix(". ")
                 link = "/watched" if problem.kind in WATCH_KINDS else ""
                 yield Repair(
                     problem.kind, "error", f"On {node.name}, {problem.summary}", text, link, "Show watched folders"
@@ -184,15 +163,7 @@ def _alone(status: ClusterStatus) -> Iterator[Repair]:
         )
 
 
-def _different_plans(status: ClusterStatus) -> Iterator[Repair]:
-    planners: dict[str, list[str]] = {}
-    for node in _up(status):
-        if node.planner:
-            planners.setdefault(node.planner, []).append(node.name)
-    if len(planners) > 1 and status.stored_health is not Health.MOVING:  # they differ briefly during a changeover
-        used = "; ".join(f"{planner} on {listed(sorted(names))}" for planner, names in sorted(planners.items()))
-        text = f"{used}. Some blocks may get too many or too few copies. Choose one for all with ralnode plan use NAME."
-        yield Repair("planner", "warning", "Machines use different planners", text, command="ralnode plugins")
+def _different_versions(status: ClusterStatus) -> Iterator[Repair]:
     versions = sorted({node.version for node in _up(status) if node.version})
     if len(versions) > 1:
         yield Repair(
@@ -216,14 +187,14 @@ def _up(status: ClusterStatus) -> Iterator[NodeStatus]:
 
 
 _FINDERS: Final[tuple[Callable[[ClusterStatus], Iterator[Repair]], ...]] = (
-    _unreadable,
+    _found,
     _warned,
     _reported,
     _away,
     _drained,
-    _room,
+    _almost_full,
     _overpromised,
     _alone,
-    _different_plans,
+    _different_versions,
     _errors,
 )

@@ -6,7 +6,7 @@ engine/health/pool_status.py builds it. The page, `ralnode status`, `--json` and
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final, Literal, TypeAlias
 
@@ -164,7 +164,7 @@ class NodeStatus:
         return "; ".join(part for part in parts if part not in texts)
 
     def headline(self, problem: Problem) -> str:
-        """Return the sentence with which the pool's headline names one of this node's problems."""
+        """Return the sentence that names one of this node's problems. The pool's headline leaves out a long text."""
         is_live = self.liveness in (Liveness.ALIVE, Liveness.SUSPECT)
         has_detail = problem.kind in UNSTORED_CHANGE_KINDS or (problem.kind in RUNNING_KINDS and is_live)
         detail = f" ({problem.text})" if problem.text and has_detail else ""
@@ -178,10 +178,11 @@ class NodeStatus:
         """Return this node's warnings, without the summaries and details that the pool's headline already shows."""
         untold = []
         for problem in self._problems_needing_help:
-            headline, detail = self.headline(problem), problem.text and f" ({problem.text})"
-            if headline not in pool_headline:
+            named = self.headline(replace(problem, text="")).removesuffix(".")
+            detail = problem.text and f" ({problem.text})"
+            if named not in pool_headline:
                 untold.append(problem.summary + detail)
-            elif detail not in headline:
+            elif named + detail not in pool_headline and f"{self.name}: {problem.text}" not in pool_headline:
                 untold.append(problem.text)
         return [line for line in (self.other_warning, "; ".join(untold)) if line]
 
@@ -292,11 +293,25 @@ class PlanChange:
 
 
 @dataclass(frozen=True, slots=True)
+class PoolFinding:
+    """A fault that belongs to no single node, with its remedy."""
+
+    kind: str
+    """`data unavailable`, `no room`, `planner at fault` or `planners differ`. Later releases may add others."""
+    found: str
+    """A sentence that says what is wrong."""
+    remedy: str
+    """The sentences that say what to do."""
+    node_id: str = ""
+    """The id of the node whose capacity the remedy advises raising, or empty."""
+
+
+@dataclass(frozen=True, slots=True)
 class ClusterStatus:
     """The status of the whole pool, as one node sees it."""
 
     sentence: str
-    """The headline: the status in one sentence."""
+    """The headline: what the state is and where, in about 15 words and at most 20. `details` continues it."""
     health: Health
     """The state of the whole pool, which `sentence` explains."""
     me: str
@@ -357,6 +372,10 @@ class ClusterStatus:
     """Whether the health is `no room` only because of the planner: the machines have room for all copies."""
     pool_url: str = ""
     """The address of the page at the pool's own name (`ralnode address`); empty if the pool has no name."""
+    details: str = ""
+    """The sentences that follow `sentence`, such as remedies and further problems. A problem's own text is in `nodes`."""
+    findings: tuple[PoolFinding, ...] = ()
+    """The faults of the whole pool, which the page and `ralnode doctor` list beside the nodes' problems."""
 
     @property
     def storing_nodes(self) -> tuple[NodeStatus, ...]:

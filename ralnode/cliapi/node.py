@@ -10,18 +10,22 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from ralnode.api import ClusterStatus
+from ralnode.api._status_text import causes
 from ralnode.api.tree_answers import FileAnswer
 from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import node_client
 from ralnode.cli.render import files, health, nodes
+from ralnode.cli.text import clean
 
 __all__ = ["NodeClient", "ask_and_show", "node_client", "render_path", "render_status"]
 
 
 def render_status(status: ClusterStatus) -> RenderableType:
     """Render the table of machines and the sentence about the pool's health."""
-    return Group(nodes.table(status.nodes), Text(), health.sentence(status))
+    return Group(
+        nodes.table(status.nodes), Text(), health.sentence(status), *(Text(clean(each)) for each in causes(status))
+    )
 
 
 def render_path(client: NodeClient, path: str, root: str) -> RenderableType:

@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from ralnode.api import ClusterStatus, GaugingGossip, Health, Metric
+from ralnode.api._status_text import with_remarks
 from ralnode.core.clock import clock
 from ralnode.node.metrics import cluster, process
 from ralnode.node.metrics.table import sample
@@ -32,8 +33,7 @@ def build_status(node: Node) -> ClusterStatus:
     is_healthy = status.stored_health in (Health.HEALTHY, Health.FULL)
     advice = "" if is_healthy else node.upgrade_advice(node.engine.ever_met())
     status = replace(
-        status,
-        sentence=" ".join(filter(None, (status.sentence, limit.status_text if limit else "", advice))),
+        with_remarks(status, [limit.status_text if limit else "", advice]),
         nodes=tuple(replace(n, warning=warning) if n.is_me else n for n in nodes),
         gateways=node.open_gateways(),
         check=node.verify_job.state.status,

@@ -12,6 +12,7 @@ from contextlib import aclosing
 import numpy as np
 import pytest
 from home_nodes import Home, add, know_each_other, whole
+from status_words import words_of
 from waits import until
 
 from ralnode.api import Block, ConfigError, Health, UnavailableError
@@ -142,7 +143,7 @@ async def test_copies_wait_for_the_limit_while_names_and_reads_pass(tmp_path, mo
         assert await whole(cellar, name) == (tmp_path / "film").read_bytes()
         status = (attic if limited == "attic" else cellar).status()
         assert status.health is not Health.HEALTHY
-        assert status.sentence.endswith("This machine limits copying to 1.0 MB/s.")
+        assert words_of(status).endswith("This machine limits copying to 1.0 MB/s.")
         is_open.set()
         await until(lambda: attic.status().health is Health.HEALTHY)
         assert sum(taken) == 4 * MIB, "the copy counts once, and the read not at all"

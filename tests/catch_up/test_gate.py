@@ -4,6 +4,7 @@ import asyncio
 import time
 
 import pytest
+from status_words import words_of
 from waits import NEVER_SECONDS, until
 
 from ralnode.api import PeerError, UnavailableError
@@ -70,7 +71,7 @@ async def test_a_plugin_is_refused_and_a_command_is_served_when_catching_up_take
             await call
     monkeypatch.setattr(gate, "LOCAL_WAIT_SECONDS", 0.01)
     assert len((await run(b, "list", {"path": "notes"}))["entries"]) == 1
-    assert "On b, 1 list of files is behind and catching up." in b.status().sentence
+    assert "On b, 1 list of files is behind and catching up." in words_of(b.status())
 
 
 async def test_a_peer_that_does_not_answer_is_not_awaited_but_asked_further(pool, monkeypatch):
@@ -119,7 +120,8 @@ async def test_a_node_that_finds_nobody_serves_and_says_since_when_changes_may_b
         assert await notes(b) == ["notes/one"]
         assert before_ms <= b.catch_up.contact.unix_ms <= after_ms
         since = time.strftime("%Y-%m-%d %H:%M", time.localtime(b.catch_up.contact.unix_ms / 1000))
-        assert f"may be missing recent changes (those made on other machines since {since}" in b.status().sentence
+        assert f"b: those made on other machines since {since}" in words_of(b.status())
+        assert "may be missing recent changes" in b.status().sentence
         await pool.stop("b")
 
     b = await pool.start("b")

@@ -5,6 +5,7 @@ from importlib import import_module
 
 import pytest
 from fake_time import clock_in, needs_faketime
+from status_words import words_of
 
 from ralnode.api import ClusterStatus
 from ralnode.cli.client import NodeClient
@@ -84,7 +85,7 @@ def test_the_owner_of_a_lone_machine_confirms_its_clock(new_node, clock, tmp_pat
     node.cli.ok("rm", "film")
     clock.set(4000 * DAY_SECONDS)
     assert add(node, tmp_path, "book", "book").code == 0
-    assert "ralnode clock --confirm" in node.ask("status")["sentence"]
+    assert "ralnode clock --confirm" in words_of(node.ask("status"))
 
     clock.set(40 * DAY_SECONDS)
     answer = node.cli.ok("clock", "--json").json

@@ -28,7 +28,7 @@ IN_TRASH = "No files but those in the trash."
 def test_a_node_that_waits_for_the_names_or_has_trash_does_not_call_the_pool_empty(
     monkeypatch: pytest.MonkeyPatch, health: Health, trash_bytes: int, sentence: str, expected: str
 ) -> None:
-    status = SimpleNamespace(health=health, trash_bytes=trash_bytes, sentence=sentence)
+    status = SimpleNamespace(health=health, trash_bytes=trash_bytes, sentence=sentence, details="", nodes=())
     answers = {"entries": EntriesAnswer(()), "status": status}
     client = SimpleNamespace(ask=lambda _kind, name, _params=None: answers[name])
     for module in (ls, answer_output):

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from file_systems import Disks
 from releases import Pool
+from status_words import words_of
 from waits import wait_for
 
 from ralnode.api import RalnodeError
@@ -82,9 +83,9 @@ def test_a_node_whose_disk_dies_while_it_is_idle_names_that_and_goes_on_answerin
     assert len(wal_indexes(node.process.pid)) == 3
     cut_to_nothing(node.data)
     evict_wal_indexes(node.process.pid)
-    wait_for(lambda: "disk has gone" in node.status()["sentence"], explain=node.read_log)
+    wait_for(lambda: "disk has gone" in words_of(node.status()), explain=node.read_log)
     try_requests(node)
-    assert "disk has gone" in node.status()["sentence"]
+    assert "disk has gone" in words_of(node.status())
     assert "bug" not in node.read_log()
 
 
@@ -93,7 +94,7 @@ def test_a_node_whose_disk_is_unplugged_creates_nothing_in_the_mount_point(node)
     run("umount", "--lazy", node.data)
     try_requests(node)
     assert node.attempt("add", node.config).returncode
-    wait_for(lambda: "disk has gone" in node.status()["sentence"], explain=node.read_log)
+    wait_for(lambda: "disk has gone" in words_of(node.status()), explain=node.read_log)
     node.stop()
     assert not list(node.data.iterdir())
     assert not any(words in node.read_log() for words in ("bug", "rebuild-index", "seemed damaged")), node.read_log()

@@ -5,6 +5,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 from home_nodes import Home, add, know_each_other, whole
+from status_words import words_of
 from waits import until
 
 from ralnode.api import Health, Held, RefusedError, StorageFullError, UnavailableError, UsageError
@@ -100,7 +101,7 @@ async def test_away_it_keeps_watched_files_whole_and_leaves_the_trash_alone(tmp_
     (watched / "scan").write_bytes(scan)
     async with machine(home, "laptop", "30 MB") as laptop:
         await laptop.extensions.loaded["watch"].start([watched], no_sources=False)
-        await until(lambda: "away from its pool. 1 file waits here" in laptop.status().sentence)
+        await until(lambda: "away from its pool. 1 file waits here" in words_of(laptop.status()))
         assert not laptop.engine.table.count(LINKED)
         (watched / "scan").unlink()
         with pytest.raises(StorageFullError, match="away from its pool"):

@@ -72,7 +72,7 @@ def test_a_changeover_excuses_different_planners_only_for_a_while():
     slow = replace(me, id=b"b" * 32, name="bob", planner="rendezvous/2", host="bob")
 
     def caveat(seconds, *changing):
-        return find_caveat(Health.MOVING, me, [me, slow], ReplicaSummary((slow.id,)), seconds, set(changing))
+        return " ".join(find_caveat(Health.MOVING, me, [me, slow], ReplicaSummary((slow.id,)), seconds, set(changing)))
 
     assert caveat(60, slow.id) == caveat(60, me.id) == ""
     assert "cannot be counted" in caveat(0)

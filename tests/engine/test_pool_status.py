@@ -2,107 +2,32 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
 from dataclasses import replace
 
-import numpy as np
 import pytest
-from tables import take_plan
+from judged_pool import ANN, BOB, BOOK, FILM, ME, NODES, REPORT, Pool
 
 from ralnode.api import (
     Activity,
-    ClusterStatus,
-    Entry,
     Health,
     Instant,
-    Liveness,
-    NodeId,
-    NodeInfo,
-    Plan,
     Report,
-    Source,
-    Usage,
 )
-from ralnode.engine.blockmap.block_lists import Leaves
-from ralnode.engine.blockmap.block_rows import ABSENT, COPY
-from ralnode.engine.blockmap.block_table import BlockTable
-from ralnode.engine.blockmap.content_set import ContentSet
-from ralnode.engine.cluster.hosts import Machines
+from ralnode.api._status_text import divide
 from ralnode.engine.events import NamesChanged
-from ralnode.engine.health.headline import listed
-from ralnode.engine.health.pool_status import DRAINED, HealthAssessor, HealthInputs, NodeInputs
+from ralnode.engine.health.findings import find_shortages
+from ralnode.engine.health.headline import HeadlineInputs, listed, statements
+from ralnode.engine.health.pool_status import DRAINED
 from ralnode.engine.health.replica_reports import ReplicaSummary
-from ralnode.engine.health.unreadable_contents import Damaged
-
-ME, ANN, BOB = NODES = [name * 32 for name in (b"m", b"a", b"b")]
-NAMES = {ME: "me", ANN: "ann", BOB: "bob"}
-FILM = Source(b"film", "film", 10_000_000, 10, 10_000_000, 1, 50, entries=("film",))
-BOOK = replace(FILM, root=b"book", name="book", entries=("book",))
-REPORT = Report(b"plan", planned_count=1)
-WHOLE = ReplicaSummary()
-
-
-class Pool:
-    """Three nodes with a plan for each file: `kept` says on which of them its copies are, for all blocks or for each half."""
-
-    def __init__(self, *sources: Source, kept: Collection[tuple[NodeId, ...]] = ((ANN, BOB),)) -> None:
-        self.sources = sources or (FILM,)
-        self.files = ContentSet()
-        self.table = BlockTable(self.files.roots)
-        entries = {
-            each.name: Entry(each.name, each.size_bytes, 1, each.copies, 5, each.is_directory, each.root)
-            for each in self.sources
-        }
-        self.files.take(NamesChanged(self.sources, entries=entries))
-        parts = list(kept)
-        for at, source in enumerate(self.sources):
-            keys = np.arange(10 * at, 10 * at + 10, dtype=np.uint64)
-            owners = [parts[block * len(parts) // 10] for block in range(10)]
-            held = np.array([COPY if ME in owner else ABSENT for owner in owners], np.uint8)
-            self.table.put(source, Leaves.of(keys, np.full(10, 1_000_000, np.uint32)), held)
-        rows = [
-            [NODES.index(o[rank]) if rank < len(o) else -1 for o in owners] * len(self.sources) for rank in range(3)
-        ]
-        take_plan(self.table, Plan(np.zeros(len(self.table), np.uint8), np.array(rows, np.int16)))
-        self.maker = HealthAssessor(self.table, self.files)
-
-    def damaged(self, nodes, holders):
-        """What a survey finds if every node has just what the plan gives it."""
-        owners, keys = self.table.all_rows().owner_table(), self.table.all_rows().keys
-        off = {NODES.index(node.info.id): node.info for node in nodes if node.liveness is Liveness.DEAD}
-        offline = [(info, keys[(owners == at).any(axis=0)] if info.id in holders else None) for at, info in off.items()]
-        return Damaged(self.table, keys[np.isin(owners, [-1, *off]).all(axis=0)], offline=offline)
-
-    def status(
-        self,
-        copies: ReplicaSummary = WHOLE,
-        *,
-        off: Collection[NodeId] = (),
-        suspect: Collection[NodeId] = (),
-        records: Mapping[NodeId, Mapping[str, object]] | None = None,
-        holders: Collection[NodeId] = NODES,
-        repair_in: float = 500.0,
-        known: Collection[NodeId] = NODES,
-        **changes: object,
-    ) -> ClusterStatus:
-        nodes = []
-        for node in known:
-            liveness = Liveness.DEAD if node in off else Liveness.SUSPECT if node in suspect else Liveness.ALIVE
-            info = NodeInfo(node, NAMES[node], 10**9, room_bytes=10**9, copy_bytes=10**6, report=REPORT)
-            info = replace(info, **(records or {}).get(node, {}))  # type: ignore[arg-type]
-            nodes.append(NodeInputs(info, liveness, 30.0, repair_in if node in off else None))
-        inputs = HealthInputs(
-            me=ME, group="home", version="1", now=Instant(0, 0), nodes=nodes, unlisted=frozenset(), holders=list(holders), digest=b"plan", copies=copies, usage=Usage(10**9, 0),
-            events=(), node_text=lambda node: NAMES[node], root_text=lambda root: root.decode(),
-            machines=Machines([node.info for node in nodes]), damaged=self.damaged(nodes, holders),
-        )  # fmt: skip
-        return self.maker.make(replace(inputs, **changes))  # type: ignore[arg-type]
-
+from ralnode.engine.health.unreadable_contents import Damage
 
 MISSING = ReplicaSummary(missing_bytes=3_000_000, missing_files=frozenset([b"film"]))
 NOWHERE = replace(MISSING, nowhere_files=frozenset([b"film"]), is_nowhere=True)
 ASKING = {"copies": NOWHERE, "is_damage_exact": False}
-SEE = "See `ralnode ls --damaged`."
+SEE = "See `ralnode ls --damaged`. `ralnode get FOLDER` saves what can be read."
+GONE_FOR_GOOD = "no known machine has the missing parts. " + SEE.replace(
+    ". ", ". If you still have such a file, add it again. "
+)
 CHECKING = {"checking": Activity("Checking this node's files", 3200, 11_000)}
 SILENT = {BOB: {"report": Report()}}
 LEAVING, GONE = {BOB: {"draining": True}}, {BOB: {"draining": True, "activity": DRAINED}}
@@ -148,14 +73,14 @@ LACK = "There is no room for 5.0 MB of further copies"
          f"1 file cannot be opened until bob is back online. {SEE}"),
         ({"kept": [(ANN,), (BOB,)]}, {"off": [ANN, BOB]}, Health.UNAVAILABLE,
          f"1 file cannot be opened until ann and bob are back online. {SEE}"),
-        ({"kept": [()]}, {}, Health.UNAVAILABLE, f"1 file cannot be opened: no known machine has the missing parts. {SEE}"),
+        ({"kept": [()]}, {}, Health.UNAVAILABLE, f"1 file cannot be opened: {GONE_FOR_GOOD}"),
         ({"source": replace(FILM, file_count=3), "kept": [()]}, {}, Health.UNAVAILABLE,
-         f"3 files cannot be opened: no known machine has the missing parts. {SEE}"),
+         f"3 files cannot be opened: {GONE_FOR_GOOD}"),
         ({}, {**ASKING, "off": [BOB], "holders": [ME, ANN]}, Health.UNAVAILABLE,
          f"At least 1 file cannot be opened. Switch on bob: it may have the missing parts. {SEE}"),
         # There is no place for all copies.
         ({}, {"copies": ReplicaSummary(unplaced_bytes=5_000_000)}, Health.NO_ROOM,
-         f"{LACK}. Add a machine, raise a capacity (`ralnode capacity`) or delete files for good (`ralnode rm --now`)."),
+         f"{LACK}. Add a machine or a disk, raise a capacity (`ralnode capacity`) or delete files for good (`ralnode rm --now`)."),
         ({}, {"copies": ReplicaSummary(unplaced_bytes=5_000_000), "records": DISK_FULL}, Health.NO_ROOM,
          f"{LACK}: bob's disk is full of other data. Make room there, or add a machine."),
         # Not everything is known yet.
@@ -174,7 +99,21 @@ def test_the_sentence_says_what_is_known_and_what_is_waited_for(
     if health is Health.NO_ROOM:
         assert whole.status(**inputs).health is not health, "rooms may just be changing"  # type: ignore[arg-type]
     status = whole.status(**inputs, now=Instant(20, 0))  # type: ignore[arg-type]
-    assert (status.sentence, status.health) == (sentence, health)
+    assert len(status.sentence.split()) <= 17
+    assert (f"{status.sentence} {status.details}".strip(), status.health) == (sentence, health)
+
+
+@pytest.mark.parametrize("health", list(Health))
+@pytest.mark.parametrize("name", ["film", "a long name " * 20])
+def test_many_machines_and_long_names_leave_the_sentence_short(health: Health, name: str) -> None:
+    names = ["ann", "bob", "eve", "joe"]
+    (entry,) = Pool().status().entries
+    base = HeadlineInputs(health, [replace(entry, name=name, health=health)], 10**9, 10**9, 100.0, 2, taking=names)
+    lists = [{field: names} for field in ("away", "leaving", "drained", "offline", "full_disks")]
+    for changes in (*lists, {"away": names, "repair_in_seconds": 500.0}, {"damage": Damage(names)}):
+        inputs = replace(base, **changes)
+        sentence, _ = divide(statements(inputs, list(find_shortages(inputs, ())), awaited=names))
+        assert len(sentence.split()) <= 20 and sentence.endswith(".")
 
 
 def test_what_a_machine_that_went_had_is_copied_again_and_not_for_the_first_time() -> None:

@@ -12,6 +12,7 @@ import pytest
 from lan_nodes import LanNodes, Recipe
 from releases import V0_3, release
 from spawned_node import CURRENT
+from status_words import words_of
 from waits import LIMIT_SECONDS, wait_for
 
 pytestmark = pytest.mark.slow
@@ -119,13 +120,13 @@ def test_a_taken_name_is_refused_and_a_later_conflict_raises_an_alarm(make_lan, 
     house.ralnode("address", "set", "home")
     lan.heal()
     alarm = f"another device, at {address}, answers for {NAME}"
-    node.wait_for(lambda: alarm in node.ask("status")["sentence"], pause_seconds=0.5)
+    node.wait_for(lambda: alarm in words_of(node.ask("status")), pause_seconds=0.5)
     node.end()
     node.start().wait_for(lambda: alarm in node.ask("address_show")["alarm"], pause_seconds=0.5)
     house.await_answer(address)
     lan.kill(printer)
     house.await_holder(node)
-    node.wait_for(lambda: alarm not in node.ask("status")["sentence"], pause_seconds=0.5)
+    node.wait_for(lambda: alarm not in words_of(node.ask("status")), pause_seconds=0.5)
 
 
 @pytest.mark.release

@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 import pytest
+from status_words import words_of
 
 from ralnode.api import Health
 from ralnode.engine.events import FeatureActivated
@@ -69,9 +70,9 @@ def test_an_outdated_node_that_returns_counts_for_no_copies_until_it_is_upgraded
     assert not liveness.copies_missing(c.world, [c["n0"], c["n1"]])
     assert c["n2"].id not in {*c["n1"].engine.active_plan.holders, *c["n1"].engine.live()}
     assert "too old for this pool" in status(c, "n1").nodes[2].warning
-    assert "Upgrade ralnode on n2" in status(c, "n1").sentence
+    assert "Upgrade ralnode on n2" in words_of(status(c, "n1"))
     assert status(c, "n2").health is Health.AT_RISK
-    assert "Upgrade ralnode on this machine" in status(c, "n2").sentence
+    assert "Upgrade ralnode on this machine" in words_of(status(c, "n2"))
     c.add_source("n2", 5, name="meanwhile")
     c.run(30)
     assert "meanwhile" not in c["n0"].engine.content_set.entries

@@ -1,6 +1,7 @@
 """What happens to clusters, one thing at a time. Safety is checked after every event, liveness by `settle`."""
 
 import pytest
+from status_words import words_of
 
 from ralnode.api import Health, Held, Liveness, Source
 from ralnode.api.limits import MIB
@@ -451,7 +452,7 @@ def test_a_node_whose_clock_is_wrong_says_so_takes_no_changes_and_is_cured_in_se
     c.run(15)
     status = c["n3"].engine.status(c["n3"].now)
     assert "This machine's clock is" in status.sentence
-    assert "No files yet" not in status.sentence
+    assert "No files yet" not in words_of(status)
     assert status.health is Health.AT_RISK
     assert [node.name for node in status.nodes if "clock" in node.warning] == ["n3"]
     assert [node.name for node in c["n0"].engine.status(c["n0"].now).nodes if "clock" in node.warning] == ["n3"]
@@ -463,7 +464,7 @@ def test_a_node_whose_clock_is_wrong_says_so_takes_no_changes_and_is_cured_in_se
 
     c["n3"].skew_ms = 0
     c.run(15)
-    assert "clock" not in c["n3"].engine.status(c["n3"].now).sentence
+    assert "clock" not in words_of(c["n3"].engine.status(c["n3"].now))
     assert names(c, "n3") == ["film"]
     c.add_source("n3", 20, name="rightly dated")
     c.settle()

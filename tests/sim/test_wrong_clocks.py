@@ -3,6 +3,7 @@
 from random import Random
 
 import pytest
+from status_words import words_of
 
 from ralnode.api import Health
 from ralnode.api.problems import CLOCK_WRONG, NAMES_STUCK
@@ -69,7 +70,7 @@ def test_a_machine_with_a_wrong_clock_is_named_and_changes_no_row(hosts, offset_
     c.settle()
     for node in c.up():
         assert (rows_of(node), node.engine.content_set.expired_ms) == (history, date_ms)
-        assert "clock" not in node.engine.status(node.now).sentence
+        assert "clock" not in words_of(node.engine.status(node.now))
 
 
 def test_changes_that_wait_for_a_wrong_clock_are_no_second_finding(parts):
@@ -82,7 +83,7 @@ def test_changes_that_wait_for_a_wrong_clock_are_no_second_finding(parts):
     c.run(10)
     for node in c.up():
         status = node.engine.status(node.now)
-        assert "clock" in status.sentence and "cannot be taken in" not in status.sentence
+        assert "clock" in words_of(status) and "cannot be taken in" not in words_of(status)
     problems = [each for line in wrong.engine.status(wrong.now).nodes for each in line.problems]
     assert [(each.kind, each.is_consequence, "malformed" in each.text) for each in problems] == [
         (NAMES_STUCK, True, False)

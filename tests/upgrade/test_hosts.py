@@ -4,6 +4,7 @@ import random
 
 import pytest
 from releases import FORMAT_2, release
+from status_words import words_of
 from waits import wait_for
 
 pytestmark = pytest.mark.release
@@ -15,7 +16,7 @@ def test_files_of_a_pool_with_two_disks_in_one_machine_outlive_that_machine_afte
     one.start(), two.start(), desk.start(release(FORMAT_2))
     files = {"old": {f"{number}.bin": random.Random(number).randbytes(50_000) for number in range(40)}}
     one.add("old", files["old"])
-    wait_for(lambda: "upgrade ralnode on desk" in one.status()["sentence"], explain=lambda: one.status()["sentence"])
+    wait_for(lambda: "upgrade ralnode on desk" in words_of(one.status()), explain=lambda: one.status()["sentence"])
     assert one.status()["health"] != "healthy"
     desk.stop()
     desk.start()

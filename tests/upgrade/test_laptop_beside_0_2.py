@@ -2,6 +2,7 @@
 
 import pytest
 from releases import V0_2, release
+from status_words import words_of
 from waits import wait_for
 
 
@@ -14,7 +15,7 @@ def test_an_old_machine_plans_without_the_laptop_until_its_upgrade_activates_the
     assert b"needs a newer ralnode on old" in nas.attempt("storage", "off").stderr
     assert b"read and erase everything" in laptop.run("join", nas.ask("invite")["code"], "--no-storage", "--no-run")
     laptop.start()
-    wait_for(lambda: "upgrade ralnode on old" in nas.status()["sentence"])
+    wait_for(lambda: "upgrade ralnode on old" in words_of(nas.status()))
     laptop.add("letter", b"Dear all" * 500_000, "--wait")
     wait_for(lambda: not laptop.ask("storage")["waiting_bytes"] and old.status()["plan_agreement"])
     assert old.read("letter") == b"Dear all" * 500_000

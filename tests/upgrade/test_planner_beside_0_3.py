@@ -4,6 +4,7 @@ import os
 
 import pytest
 from releases import V0_3, V0_4, release
+from status_words import words_of
 from waits import wait_for
 
 pytestmark = pytest.mark.release
@@ -79,6 +80,6 @@ def test_a_pinned_pool_agrees_across_releases_and_chooses_its_planner_after_the_
 
     old.stop()
     old.start(release(V0_3))
-    wait_for(lambda: "Upgrade ralnode on old" in new.status()["sentence"])
+    wait_for(lambda: "Upgrade ralnode on old" in words_of(new.status()))
     new.run("plan", "use", "rendezvous", "--yes")
     wait_for(lambda: new.status()["planner"] == "rendezvous/2")

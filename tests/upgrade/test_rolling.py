@@ -13,6 +13,7 @@ from aged_pool import past_of
 from mounts import Mount, needs_fuse
 from release_data_0_3 import Visitor
 from releases import CURRENT, FORMAT_1, FORMAT_2, V0_2, V0_3, V0_4, release, write_tree
+from status_words import words_of
 from waits import wait_for
 
 from ralnode import __version__
@@ -298,7 +299,7 @@ def test_a_stopped_pool_of_format_1_ends_with_each_file_once(pool):
     cellar.kill()
 
     desk.start(old).add("only desk knows", noise(5))
-    assert "Not seen since the upgrade: cellar and desk" in attic.start().status()["sentence"]
+    assert "Not seen since the upgrade: cellar and desk" in words_of(attic.start().status())
     attic.run("rm", "removed after", "--yes")
     attic.run("mv", "film", "movie")
     cellar.start()
@@ -343,7 +344,7 @@ def test_a_setting_waits_for_the_last_upgrade_and_then_turns_an_old_release_away
 
     cellar.start(old).add("meanwhile", noise(2))
     wait_for(lambda: "Upgrade ralnode on this machine" in cellar.read_log(), explain=cellar.read_log)
-    wait_for(lambda: "Upgrade ralnode on cellar" in attic.status()["sentence"])
+    wait_for(lambda: "Upgrade ralnode on cellar" in words_of(attic.status()))
     assert attic.status()["health"] != "healthy"
     assert attic.names() == ["docs"]
     cellar.stop()

@@ -14,6 +14,7 @@ import typer
 
 from ralnode import api
 from ralnode.api import LocalError, NotFoundError, RalnodeError, UnavailableError, UsageError
+from ralnode.api._status_text import full_text
 from ralnode.api.quantities import format_size
 from ralnode.cli.answer_output import show_added
 from ralnode.cli.chunk_options import ChunkSize, Exclude, Hidden, MaxLinks, NoRalignore, ProfileName, RawLeaves
@@ -259,7 +260,7 @@ def await_copies(
             stuck, left_bytes = stuck + 1 if has_no_place or is_unplanned else 0, status.deficit_bytes
             if stuck > _STUCK_MAX:
                 raise UnavailableError(
-                    f"{added.path} was added, but not all of its {wanted} copies can be made now. {status.sentence}"
+                    f"{added.path} was added, but not all of its {wanted} copies can be made now. {full_text(status)}"
                 )
             total_bytes = max(total_bytes, status.deficit_bytes)
             what = f"copying {added.path}" if status.deficit_bytes else status.sentence

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from ralnode.api import ClusterStatus, Health, UsageError
+from ralnode.api._status_text import full_text
 from ralnode.api.tree_answers import ListingLine, TrashAnswer
 from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.client import NodeClient
@@ -79,7 +80,7 @@ def _top(client: NodeClient, found: EntriesAnswer) -> RenderableType:
     if not found.entries:
         status = client.ask(ClusterStatus, "status")
         if status.health is not Health.HEALTHY or status.trash_bytes:
-            return clean(status.sentence)
+            return clean(full_text(status))
     from ralnode.cli.render import files
 
     return files.table(sorted(found.entries, key=lambda entry: files.natural_key(entry.name)))

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from ralnode.api import ClusterStatus, Health, UnavailableError, UsageError
+from ralnode.api._status_text import full_text
 from ralnode.api.safety import is_safe
 from ralnode.cli.answer_output import ask_and_show, watch_status
 from ralnode.cli.context import global_options, node_client
@@ -60,7 +61,7 @@ def _check(ctx: typer.Context) -> None:
     if as_json:
         show_json({**answer, "is_safe": safe})
     else:
-        show_text(f"{'safe' if safe else 'NOT SAFE'}: {answer['sentence']}")
+        show_text(f"{'safe' if safe else 'NOT SAFE'}: {full_text(from_jsonable(ClusterStatus, answer))}")
     if not safe:
         raise typer.Exit(1)
 

@@ -25,8 +25,11 @@ LIVENESS: Final = {Liveness.ALIVE: "green", Liveness.SUSPECT: "yellow", Liveness
 
 
 def sentence(status: ClusterStatus) -> Text:
-    """Render the pool's health as a coloured label, followed by the status headline."""
-    return Text.assemble((f" {status.health.value} ", f"{COLOURS[status.health]} reverse"), " ", clean(status.sentence))
+    """Render the pool's health as a coloured label, followed by the headline and, below it, the details."""
+    text = Text.assemble((f" {status.health.value} ", f"{COLOURS[status.health]} reverse"), " ", clean(status.sentence))
+    if status.details:
+        text.append(f"\n{clean(status.details)}")
+    return text
 
 
 def label(health: Health) -> Text:

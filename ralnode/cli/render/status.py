@@ -28,11 +28,12 @@ def overview(status: ClusterStatus) -> RenderableType:
     unhealthy = [entry for entry in status.entries if entry.needs_attention]
     busy = [Text(f"{clean(each.text)}: {each.done_count:,} of {each.total_count:,}.") for each in status.activities]
     parts: list[RenderableType] = [health.sentence(status)]
-    parts += [line for line in busy if line.plain != status.sentence]
+    told = f"{status.sentence} {status.details}"
+    parts += [line for line in busy if line.plain not in told]
     parts += [
         Text(f"{clean(node.name)}: {clean(text)}", style="yellow")
         for node in status.nodes
-        for text in node.warnings_below(status.sentence)
+        for text in node.warnings_below(told)
     ]
     parts += [Text(), nodes.table(status.nodes), Text()]
     if unhealthy:

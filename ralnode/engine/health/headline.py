@@ -1,5 +1,6 @@
-"""`sentence` words the headline of the status, for people who do not know what a block is. The headline states only
-what is known and what the pool is waiting for. `HealthAssessor` (pool_status.py) supplies the inputs.
+"""`statements` words the pool's health, for people who do not know what a block is. It states only what is known and
+what the pool is waiting for. `HealthAssessor` (pool_status.py) supplies the inputs, and api/_status_text.py divides
+the statements into the headline and its details.
 """
 
 from __future__ import annotations
@@ -9,10 +10,15 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from ralnode.api import Activity, EntryStatus, Health
+from ralnode.api._status_text import fits, shorten, statements_in
 from ralnode.api.quantities import format_duration, format_size
+from ralnode.api.status import PoolFinding
 from ralnode.engine.health.unreadable_contents import Damage
 
 CHANGING_OVER: Final = "The machines are working out a new plan. All files keep their copies meanwhile."
+_NAME_WORDS_MAX: Final = 5
+_NAME_CHARS_MAX: Final = 60
+"""The limits of a file's name, which leave room for what is said about the file."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,40 +62,44 @@ class HeadlineInputs:
     has_trash: bool = False
 
 
-def sentence(inputs: HeadlineInputs, awaited: Sequence[str] = (), unanswered: Sequence[str] = ()) -> str:
-    """Return the headline for the pool's health.
+def statements(
+    inputs: HeadlineInputs,
+    shortages: Sequence[PoolFinding] = (),
+    awaited: Sequence[str] = (),
+    unanswered: Sequence[str] = (),
+) -> list[str]:
+    """Return the sentences about the pool's health, the most important first.
 
-    `awaited` names the machines that have not reported yet what they have. `unanswered` names machines that hold
-    replicas and do not answer at the moment.
+    `shortages` come from `find_shortages`. `awaited` names the machines that have not reported yet what they have.
+    `unanswered` names machines that hold replicas and do not answer at the moment.
     """
     entries, health = inputs.entries, inputs.health
     if not entries and inputs.has_trash:
-        return "No files but those in the trash: see `ralnode ls --deleted`."
+        return ["No files but those in the trash: see `ralnode ls --deleted`."]
     if not entries:
-        return "No files yet: add one with `ralnode add PATH`."
+        return ["No files yet: add one with `ralnode add PATH`."]
     concerned = [entry for entry in entries if entry.health is health]
-    if health is Health.UNAVAILABLE:
-        return _unreadable(inputs)
+    if health in (Health.UNAVAILABLE, Health.NO_ROOM):
+        return [shortages[0].found, *statements_in(shortages[0].remedy)]
     if health is Health.CHECKING:
-        return _checking(inputs.checking, awaited, unanswered)
+        return [_checking(inputs.checking, awaited, unanswered)]
     if health is Health.TOO_FEW_MACHINES:
         return _too_few(inputs, concerned)
-    if health is Health.NO_ROOM:
-        return _no_room(inputs)
     if health is Health.MOVING:
-        return f"Moving files{_describe_route(inputs)}{_amount(inputs)} All of them keep their copies meanwhile."
+        moving = _with_amount(inputs, f"Moving files{_describe_route(inputs)}")
+        return [*moving, "All of them keep their copies meanwhile."]
     if health in (Health.REPAIRING, Health.UNCOPIED):
         return _copying(inputs, _named(concerned), max(entry.most_copies for entry in concerned))
     if inputs.disks_beside_drained:
         drained, in_use = listed(inputs.drained, "and"), listed(inputs.disks_beside_drained, "and")
-        return f"Everything on {drained} is safe on other disks. Its machine is still needed for {in_use}."
+        return [f"Everything on {drained} is safe on other disks.", f"Its machine is still needed for {in_use}."]
     if inputs.drained:
         others = "disks" if inputs.is_one_host else "machines"
-        return f"Everything on {listed(inputs.drained, 'and')} is safe on other {others}. You can switch it off."
+        return [f"Everything on {listed(inputs.drained, 'and')} is safe on other {others}.", "You can switch it off."]
     kinds = {copies for entry in entries for copies in (entry.copies, *entry.other_copies)}
     where = _where(kinds, is_one_host=inputs.is_one_host)
     whole = "All your files are" if len(entries) > 1 else f"Your {'folder' if entries[0].is_folder else 'file'} is"
-    return f"{whole} stored {where}." + (" There is no room for more." if health is Health.FULL else "")
+    return [f"{whole} stored {where}.", "There is no room for more." if health is Health.FULL else ""]
 
 
 def _where(kinds: Set[int], *, is_one_host: bool) -> str:
@@ -100,49 +110,19 @@ def _where(kinds: Set[int], *, is_one_host: bool) -> str:
     return f"on {_machines(max(kinds))}" if len(kinds) == 1 else "on as many machines as you chose"
 
 
-def _unreadable(inputs: HeadlineInputs) -> str:
-    damage, count = inputs.damage, inputs.unreadable_count
-    what = (
-        f"{'' if inputs.is_count_exact else 'At least '}{count:,} {'file' if count == 1 else 'files'} cannot be opened"
-    )
-    if not damage.machines:
-        text = f"{what}: no known machine has the missing parts."
-    elif damage.is_certain:
-        are = "are" if damage.needs_all and len(damage.machines) > 1 else "is"
-        text = f"{what} until {listed(damage.machines, 'and' if damage.needs_all else 'or')} {are} back online."
-    else:
-        they = "it" if len(damage.machines) == 1 else "they"
-        text = f"{what}. Switch on {listed(damage.machines, 'and')}: {they} may have the missing parts."
-    return f"{text} See `ralnode ls --damaged`."
-
-
-def _no_room(inputs: HeadlineInputs) -> str:
-    if inputs.is_crowded:
-        return "The planner puts copies of some blocks on disks of one machine. Use one that reads `PlanNode.host`."
-    if inputs.faulty_planner_name:
-        fault = f"The planner `{inputs.faulty_planner_name}` leaves some copies without a place, although the machines have room"
-        return f"{fault}. Choose another planner (`ralnode plan use`)."
-    lack = f"There is no room for {format_size(inputs.unplaced_bytes)} of further copies"
-    if inputs.full_disks:
-        disks = listed(inputs.full_disks, "and")
-        whose = f"{disks}'s disk is" if len(inputs.full_disks) == 1 else f"the disks of {disks} are"
-        return f"{lack}: {whose} full of other data. Make room there, or add a machine."
-    first_step = f"Switch on {listed(inputs.offline, 'or')}, add" if inputs.offline else "Add"
-    return f"{lack}. {first_step} a machine, raise a capacity (`ralnode capacity`) or delete files for good (`ralnode rm --now`)."
-
-
-def _too_few(inputs: HeadlineInputs, concerned: Sequence[EntryStatus]) -> str:
-    """Word the headline for a pool in which nothing can be copied until another machine is online."""
+def _too_few(inputs: HeadlineInputs, concerned: Sequence[EntryStatus]) -> list[str]:
+    """Word the health of a pool in which nothing can be copied until another machine is online."""
     count, copies = inputs.machine_count, max(entry.most_copies for entry in concerned)
     switch_on = f"Switch on {listed(inputs.offline, 'or')}, or add a machine." if inputs.offline else ""
+    has = "has" if len(concerned) == 1 else "have"
     if count > 1:
-        only = f"Only {count} {'disks' if inputs.is_one_host else 'machines'} are online: {_named(concerned)} {'has' if len(concerned) == 1 else 'have'}"
-        return f"{only} {count} copies for now, not {copies}. {switch_on}".rstrip()
+        only = f"Only {count} {'disks' if inputs.is_one_host else 'machines'} are online"
+        return [f"{only}: {_named(concerned)} {has} {count} copies for now, not {copies}.", switch_on]
     if inputs.leaving:
-        return f"Add a machine before {listed(inputs.leaving, 'and')} goes, or only one copy is left."
+        return [f"Add a machine before {listed(inputs.leaving, 'and')} goes, or only one copy is left."]
     if not switch_on:
-        return f"Add {'a second' if copies == 2 else 'another'} machine to protect your files."
-    return f"{_named(concerned) if len(concerned) == 1 else 'Some files'} {'has' if len(concerned) == 1 else 'have'} only one copy left. {switch_on}"
+        return [f"Add {'a second' if copies == 2 else 'another'} machine to protect your files."]
+    return [f"{_named(concerned) if len(concerned) == 1 else 'Some files'} {has} only one copy left.", switch_on]
 
 
 def _checking(checking: Activity | None, awaited: Sequence[str], unanswered: Sequence[str]) -> str:
@@ -156,32 +136,42 @@ def _checking(checking: Activity | None, awaited: Sequence[str], unanswered: Seq
     return f"Waiting to hear from {listed(awaited, 'and')} which files {have}."
 
 
-def _copying(inputs: HeadlineInputs, what: str, copies: int) -> str:
-    amount = _amount(inputs)
+def _copying(inputs: HeadlineInputs, what: str, copies: int) -> list[str]:
     if inputs.away:
-        away = f"{listed(inputs.away, 'and')} went offline"
-        if inputs.machine_count == 1:
-            return (
-                f"{away}. Your files can be read, but are on one machine only. Switch on {listed(inputs.away, 'or')}."
-            )
-        if inputs.repair_in_seconds > 0:
-            back = "it comes back" if len(inputs.away) == 1 else "they come back"
-            soon = format_duration(max(1, inputs.repair_in_seconds))
-            return f"{away}: {what} will be copied again in about {soon}, unless {back}."
-        return f"{away}, copying {what} again{amount}"
+        return _after_departure(inputs, what)
     if inputs.health is Health.REPAIRING:
-        return f"Copying {what} again{amount}"
+        return _with_amount(inputs, f"Copying {what} again")
     if inputs.leaving:
-        return f"Copying {what} from {listed(inputs.leaving, 'and')} to other machines{amount}"
+        return _with_amount(inputs, f"Copying {what} from {listed(inputs.leaving, 'and')} to other machines")
     if inputs.machine_count == 1 and not inputs.missing_bytes:  # there is no other machine to copy to
-        return f"Counting the copies of {what}."
+        return [f"Counting the copies of {what}."]
     kind = "disk" if inputs.is_one_host else "machine"
-    return f"Copying {what} to {f'a second {kind}' if copies == 2 else f'other {kind}s'}{amount}"
+    return _with_amount(inputs, f"Copying {what} to {f'a second {kind}' if copies == 2 else f'other {kind}s'}")
 
 
-def _amount(inputs: HeadlineInputs) -> str:
-    left = f", about {format_duration(max(1, inputs.seconds_left))} left" if inputs.seconds_left is not None else ""
-    return f": {format_size(inputs.missing_bytes)} to copy{left}." if inputs.missing_bytes else "."
+def _after_departure(inputs: HeadlineInputs, what: str) -> list[str]:
+    """Word the health of a pool whose plan still gives replicas to machines that are offline."""
+    away = f"{listed(inputs.away, 'and')} went offline"
+    if inputs.machine_count == 1:
+        switch_on = f"Switch on {listed(inputs.away, 'or')}."
+        return [f"{away}.", "Your files can be read, but are on one machine only.", switch_on]
+    if inputs.repair_in_seconds <= 0:
+        return _with_amount(inputs, f"{away}, copying {what} again")
+    back = "it comes back" if len(inputs.away) == 1 else "they come back"
+    repair = f"{what} will be copied again in about {format_duration(max(1, inputs.repair_in_seconds))}"
+    whole = f"{away}: {repair}, unless {back}."
+    return [whole] if fits(whole) else [f"{away}.", f"Unless {back}, {repair}."]
+
+
+def _with_amount(inputs: HeadlineInputs, action: str) -> list[str]:
+    """Add the amount that remains to be copied to a clause, as a statement of its own if both would be too long."""
+    if not inputs.missing_bytes:
+        return [f"{action}."]
+    amount = f"{format_size(inputs.missing_bytes)} to copy"
+    if inputs.seconds_left is not None:
+        amount += f", about {format_duration(max(1, inputs.seconds_left))} left"
+    whole = f"{action}: {amount}."
+    return [whole] if fits(whole) else [f"{action}.", f"{amount}."]
 
 
 def _describe_route(inputs: HeadlineInputs) -> str:
@@ -203,7 +193,7 @@ def _machines(count: int) -> str:
 
 
 def _named(entries: Sequence[EntryStatus]) -> str:
-    return entries[0].name if len(entries) == 1 else _files(entries)
+    return shorten(entries[0].name, _NAME_WORDS_MAX, _NAME_CHARS_MAX) if len(entries) == 1 else _files(entries)
 
 
 def listed(names: Sequence[str], word: str) -> str:

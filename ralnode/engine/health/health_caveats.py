@@ -10,6 +10,7 @@ from typing import Final
 
 from ralnode.api import Health, NodeId, NodeInfo
 from ralnode.engine.cluster.hosts import Machines
+from ralnode.engine.health.findings import find_planner_differences
 from ralnode.engine.health.headline import listed
 from ralnode.engine.health.replica_reports import ReplicaSummary
 
@@ -20,6 +21,17 @@ CHANGEOVER_SECONDS: Final = 180.0
 _GREEN: Final = (Health.HEALTHY, Health.FULL, Health.MOVING)
 
 
+def compared_nodes(
+    me: NodeInfo, planned: Sequence[NodeInfo], disagreeing_seconds: float, changing: Set[NodeId]
+) -> list[NodeInfo]:
+    """Return those of the `planned` nodes that must plan as this node does.
+
+    The `changing` nodes are expected to have another planner for a while. That costs no replica, so it is no fault.
+    """
+    excused = changing if disagreeing_seconds < CHANGEOVER_SECONDS else ()
+    return [] if me.id in excused else [info for info in planned if info.id not in excused]
+
+
 def find_caveat(
     health: Health,
     me: NodeInfo,
@@ -27,40 +39,26 @@ def find_caveat(
     copies: ReplicaSummary,
     disagreeing_seconds: float,
     changing: Set[NodeId],
-) -> str:
-    """Return a sentence that says why `health` cannot be trusted, or "". `planned` are the live nodes of the plan.
-
-    The `changing` nodes are expected to have another planner for a while. That costs no replica, so it is no caveat.
-    """
+) -> list[str]:
+    """Return the statements that say why `health` cannot be trusted, if any. `planned` are the live nodes of the plan."""
     if health not in (*_GREEN, Health.UNCOPIED, Health.CHECKING):
-        return ""
-    excused = changing if disagreeing_seconds < CHANGEOVER_SECONDS else ()
-    compared = [] if me.id in excused else [info for info in planned if info.id not in excused]
-    if others := [info for info in compared if info.planner != me.planner]:
-        return (
-            f"{others[0].name} uses the planner {others[0].planner} and {me.name} uses {me.planner}, so copies cannot be "
-            "counted. Give all machines the same planner with `ralnode plan use`."
-        )
-    if names := [info.name for info in compared if info.id in copies.other_options]:
-        return (
-            f"The planner {me.planner} has other options on {listed(names, 'and')} than on {me.name}, so copies cannot be "
-            "counted. Give it the same options in the settings of all machines."
-        )
-    if names := [info.name for info in compared if info.id in copies.other_code]:
-        return (
-            f"The planner {me.planner} has other code on {listed(names, 'and')} than on {me.name}, so copies cannot be "
-            "counted. Install the same files of its plugin on all machines, and restart ralnode."
-        )
+        return []
+    compared = compared_nodes(me, planned, disagreeing_seconds, changing)
+    if differences := list(find_planner_differences(me, compared, copies)):
+        return [text for each in differences for text in (each.found, each.remedy)]
     old = listed([info.name for info in planned if not info.host] or ["every machine"], "and")
     if health is Health.CHECKING and not copies.is_counted:
-        return f"Copies cannot be counted with this planner until you upgrade ralnode on {old}."
+        return [f"Copies cannot be counted with this planner until you upgrade ralnode on {old}."]
     if health not in _GREEN:
-        return ""
+        return []
     if (shared := Machines(planned).shared) and not all(info.host for info in planned):
         host = next(iter(shared.values()))
         disks = listed([info.name for info in planned if info.host == host], "and")
-        return f"{disks} are one machine, and may have all copies of some files until you upgrade ralnode on {old}."
+        return [
+            f"{disks} are one machine, and may have all copies of some files.",
+            f"That lasts until you upgrade ralnode on {old}.",
+        ]
     differing = [info.name for info in compared if info.id in copies.disagreeing and info.id != me.id]
     if differing and disagreeing_seconds >= DISAGREEING_SECONDS:
-        return f"Waiting to agree with {listed(differing, 'and')} on which files and machines there are."
-    return ""
+        return [f"Waiting to agree with {listed(differing, 'and')} on which files and machines there are."]
+    return []

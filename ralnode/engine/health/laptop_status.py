@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import Final
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
+from ralnode.api._status_text import statements_in, with_text
 from ralnode.api.laptop import LaptopReport
 from ralnode.api.problems import (
     LONG_AWAY,
@@ -82,7 +83,10 @@ def _problems_of_absent(
 def _seen_from_away(status: ClusterStatus, alarm: str) -> ClusterStatus:
     """Replace the verdict on the pool, whose machines all seem to have died, with the state of this laptop's files."""
     report = next(node.laptop for node in status.nodes if node.is_me and node.laptop)
-    sentences = [alarm, f"This laptop {'is away from' if status.storing_nodes else 'has not found'} its pool."]
+    sentences = [
+        *statements_in(alarm),
+        f"This laptop {'is away from' if status.storing_nodes else 'has not found'} its pool.",
+    ]
     if report.held_count:
         files = "1 file waits" if report.held_count == 1 else f"{report.held_count:,} files wait"
         sentences.append(f"{files} here to be stored.")
@@ -91,9 +95,9 @@ def _seen_from_away(status: ClusterStatus, alarm: str) -> ClusterStatus:
     elif report.is_stored:
         sentences.append("Nothing waits to be stored.")
     return replace(
-        status,
+        with_text(status, sentences),
         health=Health.AT_RISK if alarm else Health.CHECKING,
-        sentence=" ".join(filter(None, sentences)),
+        findings=(),
         nodes=tuple(
             each if each.is_me else replace(each, repair_in_seconds=None, problems=()) for each in status.nodes
         ),

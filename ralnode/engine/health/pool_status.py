@@ -2,7 +2,8 @@
 `ClusterStatus` that users see. It only reports: no decision of the engine is made here.
 
 `StatusBuilder` supplies the `HealthInputs`. Knowledge of replicas comes from the nodes' reports (replica_reports.py)
-and from the plan. headline.py words the result. The pool is called *whole* when every block has all its replicas.
+and from the plan. findings.py and headline.py word the result.
+The pool is called *whole* when every block has all its replicas.
 """
 
 from __future__ import annotations
@@ -28,14 +29,16 @@ from ralnode.api import (
     Root,
     Usage,
 )
+from ralnode.api._status_text import divide, statements_in
 from ralnode.api.problems import RUNNING_KINDS, Problem
 from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.blockmap.content_set import ContentSet
 from ralnode.engine.blockmap.root_numbers import Numbers
 from ralnode.engine.cluster.hosts import Machines, disks_in_use_beside
 from ralnode.engine.cluster.membership import LIVE
-from ralnode.engine.health.headline import CHANGING_OVER, HeadlineInputs, listed, sentence
-from ralnode.engine.health.health_caveats import find_caveat
+from ralnode.engine.health.findings import find_planner_differences, find_shortages
+from ralnode.engine.health.headline import CHANGING_OVER, HeadlineInputs, listed, statements
+from ralnode.engine.health.health_caveats import compared_nodes, find_caveat
 from ralnode.engine.health.replica_reports import DISK_FULL, ReplicaSummary
 from ralnode.engine.health.unreadable_contents import TRACED_BLOCKS_MAX, Damaged
 from ralnode.engine.placement.space_offer import storable_bytes
@@ -210,22 +213,27 @@ class HealthAssessor:
         seconds_left = _seconds_left(inputs.copies.missing_bytes, nodes, sum(inputs.rates.get(inputs.me, ())))
         outlook = self._headline_inputs(inputs, away, health, entries, seconds_left)
         outlook = replace(outlook, unreadable_count=unreadable.file_count, has_trash=self._content_set.trash_bytes > 0)
-        headline = sentence(outlook, awaited=awaited, unanswered=unanswered)
+        shortages = list(find_shortages(outlook, nodes))
+        told = statements(outlook, shortages, awaited=awaited, unanswered=unanswered)
         me = next(node.info for node in inputs.nodes if node.info.id == inputs.me)
         if inputs.changing and entries and health in (Health.HEALTHY, Health.FULL):
-            health, headline = Health.MOVING, CHANGING_OVER
+            health, told = Health.MOVING, [CHANGING_OVER]
         why = find_caveat(health, me, planned, inputs.copies, inputs.disagreeing_seconds, inputs.changing)
         if why and not inputs.checking:
-            health, headline = Health.CHECKING, why
+            health, told = Health.CHECKING, why
             entries = tuple(replace(entry, health=health) for entry in entries)
         if inputs.names_from:
             health = Health.CHECKING
-            headline = f"Waiting for the list of files from {listed(inputs.names_from, 'and')}."
+            told = [f"Waiting for the list of files from {listed(inputs.names_from, 'and')}."]
         if inputs.alarm:
             health = health if health is Health.UNAVAILABLE else Health.AT_RISK
-            headline = f"{inputs.alarm} {headline}" if entries else inputs.alarm
+            told = statements_in(inputs.alarm) + (told if entries else [])
+        sentence, details = divide(told)
+        compared = compared_nodes(me, planned, inputs.disagreeing_seconds, inputs.changing)
         return ClusterStatus(
-            sentence=headline,
+            sentence=sentence,
+            details=details,
+            findings=(*shortages, *find_planner_differences(me, compared, inputs.copies)),
             health=health,
             me=inputs.node_text(inputs.me),
             group=inputs.group,

@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Final
 
 from ralnode.api import ClusterStatus, Health, NodeStatus
+from ralnode.api._status_text import problem_statement, with_faults, with_text
 from ralnode.api.problems import WATCH_KINDS, Problem
 from ralnode.engine.cluster.membership import LIVE
 
@@ -23,18 +24,17 @@ def with_problems(status: ClusterStatus) -> ClusterStatus:
         return status
     found.sort(key=lambda pair: not _needs_help(*pair))
     needs_help = _needs_help(*found[0])
-    sentences = [node.headline(problem) for node, problem in found[:_HEADLINES_MAX]]
+    sentences = [problem_statement(node, problem) for node, problem in found[:_HEADLINES_MAX]]
     if more := len(found[_HEADLINES_MAX:]):
         sentences.append(f"There {'is 1 more problem' if more == 1 else f'are {more:,} more problems'}.")
     if needs_help:
         sentences.append(f"See `ralnode {'watch left-out' if found[0][1].kind in WATCH_KINDS else 'doctor'}`.")
     if status.health is Health.FULL:
         sentences.append("There is no room for more.")
-    elif status.health is not Health.HEALTHY:
-        is_serious = status.health in (Health.AT_RISK, Health.UNAVAILABLE)
-        sentences.insert(0 if is_serious else len(sentences), status.sentence)
+    is_well = status.health in (Health.HEALTHY, Health.FULL)
+    told = with_text(status, sentences) if is_well else with_faults(status, sentences)
     health = max(status.health, Health.AT_RISK if needs_help else Health.UNCOPIED, key=list(Health).index)
-    return replace(status, health=health, health_without_problems=status.health, sentence=" ".join(sentences))
+    return replace(told, health=health, health_without_problems=status.health)
 
 
 def _needs_help(node: NodeStatus, problem: Problem) -> bool:

@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import Final
 
 from ralnode.api import ClusterStatus, Instant, NodeId, NodeInfo
+from ralnode.api._status_text import with_remarks
 from ralnode.api.problems import Problem
 from ralnode.engine.blockmap.content_index import ContentIndex
 from ralnode.engine.cluster.cluster import CUT_OFF_WARNING, Cluster
@@ -93,13 +94,13 @@ class StatusBuilder:
             inputs.node_text(info.id): state.content_set.number_of(info.id) for info in infos if info.laptop
         }
         status = with_problems(with_laptops(self._assessor.make(inputs), merged_counts, inputs.alarm))
-        advice = [jump] if (jump := state.clocks.describe_jump(now)) else []
+        advice = [state.clocks.describe_jump(now)]
         if names := [info.name for info in twins]:
             advice.append(f"{listed(names, 'and')} run on one computer: give them the same `[node] host`.")
         if names := sorted(map(state.name, self._cluster.turned_away)):
             advice.append(f"Upgrade ralnode on {listed(names, 'and')}: an outdated machine counts as offline.")
         advice += self._planner_advice()
-        return replace(status, sentence=" ".join([status.sentence, *advice])) if advice else status
+        return with_remarks(status, advice)
 
     def note_changeover(self, now: Instant) -> None:
         """Judge the pool once more under the former plan, so that the replicas of the next are not taken for losses."""

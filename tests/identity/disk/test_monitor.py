@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 from home_nodes import Home, add, whole
+from status_words import words_of
 from waits import LIMIT_SECONDS, until
 
 from ralnode.api import LocalError
@@ -67,7 +68,7 @@ async def test_a_node_whose_disk_has_gone_says_so_and_creates_nothing(home, tmp_
         a.file_index._is_closed = False
         with unmounted(a.data.path):
             await until(lambda: DISK_GONE in problems(a))
-            assert "disk has gone" in a.status().sentence
+            assert "disk has gone" in words_of(a.status())
             await a.api.command("mv", {"old": "letter", "new": "note"})
             for attempt in (
                 a.namespace_db.check(),
@@ -121,7 +122,7 @@ async def test_a_disk_without_a_free_page_is_named_on_a_lone_node_that_writes_no
     async with home.node("a") as a:
         with monkeypatch.context() as patch:
             patch.setattr(os, "statvfs", lambda _path: os.statvfs_result((4096, 4096, 1 << 20, 0, 0, 0, 0, 0, 0, 255)))
-            await until(lambda: "disk is full" in a.status().sentence)
+            await until(lambda: "disk is full" in words_of(a.status()))
         await until(lambda: not problems(a))
 
 

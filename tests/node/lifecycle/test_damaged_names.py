@@ -8,6 +8,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 from home_nodes import Home, add, know_each_other, whole
+from status_words import words_of
 from waits import until
 
 from ralnode.api import Health, LocalError, RefusedError
@@ -161,7 +162,7 @@ async def test_a_lost_wal_warns_and_frees_no_block_until_the_owner_accepts_it(
     shutil.copy(tmp_path / FILE, home.path / "a" / FILE)
     for _ in range(2):
         async with home.node("a") as a:
-            assert "list of files is incomplete" in a.status().sentence and a.status().health is Health.AT_RISK
+            assert "list of files is incomplete" in words_of(a.status()) and a.status().health is Health.AT_RISK
             turns = a.core_loop.turn_count
             await until(lambda: a.core_loop.turn_count > turns + 10)  # noqa: B023
             assert np.isin(copies, await a.storage.copies()).all()

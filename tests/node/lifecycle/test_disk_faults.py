@@ -6,6 +6,7 @@ import errno
 import pytest
 from failing_disk import FailingDisk, zero_root_page
 from home_nodes import Home, add, know_each_other, whole
+from status_words import words_of
 from waits import until
 
 from ralnode.api import Health, UnavailableError
@@ -26,7 +27,7 @@ def are_healthy(*nodes):
 
 
 def all_report(text, *nodes):
-    return all(text in node.status().sentence and node.status().health is not Health.HEALTHY for node in nodes)
+    return all(text in words_of(node.status()) and node.status().health is not Health.HEALTHY for node in nodes)
 
 
 @pytest.mark.release(reason="it repeats with real nodes or commands what shorter tests check in CI")

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from home_nodes import Home, add
 from name_tables import content
+from status_words import words_of
 from waits import until
 
 from ralnode.api import RefusedError, Usage, limits
@@ -78,7 +79,7 @@ async def test_a_node_too_small_for_the_names_says_so_until_it_is_larger(home: H
             with pytest.raises(RefusedError, match="ralnode capacity"):
                 await fill(b, "own", 2000)
             await until(lambda: NAMES_TOO_LARGE in problems(a) & problems(b))
-            assert "list of files does not fit the capacity (it needs about" in b.status().sentence
+            assert "list of files does not fit the capacity (it needs about" in words_of(b.status())
             assert not files(b, "many")
             await b.admin.set_capacity(30_000_000)
             await until(lambda: files(b, "many") == 2000 and NAMES_TOO_LARGE not in problems(b))
@@ -110,7 +111,7 @@ async def test_a_lone_node_that_its_names_fill_says_so(home: Home, tmp_path: Pat
             for number in range(30):
                 await fill_with_long_names(a, f"more {number}", 500)
         await until(lambda: NAMES_TOO_LARGE in problems(a))
-        assert "list of files does not fit the capacity (it needs about" in a.status().sentence
+        assert "list of files does not fit the capacity (it needs about" in words_of(a.status())
         await a.admin.set_capacity(40_000_000)
         await until(lambda: NAMES_TOO_LARGE not in problems(a))
         await add(a, tmp_path / "note")

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 from home_nodes import Home, add, know_each_other, whole
+from status_words import words_of
 from waits import LIMIT_SECONDS, until
 
 from ralnode.api import Health, RalnodeError
@@ -50,7 +51,7 @@ async def test_an_unchecked_table_is_read_but_sends_no_delta_and_frees_no_block(
         news = asyncio.create_task(a.namespace_db.delta_for({}))
         await until(lambda: know_each_other(a, b) and b.namespace_sync.is_busy)
         assert b.status().health is Health.CHECKING
-        assert b.status().sentence.endswith("Waiting for the list of files from a.")
+        assert words_of(b.status()).endswith("Waiting for the list of files from a.")
         assert not news.done()
         may_check.set()
         await until(lambda: "album" in b.engine.content_set.entries)
@@ -108,4 +109,4 @@ async def test_an_empty_pool_awaits_no_names_after_the_date_of_its_trash_has_mov
         await until(lambda: know_each_other(a, b) and b.status().health is Health.HEALTHY)
         now_ms = b.status().unix_ms
         await b.namespace_db.run_expiry_task(lambda store: store.expire_trash(now_ms, now_ms))
-        assert "list of files" not in b.status().sentence
+        assert "list of files" not in words_of(b.status())

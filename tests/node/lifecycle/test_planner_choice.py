@@ -12,6 +12,7 @@ import pytest
 from grouped_pools import has_settled, leaves_of, nodes_with_copies
 from home_nodes import Home, add, know_each_other, whole
 from rotting import rot
+from status_words import words_of
 from waits import until, watching
 
 from ralnode.api import Health, NotFoundError, Plan, PluginError, Provider, RefusedError
@@ -133,7 +134,7 @@ async def always_safe(*nodes):
         def watch(events, effects, node=node, former=former):
             former(events, effects)
             status = node.status()
-            if not is_safe(status.health) and "Waiting for an answer" not in status.sentence:  # a busy test machine
+            if not is_safe(status.health) and "Waiting for an answer" not in words_of(status):  # a busy test machine
                 alarms.add(status.sentence)
 
         node.core_loop.watch = watch
@@ -252,7 +253,7 @@ async def test_a_node_that_has_lost_the_planner_starts_serves_and_keeps_its_copi
     await settled("mirror", a, b, c)
     c = await lab.start("c", "30MB", has_mirror=False, settings=options)
     advice = "The pool's planner `mirror` is missing on c: install its plugin there"
-    await until(lambda: know_each_other(a, b, c) and all(advice in node.status().sentence for node in (a, c)))
+    await until(lambda: know_each_other(a, b, c) and all(advice in words_of(node.status()) for node in (a, c)))
     assert await whole(c, "album/3") == b"\3" * 50_000
     await add(c, lab.path / "letter", 1000)
     await until(lambda: all(node.engine.node(a.identity.id).report.planned_count > BLOCK_COUNT for node in (b, c)))
@@ -271,7 +272,7 @@ async def test_a_laptop_holds_up_no_swap_and_follows_later(lab):
     await lab.stop("laptop")
     assert "laptop is offline, and follows" in (await use(a, "mirror"))["warnings"][0]
     laptop = await lab.start("laptop", has_mirror=False)
-    await until(lambda: "`mirror` is missing on laptop" in laptop.status().sentence)
+    await until(lambda: "`mirror` is missing on laptop" in words_of(laptop.status()))
     await settled("mirror", a, b)
     await settled("mirror", await lab.start("laptop"))
 
@@ -287,7 +288,7 @@ async def test_a_pin_outlasts_the_choice_and_the_status_says_so(lab):
         assert (
             answer["lines"][0] == f"The pool {when} uses the planner rendezvous, except on b, where another is pinned."
         )
-    await until(lambda: "The settings of b pin another planner" in a.status().sentence)
+    await until(lambda: "The settings of b pin another planner" in words_of(a.status()))
     await until(lambda: a.status().health is Health.CHECKING)
     assert b.engine.me.planner == "mirror/1"
 
@@ -308,9 +309,9 @@ async def test_the_status_names_a_planner_that_begins_to_fail(lab):
     await use(a, "mirror")
     lab.mirror.plan = lambda view: 1 / 0
     await add(a, lab.path / "letter", 1000)
-    await until(lambda: "The planner `mirror` fails on a" in a.status().sentence)
+    await until(lambda: "The planner `mirror` fails on a" in words_of(a.status()))
     await use(a, "rendezvous")
-    await until(lambda: a.engine.table.is_planned and "fails" not in a.status().sentence)
+    await until(lambda: a.engine.table.is_planned and "fails" not in words_of(a.status()))
 
 
 async def test_a_slow_command_does_not_overrule_a_later_choice(lab):

@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 import pytest
 from home_nodes import Home, add, know_each_other
 from page_client import Client
+from status_words import words_of
 from waits import free_port, until
 
 from ralnode.api import NotFoundError, PeerError, RefusedError, _acceptor
@@ -168,8 +169,8 @@ async def test_a_wrong_clock_yields_the_name_and_a_name_without_a_holder_raises_
     with monkeypatch.context() as patch:
         patch.setattr(keeper, "VACANCY_SECONDS", 0.5)
         patch.setattr(attic.engine, "clock_fault", lambda _now: "The clock is wrong.")
-        await until(lambda: f"no machine answers for {NAME}" in cellar.status().sentence)
-    await until(lambda: holders(attic) and NAME not in cellar.status().sentence)
+        await until(lambda: f"no machine answers for {NAME}" in words_of(cellar.status()))
+    await until(lambda: holders(attic) and NAME not in words_of(cellar.status()))
 
 
 async def test_a_machine_has_its_peers_changes_before_it_claims_the_name(start, monkeypatch):
@@ -235,6 +236,6 @@ async def test_a_machine_that_may_lack_changes_leaves_the_name_alone_for_a_while
     doubt_seconds = keeper.DOUBT_SECONDS_MAX - 1
     assert not holders(attic)
     assert "leaves the name alone for up to 5 minutes" in (await obstacles(attic))["attic"]
-    await until(lambda: "leaves the name alone" in attic.status().sentence)
+    await until(lambda: "leaves the name alone" in words_of(attic.status()))
     doubt_seconds = keeper.DOUBT_SECONDS_MAX
     await until(lambda: holders(attic))

@@ -18,6 +18,7 @@ from helper_processes import wait_while_running
 from mount_clients import MIB, RawMount, contents, fails_with, opened, versions
 from mounts import Mount, needs_fuse
 from releases import Pool
+from status_words import words_of
 from waits import wait_for
 
 from ralnode_command_mount import messages
@@ -97,7 +98,7 @@ def test_a_failed_commit_is_reported_and_tried_again_and_the_handle_works_again(
                 with fails_with(errno.EIO):
                     commit()
             wait_for_reports(mount, {"log": False, "closed": False})
-            assert f"{folder.name}/log" in mount.node.ask("status")["sentence"]
+            assert f"{folder.name}/log" in words_of(mount.node.ask("status"))
             assert (folder / "closed").read_bytes() == data
         wait_for_reports(mount, {})
         log.write(b"more")
@@ -154,9 +155,9 @@ def test_an_edit_of_an_erased_file_is_reported_as_lost_until_it_is_dismissed(mou
                 call()
     wait_for_reports(mount, {"film": True})
     mount.node.stop()
-    assert f"has lost changes ({folder.name}/film)" in mount.node.start().ask("status")["sentence"]
+    assert f"has lost changes ({folder.name}/film)" in words_of(mount.node.start().ask("status"))
     assert f"{folder.name}/film" in str(mount.node.run("unstored", "--dismiss"))
-    assert "film" not in mount.node.ask("status")["sentence"]
+    assert "film" not in words_of(mount.node.ask("status"))
 
 
 def test_an_open_log_takes_lines_while_the_node_is_away_and_a_waiting_program_can_be_killed(mount, folder):

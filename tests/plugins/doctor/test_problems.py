@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 from page_status import node, status
 
-from ralnode.api import Health, Liveness
+from ralnode.api import Health
 from ralnode.api.checks import Level
 from ralnode.api.problems import DISK_KINDS, FILE_FAILING, READ_ONLY, UNREADABLE, Problem
 from ralnode.cli.client import NodeClient
@@ -36,24 +36,6 @@ def test_doctor_does_not_touch_a_disk_that_may_hang(kind, tmp_path, monkeypatch)
     findings = command._examine(None).findings
     assert not touched
     assert any(each.level is Level.BAD and "it hangs" in each.found for each in findings)
-
-
-def test_doctor_names_mixed_planners():
-    def found(health=Health.CHECKING, **changes):
-        nodes = (node("attic", planner="rendezvous/2"), node("cellar", **{"planner": "random/1", **changes}))
-        findings = problems.check(Target(None, None, replace(status(0), nodes=nodes, health=health)))
-        return [(each.level, each.found) for each in findings if each.about == "planner"]
-
-    text = "copies cannot be counted, because the planners differ: random/1 on cellar; rendezvous/2 on attic"
-    assert found() == [(Level.WARNING, text)]
-    assert found(Health.MOVING) == [], "the machines are changing over"
-    assert found(planner="rendezvous/2") == found(planner="") == found(liveness=Liveness.DEAD) == []
-
-
-def test_doctor_advises_another_planner_instead_of_more_room_if_the_planner_is_at_fault():
-    poorly_planned = replace(status(0), health=Health.NO_ROOM, is_planner_at_fault=True)
-    (finding,) = [each for each in problems.check(Target(None, None, poorly_planned)) if each.about == "files"]
-    assert "ralnode plan use" in finding.remedy
 
 
 @pytest.mark.parametrize("health", [Health.TOO_FEW_MACHINES, Health.NO_ROOM, Health.REPAIRING, Health.UNAVAILABLE])

@@ -320,7 +320,7 @@ def test_an_overdue_copy_is_told_by_the_others_when_its_machine_is_dead_until_it
         assert well["offsite"] is None and b"off-site" not in attic.run("status")
         assert nas.attempt("offsite", "expect", "0s").returncode == 64
         nas.run("offsite", "expect", "1s")
-        wait_for(lambda: attic.status()["sentence"] == f"{well['sentence']} The off-site copy is overdue.")
+        wait_for(lambda: attic.status()["sentence"] == f"The off-site copy is overdue. {well['sentence']}")
         assert (attic.status()["health"], attic.status()["health_without_problems"]) == ("at risk", "healthy")
         assert attic.attempt("status", "--check").returncode == 1
         attic.add("second", b"dear Bob", "--wait")

@@ -6,6 +6,7 @@ import pytest
 from home_nodes import Home
 from page_nodes import page_of
 from smart_machine import PROGRAM, ata, nvme
+from status_words import words_of
 from waits import until
 
 from ralnode.api import Health, LocalError
@@ -33,9 +34,11 @@ async def states(node, **params):
 async def test_another_machine_shows_the_warning_with_its_remedy_and_can_dismiss_it(machine, home):
     async with home.node("ralnode") as nas, home.node("attic") as attic:
         machine.read({**nvme(0xFF), "model_name": "<b>Example"}, 8)
-        await until(lambda: "On ralnode, 1 disk may fail soon (sda" in attic.status().sentence)
+        await until(
+            lambda: "On ralnode, 1 disk may fail soon. See `ralnode doctor`. ralnode: sda" in words_of(attic.status())
+        )
         status = attic.status()
-        assert status.health is Health.AT_RISK and REMEDY in status.sentence
+        assert status.health is Health.AT_RISK and REMEDY in words_of(status)
         assert not attic.problems.current(), "the report is about another data folder"
 
         client = await page_of(attic)
@@ -55,7 +58,7 @@ async def test_another_machine_shows_the_warning_with_its_remedy_and_can_dismiss
         assert "2 disks may fail soon" in incidents.due(reported).message.title
 
         assert await states(attic, dismiss=True) == ["dismissed"]
-        await until(lambda: "may fail" not in attic.status().sentence)
+        await until(lambda: "may fail" not in words_of(attic.status()))
 
 
 async def test_a_dismissal_lasts_until_the_disk_gets_worse(machine, home):

@@ -17,6 +17,7 @@ from ralnode.manual.pages import parse, parser, sections_of
 from ralnode_ui_web.help_topics import TOPICS
 from ralnode_ui_web.history import History
 from ralnode_ui_web.pages import Page, make_templates
+from ralnode_ui_web.repairs import FINDING_TITLES
 
 
 @pytest.mark.slow
@@ -69,6 +70,7 @@ def test_every_kind_of_problem_has_a_section_that_exists():
     folder = Path(ralnode_ui_web.__file__).parent
     sources = "".join(file.read_text() for file in (folder / "repairs.py", *folder.rglob("*.html")))
     named = re.findall(r"""(?:help_link|Repair)\(\s*['"](.*?)['"]""", sources)
+    named += [subject for subject, _ in FINDING_TITLES.values()]
     harmless = {Health.HEALTHY, Health.MOVING, Health.UNCOPIED, Health.CHECKING}
     assert {*KINDS, *named, *Health} - harmless == TOPICS.keys()
     for target in TOPICS.values():
@@ -77,7 +79,11 @@ def test_every_kind_of_problem_has_a_section_that_exists():
 
 
 def help_targets(part, now):
-    html = make_templates().get_template(f"parts/{part}.html").render(page=Page(now, History()), may_change=False)
+    html = (
+        make_templates()
+        .get_template(f"parts/{part}.html")
+        .render(page=Page(now, History()), may_change=False, tab="machines")
+    )
     return re.findall('class="help" href="/manual/(.*?)"', html)
 
 

@@ -11,6 +11,7 @@ from page_status import NOW_MS, entry, node, sorted_lines, status
 from ralnode.api import CheckStatus, EventLine, Health, Liveness, PlanChange
 from ralnode.api.laptop import LaptopReport
 from ralnode.api.problems import READ_ONLY, Problem
+from ralnode.api.status import PoolFinding
 from ralnode.api.tree_answers import HolderLine, ListingLine
 from ralnode_ui_web import blockmap, filelist, text_format
 from ralnode_ui_web.copies import Copies
@@ -298,37 +299,11 @@ def test_a_machine_that_is_drained_can_be_switched_off() -> None:
     assert repair.link == f"/actions/stop?node={left.id}"
 
 
-def test_copies_without_room_are_reported_with_the_disk_that_would_cure_it() -> None:
-    """More room on a machine that has everything already would be of no use."""
-    well = status(3)
-    entries = tuple(replace(each, size_bytes=100 * GB, health=Health.NO_ROOM) for each in well.entries)
-    nodes = (
-        node("attic", copy_bytes=300 * GB, disk_free_bytes=9 * TB),
-        node(
-            "cellar",
-            capacity_bytes=200 * GB,
-            used_bytes=200 * GB,
-            copy_bytes=200 * GB,
-            missing_bytes=100 * GB,
-            activity="full",
-        ),
-    )
-    now = replace(well, entries=entries, nodes=nodes, health=Health.NO_ROOM, deficit_bytes=100 * GB, events=())
-    (repair,) = repairs(now)
-    assert repair.title == "No room for 100 GB of copies"
-    assert repair.text == "The disk of cellar has room: raise its capacity to at least 315 GB."
-    (repair,) = repairs(replace(now, nodes=(nodes[0], replace(nodes[1], disk_free_bytes=105 * GB))))
-    assert repair.text.endswith("at least 305 GB."), "the margin never exceeds the disk"
-    (repair,) = repairs(replace(now, nodes=(nodes[0], replace(nodes[1], disk_free_bytes=GB))))
-    assert repair.text == "Add a machine, free up disk space, or remove files."
-    (repair,) = repairs(replace(now, is_planner_at_fault=True))
-    assert repair.text.endswith("Choose another planner.")
-
-
 def test_each_problem_is_named_with_its_remedy() -> None:
     lost = entry(1, health=Health.UNAVAILABLE)
     found = titles(
         entries=(lost,),
+        findings=(PoolFinding("data unavailable", "", ""), PoolFinding("planners differ", "", "")),
         storable_bytes=0,
         nodes=(
             node("attic", problems=(Problem(READ_ONLY),), used_bytes=95 * GB, capacity_bytes=100 * GB),
@@ -342,10 +317,10 @@ def test_each_problem_is_named_with_its_remedy() -> None:
         "Some files cannot be opened",
         "shed needs attention",
         "On attic, 1 disk refuses writes",
+        "Machines use different planners",
         "desk is offline",
         "Almost no free space",
         "cellar shares more space than its disk has",
-        "Machines use different planners",
         "1 error in the last hour",
         "Machines run different versions",
     ]

@@ -3,10 +3,10 @@
 from dataclasses import replace
 
 import pytest
-from page_status import entry, node, status
+from page_status import node, status
 
 from ralnode.api import Health
-from ralnode.api.problems import CLOCK_WRONG, DISK_GONE, LEFT_OUT, READ_ONLY, UNREADABLE, Problem
+from ralnode.api.problems import CLOCK_WRONG, LEFT_OUT, READ_ONLY, UNREADABLE, Problem
 from ralnode.engine.health.problem_status import with_problems
 from ralnode_ui_web.fragments import View, fragments_of
 from ralnode_ui_web.history import History
@@ -38,16 +38,6 @@ def test_a_fault_is_listed_once(kind, field):
     faulty = node("attic", problems=(Problem(kind, text="the cause"), Problem("jam")), **{field: "the cause"})
     found = repairs(replace(status(0), nodes=(faulty, node("cellar"))))
     assert [each.subject for each in found if each.level == "error"] == [kind, "jam"]
-
-
-def test_more_capacity_is_not_advised_for_a_failed_disk():
-    def advice(*problems):
-        nodes = (node("attic", copy_bytes=0, problems=problems),)
-        found = repairs(replace(status(0), nodes=nodes, entries=(entry(1, health=Health.NO_ROOM),)))
-        return next(each.text for each in found if each.subject == Health.NO_ROOM)
-
-    assert advice().startswith("The disk of attic has room")
-    assert advice(Problem(DISK_GONE)).startswith("Add a machine")
 
 
 @pytest.mark.parametrize(

@@ -9,6 +9,7 @@ from urllib.request import urlopen
 
 import pytest
 from cli_process import CliNode
+from status_words import words_of
 
 from ralnode.api.left_out import FolderSummary, LeftOutFile
 from ralnode_watch.left_out_command import Machine, _lines
@@ -31,7 +32,7 @@ def test_what_is_left_out_shows_on_every_machine(new_node: Callable[..., CliNode
     attic = new_node("--name", "attic", "--join", laptop.ask("invite")["code"], *options, env=env)
 
     def hear(words: str) -> str:
-        attic.wait_for(lambda: words in attic.ask("status")["sentence"])
+        attic.wait_for(lambda: words in words_of(attic.ask("status")))
         return attic.ask("status")["health"]
 
     assert hear("On laptop, 1,101 watched items are not stored.") == "at risk"

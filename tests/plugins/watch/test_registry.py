@@ -8,6 +8,7 @@ import sys
 import pytest
 from releases import FORMAT_2, Pool, release, write_tree
 from spawned_node import CURRENT
+from status_words import words_of
 from waits import wait_for
 
 from ralnode.api import RalnodeError, RefusedError
@@ -51,7 +52,7 @@ def test_a_folder_is_added_changed_moved_and_removed(machine):
     machine.client.command("rm", {"path": "Pictures/a"})
     new = shutil.move(old, machine.folder / os.fsdecode(b"Fot\xf6s"))
     assert machine.json("watch", "move", old, new)["id"] == added["id"]
-    wait_for(lambda: "1 watched item is not stored" in machine.status()["sentence"], explain=machine.read_log)
+    wait_for(lambda: "1 watched item is not stored" in words_of(machine.status()), explain=machine.read_log)
     assert b"/a: it was removed from the pool" in machine.run("watch", "left-out")
     write_tree(new, {".later": b"l", "b": b"b"})
     ask(machine, "add", new, clear_excludes=True, hidden=False)
@@ -61,7 +62,7 @@ def test_a_folder_is_added_changed_moved_and_removed(machine):
     settled(machine)
     assert b"hidden files" in machine.run("watch", "list")
     away = new.rename(machine.folder / "away")
-    wait_for(lambda: "missing" in machine.status()["sentence"], explain=machine.read_log)
+    wait_for(lambda: "missing" in words_of(machine.status()), explain=machine.read_log)
     assert b"missing" in machine.run("watch", "list") and machine.client.command("left_out")
     away.rename(new)
     wait_for(lambda: machine.attempt("watch", "remove", new).returncode == 0)

@@ -1,0 +1,112 @@
+"""Divides the words of the status into the short `sentence` and the `details` that follow it.
+
+Whoever has something to say passes *statements*: whole sentences, the most important first. This module alone decides
+how many of them the headline takes, so that no combination of faults, names or plugins' words makes it long.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from typing import Final
+
+from ralnode.api.model import Liveness
+from ralnode.api.problems import Problem
+from ralnode.api.status import ClusterStatus, Health, NodeStatus
+
+WORDS_MAX: Final = 20
+CHARS_MAX: Final = 160
+"""The limits of the headline. Only its first statement may use them up, as when it lists several machines."""
+_USUAL_WORDS: Final = 16
+_USUAL_CHARS: Final = 120
+"""The length up to which the headline takes further statements."""
+_CAUSE_WORDS_MAX: Final = 6
+"""A problem's text of this length only says where or why. A longer one is a detail."""
+_CUT: Final = "…"
+
+
+def fits(text: str, words_max: int = WORDS_MAX, chars_max: int = CHARS_MAX) -> bool:
+    return len(text.split()) <= words_max and len(text) <= chars_max
+
+
+def shorten(text: str, words_max: int = WORDS_MAX, chars_max: int = CHARS_MAX) -> str:
+    """Return the text, or its beginning and an ellipsis if it exceeds a limit."""
+    if fits(text, words_max, chars_max):
+        return text
+    words = text.split()[:words_max]
+    return " ".join(words)[: chars_max - len(_CUT)] + _CUT
+
+
+def statements_in(text: str) -> list[str]:
+    """Split ralnode's own sentences. The text must not contain names of files, which may look like a sentence's end."""
+    return re.split(r"(?<=\.) (?=[A-Z`])", text) if text else []
+
+
+def divide(statements: Iterable[str]) -> tuple[str, str]:
+    """Return the headline and the details. A first statement that must be cut is repeated whole in the details."""
+    headline, *rest = [each for each in statements if each] or [""]
+    if not fits(headline):
+        return shorten(headline), " ".join([headline, *rest])
+    while rest and fits(f"{headline} {rest[0]}", _USUAL_WORDS, _USUAL_CHARS):
+        headline = f"{headline} {rest.pop(0)}"
+    return headline, " ".join(rest)
+
+
+def with_text(status: ClusterStatus, statements: Iterable[str]) -> ClusterStatus:
+    """Return the status with these statements instead of its own."""
+    sentence, details = divide(statements)
+    return replace(status, sentence=sentence, details=details)
+
+
+def with_remarks(status: ClusterStatus, remarks: Sequence[str]) -> ClusterStatus:
+    """Return the status with statements that follow its own."""
+    return with_text(status, [*_statements_of(status), *remarks]) if any(remarks) else status
+
+
+def with_faults(status: ClusterStatus, faults: Sequence[str]) -> ClusterStatus:
+    """Return the status with statements about faults. They come first, unless its health is already alarming."""
+    if status.health in (Health.AT_RISK, Health.UNAVAILABLE):
+        return with_remarks(status, faults)
+    return with_text(status, [*faults, *_statements_of(status)])
+
+
+def _statements_of(status: ClusterStatus) -> list[str]:
+    return [status.details] if status.sentence.endswith(_CUT) else [status.sentence, status.details]
+
+
+def problem_statement(node: NodeStatus, problem: Problem) -> str:
+    """Say what is wrong and on which machine. The problem's text is quoted only if it is very short."""
+    whole = node.headline(problem)
+    is_short = fits(problem.text, _CAUSE_WORDS_MAX) and fits(whole, _USUAL_WORDS, _USUAL_CHARS)
+    return whole if is_short else _without_text(node, problem)
+
+
+def _without_text(node: NodeStatus, problem: Problem) -> str:
+    return node.headline(replace(problem, text=""))
+
+
+def problem_remedy(node: NodeStatus, problem: Problem) -> str:
+    """Return what the owner should do about a problem, as a clause."""
+    if node.liveness is Liveness.DEAD and not node.laptop:
+        return f"switch on {node.name}, or `ralnode forget` it if it is gone for good; once it is on: {problem.advice}"
+    return problem.advice
+
+
+def causes(status: ClusterStatus) -> Iterator[str]:
+    """Yield a sentence for each problem's text that `sentence` and `details` leave out.
+
+    These are only the texts that `NodeStatus.headline` quotes. The others may name private files, and must not be sent
+    in a notification.
+    """
+    told = f"{status.sentence} {status.details}"
+    for node in status.nodes:
+        for problem in node.primary_problems:
+            whole, bare = node.headline(problem), _without_text(node, problem)
+            if whole != bare and whole not in told:
+                yield f"{node.name}: {problem.text.removesuffix('.')}." if bare in told else whole
+
+
+def full_text(status: ClusterStatus) -> str:
+    """Return the sentence, the details and the causes in one line, for places that show nothing else of the status."""
+    return " ".join(filter(None, (status.sentence, status.details, *causes(status))))
