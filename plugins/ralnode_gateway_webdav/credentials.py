@@ -16,7 +16,7 @@ from typing import Final
 
 from ralnode.access.attempt_limit import ATTEMPTS_PER_MINUTE, AttemptLimit
 from ralnode.access.smb_passwords import KEYS_OWNER
-from ralnode.access.user_names import normalize_name
+from ralnode.access.user_names import find_name
 from ralnode.api import NodeApi, ProgramKey
 from ralnode.api.access import User
 from ralnode_gateway_webdav.documents import DavError
@@ -61,7 +61,7 @@ class Credentials:
             return key
         if not self._node.access.users():
             return None
-        return await self._identify_user(normalize_name(name[:128]), password, address)
+        return await self._identify_user(find_name(self._node.access.users(), name[:128]), password, address)
 
     async def _identify_user(self, name: str, password: str, address: str) -> User | None:
         user = self._node.access.users().get(name)
@@ -100,7 +100,8 @@ class Credentials:
             raise _too_many_attempts()
 
     async def _check_password(self, name: str, password: str, address: str) -> bool:
-        if await self._node.access.authenticate(name, password) is None:
+        user = await self._node.access.authenticate(name, password)
+        if user is None or user.name != name:  # after a removal, the name may lead to a user with a similar one
             return False
         self._attempts.note_success(address)
         return True

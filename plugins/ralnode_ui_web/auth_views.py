@@ -16,7 +16,7 @@ from starlette.routing import Route
 
 from ralnode.access.attempt_limit import AttemptLimit
 from ralnode.access.passwords import PASSWORD_CHARS_MIN
-from ralnode.access.user_names import normalize_name
+from ralnode.access.user_names import find_name, normalize_name
 from ralnode.api import NodeApi, NotFoundError, RalnodeError, UsageError
 from ralnode.api.access import User
 from ralnode.api.tree_answers import QuotaUse
@@ -83,7 +83,8 @@ class AuthViews(Views):
         elif user := await self._node.access.authenticate(name, password):
             return await self._signed_in(request, user.name, where, user)
         # An unknown name is not logged, because it may be a password in the wrong field.
-        is_known = name in ROLES or name in self._node.access.users()
+        users = self._node.access.users()
+        is_known = name in ROLES or find_name(users, name) in users
         self._warn_once(f"failed sign-in {f'as {name} ' if is_known else ''}from {who.address}")
         return self._form(request, where, "Wrong password." if name in ("", *ROLES) else "Wrong name or password.", 401)
 

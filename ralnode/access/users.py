@@ -18,8 +18,8 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from ralnode.access import passwords, sign_ins, smb_passwords
-from ralnode.access.user_names import NAME_CHARS_MAX, is_user_name, normalize_name
-from ralnode.api import NotFoundError, RalnodeError, Tree, UsageError
+from ralnode.access.user_names import NAME_CHARS_MAX, find_name, is_user_name, names_like, normalize_name
+from ralnode.api import NotFoundError, RalnodeError, RefusedError, Tree, UsageError
 from ralnode.api.access import Grant, Right, User
 from ralnode.api.paths import check_path
 from ralnode.core.times import parse_time
@@ -85,7 +85,7 @@ class Users:
 
     def named(self, name: str) -> User:
         """Return the user with this name. Raise NotFoundError if there is none."""
-        return rows.require_user(self.all(), normalize_name(name))
+        return _require_user(self.all(), name)
 
     def have_ever_existed(self) -> bool:
         """Tell whether the pool has or had a user. The answer holds even while this node's namespace is incomplete."""
@@ -96,9 +96,8 @@ class Users:
 
         A right password is also sealed for the machines that serve SMB and lack it.
         """
-        name = normalize_name(name)
         async with self._hashing:
-            user = self.all().get(name)
+            user = self.all().get(find_name(self.all(), name))
             try:
                 record = json.loads(user.password_hash) if user else passwords.DUMMY_RECORD
                 is_right = await asyncio.to_thread(passwords.is_password, password, record)
@@ -129,7 +128,7 @@ class Users:
         release has no users.
         """
         name = _checked_name(name)
-        rows.check_new_name(self.all(), name)
+        _check_new_name(self.all(), name)
         change = await self._resolved(change)
         grant = _changed_grant(name, Grant(), change)
         if not grant.folders:
@@ -140,7 +139,7 @@ class Users:
         machines = smb_passwords.trusted_machines(self._engine)
 
         def work(batch: WriteBatch) -> None:
-            rows.check_new_name(rows.users_in(batch.table), name)
+            _check_new_name(rows.users_in(batch.table), name)
             rows.write_user(batch, user)
             smb_passwords.write_hashes(batch, user, password, machines)
 
@@ -169,7 +168,7 @@ class Users:
                 precondition(ReadTransaction(batch.table))
             # A machine that was cut off may have made keys with a right that was already revoked. They must not revive.
             _delete_disallowed(batch)
-            old = rows.require_user(rows.users_in(batch.table), normalize_name(name))
+            old = _require_user(rows.users_in(batch.table), name)
             grant = _changed_grant(name, old.grant, change)
             user = replace(old, grant=grant, password_hash=password_hash or old.password_hash)
             rows.write_user(batch, user)
@@ -184,7 +183,7 @@ class Users:
         """Remove a user with their keys and links, but none of their files. Raise NotFoundError for an unknown name."""
 
         def work(batch: WriteBatch) -> tuple[User, Ended]:
-            user = rows.require_user(rows.users_in(batch.table), normalize_name(name))
+            user = _require_user(rows.users_in(batch.table), name)
             return user, _delete_user(batch, user)
 
         return await self._namespace.remove(work)
@@ -205,7 +204,7 @@ class Users:
                 is_equal = replace(present, id=user.id) == user
                 if is_equal or not overwrite:
                     return is_equal
-            rows.check_new_name(others, user.name)
+            rows.check_room(others)
             if present:
                 _delete_user(batch, present)
             rows.write_user(batch, user)
@@ -252,6 +251,25 @@ class Users:
         for folder in folders:
             if not await self._tree.is_folder(folder):
                 await self._tree.make_folder(folder)
+
+
+def _require_user(users: Mapping[str, User], typed: str) -> User:
+    """Return the user with this name, ignoring case. Raise NotFoundError if there is none.
+
+    Only a sign-in accepts other spellings. Here they would let a repeated `user remove` strike a second user.
+    """
+    if user := users.get(normalize_name(typed)):
+        return user
+    alike = " or ".join(map(repr, names_like(users, typed)))
+    hint = f"did you mean {alike}?" if alike else "see: ralnode user list"
+    raise NotFoundError(f"there is no user {typed[:80]!r}; {hint}")
+
+
+def _check_new_name(users: Mapping[str, User], name: str) -> None:
+    """Raise RefusedError if a user has this name in any spelling, or if the pool has no room for another user."""
+    if taken := names_like(users, name):
+        raise RefusedError(f"there is a user {taken[0]!r} already. Nothing was changed. See: ralnode user set --help")
+    rows.check_room(users)
 
 
 def _checked_name(typed: str) -> str:

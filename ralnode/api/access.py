@@ -193,7 +193,7 @@ class Access(Protocol):
         ...
 
     async def authenticate(self, name: str, password: str) -> User | None:
-        """Return the user with this case-insensitive name and this password, or else None.
+        """Return the user with this name, in any case or spelling, and this password, or else None.
 
         This takes a third of a second, also for an unknown name. The caller must limit the attempts.
         """

@@ -12,7 +12,7 @@ from collections import defaultdict
 from collections.abc import Mapping
 from typing import Final
 
-from ralnode.api import NotFoundError, RefusedError
+from ralnode.api import RefusedError
 from ralnode.api.access import FULL_CONTROL, Grant, Right, User
 from ralnode.namespace.model.encodings import USERS
 from ralnode.namespace.model.moved_rights import delete_row, put_row, rows_in_force
@@ -49,23 +49,13 @@ def users_in(table: Table) -> dict[str, User]:
     return users
 
 
-def require_user(users: Mapping[str, User], name: str) -> User:
-    """Return the user with this name, ignoring case. Raises NotFoundError if there is none."""
-    if name.lower() not in users:
-        raise NotFoundError(f"there is no user {name[:80]!r}; see: ralnode user list")
-    return users[name.lower()]
-
-
 def owner_allows(users: Mapping[str, User], owner_id: str, grant: Grant) -> bool:
     """Tell whether a key or link with this grant is valid: it has no owner, or its owner still has these rights."""
     return not owner_id or any(user.id == owner_id and user.grant.covers(grant) for user in users.values())
 
 
-def check_new_name(users: Mapping[str, User], name: str) -> None:
-    """Raise RefusedError if the name is taken, or the pool has `USERS_MAX` users."""
-    # Samba compares names in upper case, where some different letters become the same.
-    if taken := next((each for each in users if each.upper() == name.upper()), None):
-        raise RefusedError(f"there is a user {taken!r} already. Nothing was changed. See: ralnode user set --help")
+def check_room(users: Mapping[str, User]) -> None:
+    """Raise RefusedError if the pool has `USERS_MAX` users."""
     if len(users) >= USERS_MAX:
         raise RefusedError(f"there are {USERS_MAX} users already; remove one first. Nothing was changed")
 
