@@ -11,6 +11,8 @@ import time
 from pathlib import Path
 
 STATE = Path("/run/units")
+DETACHED = {"stdin": subprocess.DEVNULL, "start_new_session": True}
+"""A unit outlives the terminal of the command that starts it."""
 
 
 def values(unit, key):
@@ -35,7 +37,7 @@ def start(unit):
     log = STATE / f"{unit}.log"
     with log.open("a") as output:
         mount_count = log.read_text().count("Press Ctrl-C")
-        process = subprocess.Popen(command, env=os.environ | variables, stdout=output, stderr=output)
+        process = subprocess.Popen(command, env=os.environ | variables, stdout=output, stderr=output, **DETACHED)
     (STATE / f"{unit}.pid").write_text(str(process.pid))
     while "mount" in command and log.read_text().count("Press Ctrl-C") == mount_count:
         if process.poll() is not None:
@@ -60,7 +62,9 @@ def main(verb, *arguments):
         sys.exit(not any(map(pid_of, units)))
     for unit in filter(pid_of, units) if verb == "try-restart" else units:
         if "--no-block" in arguments:
-            subprocess.Popen(["systemctl", verb, unit], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+            subprocess.Popen(
+                ["systemctl", verb, unit], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, **DETACHED
+            )
             continue
         with (STATE / f"{unit}.lock").open("w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
