@@ -70,7 +70,7 @@ def read_sections(config: Path, what: str) -> Sections:
         if line.startswith("["):
             settings = sections.setdefault(line[1:-1], {})
         elif equals and key.strip() != "include":
-            settings[key.strip()] = value.strip()
+            settings[key.strip()] = value.strip(" ")  # Samba keeps all other kinds of spaces
     return sections
 
 

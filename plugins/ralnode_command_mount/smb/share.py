@@ -14,11 +14,12 @@ from dataclasses import dataclass
 from typing import Final
 
 from ralnode.api import NotFoundError, UsageError
+from ralnode.api.limits import FORBIDDEN_IN_NAMES
 from ralnode.namespace.model.rows import is_within
 
 _NAME_LENGTH_MAX: Final = 80
 """SMB's limit for the name of a share."""
-_FORBIDDEN_IN_NAMES: Final = '%<>*?|/\\+=;:",[]'
+_FORBIDDEN_BY_SMB: Final = '%<>*?|/\\+=;:",[]'
 _SAMBAS_NAMES: Final = frozenset({"global", "globals", "homes", "printers", "print$", "ipc$", "admin$", ".", ".."})
 _USER_NAME: Final = re.compile(r"\w[\w.@$-]*(?: [\w.@$-]+)*")
 
@@ -57,16 +58,16 @@ def covers(rights: Iterable[str], folder: str) -> bool:
 def default_name(folder: str) -> str:
     """Return the last name of a folder's path, with `_` for each character that a share's name cannot have."""
     name = "".join(each if _is_allowed(each) else "_" for each in folder.rpartition("/")[2] or "pool")
-    return re.sub(r"^-", "_", " ".join(name[:_NAME_LENGTH_MAX].split()))
+    return re.sub(r"^-", "_", _single_spaced(name[:_NAME_LENGTH_MAX]))
 
 
 def check_name(name: str) -> str:
     """Return the name of a share if Samba takes it as it is. Raise UsageError."""
-    if not 0 < len(name) <= _NAME_LENGTH_MAX:
+    if not name.strip() or len(name) > _NAME_LENGTH_MAX:
         reason = f"it needs 1 to {_NAME_LENGTH_MAX} characters"
     elif forbidden := [each for each in name if not _is_allowed(each)]:
         reason = f"it has the character {forbidden[0]!r}"
-    elif name != " ".join(name.split()) or name.startswith("-"):
+    elif name != _single_spaced(name) or name.startswith("-"):
         reason = "it may have only single spaces between words, and no hyphen at its start"
     elif comparable(name) in _SAMBAS_NAMES:
         reason = "that name has a meaning for Samba"
@@ -92,4 +93,9 @@ def find_account(user: str) -> pwd.struct_passwd:
 
 
 def _is_allowed(character: str) -> bool:
-    return character.isprintable() and character not in _FORBIDDEN_IN_NAMES
+    return not FORBIDDEN_IN_NAMES.match(character) and character not in _FORBIDDEN_BY_SMB
+
+
+def _single_spaced(name: str) -> str:
+    """Return a name without the spaces that Samba would drop. It knows only the space of ASCII."""
+    return re.sub(" +", " ", name).strip(" ")

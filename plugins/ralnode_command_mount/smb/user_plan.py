@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from ralnode.access import nt_hashes
@@ -17,6 +17,7 @@ from ralnode.access.user_names import is_user_name
 from ralnode.api import PeerError, UsageError
 from ralnode.api.paths import check_path
 from ralnode_command_mount.smb.share import check_name, comparable, covers, default_name
+from ralnode_command_mount.smb.spellings import spellings_of
 from ralnode_command_mount.smb_accounts.messages import SmbAccount
 
 OWNER: Final = "ralnode-smb"
@@ -24,6 +25,8 @@ OWNER: Final = "ralnode-smb"
 # These bound root's work. They exceed a pool's own limits, because machines that were apart can each have reached those.
 _USERS_MAX: Final = 256
 _RIGHTS_MAX: Final = 4096
+_INTERPRETED: Final = re.compile(r'%[A-Za-z$]|["\\]\Z')
+"""Samba replaces variables such as %U, drops a value's last quote, and continues a line that ends in a backslash."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +41,8 @@ class Login:
     write: tuple[str, ...]
     password_digest: str
     nt_hash: str = field(repr=False)
+    spellings: tuple[str, ...] = ()
+    """The ways to type the name, which Samba maps to the account."""
 
     def keeps_all_of(self, earlier: Login, shared: Collection[str]) -> bool:
         """Tell whether sessions that began with the `earlier` password and rights may go on.
@@ -76,19 +81,26 @@ def make_plan(
     users: Sequence[SmbAccount],
     private_key: str,
     *,
-    other_users: Collection[str],
+    other_users: Mapping[str, str],
     other_shares: Collection[str],
     earlier_folders: Mapping[str, str],
     earlier_holders: Mapping[str, str],
 ) -> SambaPlan:
-    """Return a plan that leaves Samba's other users and shares alone. Raise PeerError if the list is too long."""
+    """Return a plan that leaves Samba's other users and shares alone. Raise PeerError if the list is too long.
+
+    `other_users` has the command that frees each of their names.
+    """
     if len(users) > _USERS_MAX or sum(len(user.read) + len(user.write) for user in users) > _RIGHTS_MAX:
         raise PeerError("the node lists more users or rights than a pool can have")
     logins: list[Login] = []
     notes = []
+    names = [user.name for user in users if is_user_name(user.name)]
+    freeing_commands = {comparable(name): command for name, command in other_users.items()}
     for user in users:
         try:
-            logins.append(_login(user, private_key, other_users, logins))
+            login = _login(user, private_key, freeing_commands, logins)
+            spellings = [each for each in spellings_of(user.name, names) if comparable(each) not in freeing_commands]
+            logins.append(replace(login, spellings=tuple(spellings)))
         except ValueError as error:
             notes.append(f"The user {user.name[:40]!r} cannot use SMB: {error}.")
     folders = []
@@ -120,20 +132,20 @@ def _renamed_above(before: Mapping[str, str], holders: Mapping[str, str]) -> dic
     return {folder: new[key] for key, folder in gone.items() if key in new}
 
 
-def _login(user: SmbAccount, private_key: str, other_users: Collection[str], earlier: Sequence[Login]) -> Login:
+def _login(user: SmbAccount, private_key: str, freeing_commands: Mapping[str, str], earlier: Sequence[Login]) -> Login:
     """Return a user's login. Raise ValueError with the reason why there is none."""
     name, account = comparable(user.name), f"{OWNER}-{user.id}"
     if not re.fullmatch("[0-9a-f]{16}", user.id) or not is_user_name(user.name) or name.startswith(OWNER):
         raise ValueError("that name or its id is not allowed")
     if any(name == comparable(each.name) or account == each.account for each in earlier):
         raise ValueError("Samba cannot tell this user from another")
-    if name in map(comparable, other_users):
+    if name in freeing_commands:
         raise ValueError(
-            "Samba has an account of that name, which keeps its own password and shares. To free the name, remove "
-            f"those shares and run `sudo smbpasswd -x {user.name}`"
+            "Samba has an account of that name, which keeps its own password and shares. To free the name, run "
+            f"`{freeing_commands[name]}`"
         )
     if not user.sealed_hash:
-        raise ValueError("they must first sign in on the page once more, or get a new password")
+        raise ValueError(f"they need a new sign-in on the page, or `sudo ralnode user set {user.name} --password`")
     nt_hash = nt_hashes.unseal(private_key, user.sealed_hash, user.id, user.password_digest).hex().upper()
     return Login(user.name, account, (*user.read, *user.write), user.write, user.password_digest, nt_hash)
 
@@ -142,9 +154,9 @@ def _check_folder(folder: str) -> str:
     """Return a folder if Samba's configuration, which has no escapes, can name it. Raise ValueError."""
     if not folder:
         return folder
-    check_path(folder)
-    if odd := [each for each in folder if each in '%"\\' or not each.isprintable()]:
-        raise ValueError(f"Samba would misread the character {odd[0]!r}. Rename the folder")
+    check_path(folder)  # this also refuses line breaks and other control characters
+    if found := _INTERPRETED.search(folder):
+        raise ValueError(f"Samba would misread its {found[0]}. Rename the folder")
     if "  " in folder or folder.endswith(" "):
         raise ValueError("Samba would drop some of its spaces. Rename the folder")
     if ".snapshots" in folder.split("/") or "@GMT-" in folder:

@@ -5,7 +5,9 @@ The shares' sections lie in /run. They can therefore be withdrawn on a full disk
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import shlex
+from collections import defaultdict
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -30,12 +32,10 @@ def apply(places: Places, setup: state.Setup, users: Sequence[SmbAccount], befor
     places.users_config.parent.parent.mkdir(parents=True, exist_ok=True)
     places.users_config.parent.mkdir(0o700, exist_ok=True)
     others, hashes = other_sections(places), accounts.read_hashes(places)
-    other_users = [name for name in hashes if not accounts.is_user_account(name)]
-    other_users += [share.user for share in installed_shares(places)]
     plan = make_plan(
         users,
         setup.private_key,
-        other_users=other_users,
+        other_users=_other_users(places, hashes),
         other_shares=others,
         earlier_folders=setup.folders,
         earlier_holders=setup.holders,
@@ -84,6 +84,25 @@ def other_sections(places: Places) -> samba.Sections:
     return sections
 
 
+def _other_users(places: Places, samba_accounts: Collection[str]) -> dict[str, str]:
+    """Return the names that Samba's other users have, each with the shell command that frees it."""
+    commands: defaultdict[str, list[str]] = defaultdict(list)
+    for share in installed_shares(places):
+        commands[share.user].append(f"sudo ralnode smb remove {shlex.quote(share.name)}")
+    for name in samba_accounts:
+        if not accounts.is_user_account(name):
+            commands[name].append(f"sudo smbpasswd -x {shlex.quote(name)}")
+    return {name: " && ".join(steps) for name, steps in commands.items()}
+
+
+def _user_map(plan: SambaPlan) -> str:
+    """Return Samba's `username map`. Each spelling has its own line, because Samba reads at most 511 bytes of one."""
+    lines = []
+    for login in plan.logins:
+        lines += [f'!{login.account} = "{spelling}"\n' for spelling in login.spellings]
+    return "".join(lines)
+
+
 def _publish(places: Places, plan: SambaPlan, former_names: Sequence[str], *, requires_encryption: bool) -> None:
     """Write the plan's sections, and raise ConfigError unless Samba understands them as they are meant."""
     common = configuration.common_settings(places.pool_mount_point, has_lookup_module=samba.has_lookup_module())
@@ -103,7 +122,7 @@ def _publish(places: Places, plan: SambaPlan, former_names: Sequence[str], *, re
     # A connected client's process would keep a section that merely vanished, and [homes] would offer each account a home.
     unwanted = (*former_names, *(login.account for login in plan.logins))
     closed = {name: {"available": "no", "browseable": "no"} for name in unwanted}
-    replace_text(places.user_map, "".join(f'!{login.account} = "{login.name}"\n' for login in plan.logins))
+    replace_text(places.user_map, _user_map(plan))
     replace_text(places.users_config, "".join(starmap(configuration.section, (closed | sections).items())))
     found = samba.read_sections(places.samba_config, "the shares of the pool's users")
     if found.get("global", {}).get("username map") != str(places.user_map):

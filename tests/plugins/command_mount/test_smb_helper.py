@@ -4,8 +4,10 @@ import pwd
 from dataclasses import replace
 
 import pytest
+from typed_names import TWINS
 
 from ralnode.access import nt_hashes
+from ralnode.access.user_names import normalize_name
 from ralnode.api import ConfigError, OccupiedError, PeerError
 from ralnode.internal.mount_units import MountUnit
 from ralnode_command_mount.node.unit_monitor import UnitMonitor, find_smb_fault
@@ -23,8 +25,8 @@ def user(name="teen", user_id="a" * 16, read=(), write=("family",)):
     return SmbAccount(user_id, name, False, read, write, "digest", sealed)
 
 
-def plan_for(*users, earlier=None, holders=None):
-    others = {"other_users": ["Otto"], "other_shares": ["homes", "Old Music"]}
+def plan_for(*users, earlier=None, holders=None, others=("Otto",)):
+    others = {"other_users": dict.fromkeys(others, "a command"), "other_shares": ["homes", "Old Music"]}
     return make_plan(users, KEY, **others, earlier_folders=earlier or {}, earlier_holders=holders or {})
 
 
@@ -45,11 +47,39 @@ def test_a_bad_user_is_named_and_left_out_and_the_others_stay(bad):
 
 @pytest.mark.parametrize(
     "folder",
-    ["%U", "a\nroot preexec = b", "a\\", "a ", "a  b", 'a"', "..", "/etc", "a//b", ".snapshots", "a/@GMT-1", "\ud800"],
+    [
+        "%U",
+        "5%%U",
+        "%$(HOME)",
+        "a\nroot preexec = b",
+        "a\\",
+        "a ",
+        "a  b",
+        'a"',
+        "..",
+        "/etc",
+        "a//b",
+        ".snapshots",
+        "a/@GMT-1",
+        "\ud800",
+    ],
 )
 def test_a_folder_that_samba_would_misread_gets_no_share(folder):
     plan = plan_for(user(read=(folder,)))
     assert plan.folders == {"family": "family"} and len(plan.notes) == 1
+
+
+@pytest.mark.parametrize("names", TWINS[:2])
+def test_no_spelling_leads_to_another_user_or_to_an_account_of_samba(names):
+    plan = plan_for(user(names[0]), user(names[1], "b" * 16), user("otti\u0307", "c" * 16), others=["Otti"])
+    for login in plan.logins[:2]:
+        assert {normalize_name(each) for each in login.spellings} == {login.name}
+    assert "OTT\u0130" in plan.logins[2].spellings and "otti" not in map(str.lower, plan.logins[2].spellings)
+
+
+def test_the_spellings_of_a_long_name_are_bounded():
+    (login,) = plan_for(user("i" * 32)).logins
+    assert len(login.spellings) < 1000 and "\u0130" + "i" * 31 in login.spellings
 
 
 def test_an_endless_list_of_users_is_refused():
