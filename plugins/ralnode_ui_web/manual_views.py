@@ -8,19 +8,28 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 from contextlib import suppress
+from typing import NamedTuple
 
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from ralnode.access.smb_passwords import KEYS_OWNER
+from ralnode.access.smb_passwords import SmbPasswords
 from ralnode.api import NodeApi, NodeInfo
+from ralnode.api.access import User
 from ralnode.internal.reverse_proxy import is_proxied
 from ralnode.manual.search import QUERY_CHARS_MAX, search
 from ralnode.manual.topics import INDEX, page_files, picture_files
 from ralnode_ui_web.manual_html import render_page
 from ralnode_ui_web.replies import ErrorReply, Replies, Views
 from ralnode_ui_web.static_files import send_own_file
+
+
+class _SmbServers(NamedTuple):
+    """The online nodes that serve SMB, by whether they have one user's password. The order is the same everywhere."""
+
+    with_password: list[NodeInfo]
+    without_password: list[NodeInfo]
 
 
 class ManualViews(Views):
@@ -46,16 +55,22 @@ class ManualViews(Views):
         async with self._thread_turn:
             hits = await asyncio.to_thread(search, query) if query else ()
             page = None if query else await asyncio.to_thread(render_page, topic)
-        smb_servers = await self._smb_servers() if topic == "connecting" and request.state.who.user else None
+        user = request.state.who.user
+        smb = await self._smb_servers(user) if topic == "connecting" and user else None
         return self._replies.page(
             request, "manual.html", topic=topic, page=page, query=query, hits=hits, query_chars_max=QUERY_CHARS_MAX,
-            host=_host_for_devices(request), smb_servers=smb_servers,
+            host=_host_for_devices(request), smb=smb,
         )  # fmt: skip
 
-    async def _smb_servers(self) -> list[NodeInfo]:
-        """Return the online nodes that serve SMB to the pool's users, in the same order on every machine."""
-        keys = await self._node.pool_settings(KEYS_OWNER)
-        return sorted((each for each in self._node.nodes() if each.id.hex() in keys), key=lambda each: each.name)
+    async def _smb_servers(self, user: User) -> _SmbServers:
+        stored = await SmbPasswords.fetch(self._node)
+        servers = _SmbServers([], [])
+        for node in sorted(self._node.nodes(), key=lambda each: each.name):
+            if stored.has_password(node.id, user):
+                servers.with_password.append(node)
+            elif node.id.hex() in stored.public_keys:
+                servers.without_password.append(node)
+        return servers
 
 
 def _host_for_devices(request: Request) -> str:

@@ -14,7 +14,7 @@ from typing import Final
 
 from ralnode.access import nt_hashes
 from ralnode.access.passwords import record_digest
-from ralnode.api import NodeId
+from ralnode.api import NodeApi, NodeId
 from ralnode.api.access import User
 from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.model.pool_settings import read_settings, write_settings
@@ -37,6 +37,16 @@ class SmbPasswords:
     @classmethod
     def read(cls, txn: ReadTransaction) -> SmbPasswords:
         return cls(read_settings(txn, KEYS_OWNER), read_settings(txn, _HASHES_OWNER))
+
+    @classmethod
+    async def fetch(cls, node: NodeApi) -> SmbPasswords:
+        """Read them through the interface that the page has."""
+        return cls(await node.pool_settings(KEYS_OWNER), await node.pool_settings(_HASHES_OWNER))
+
+    def has_password(self, machine: NodeId, user: User) -> bool:
+        """Tell whether a machine serves SMB and has the user's current password."""
+        public_key = self.public_keys.get(machine.hex(), "")
+        return bool(public_key and self.sealed_hash(public_key, user))
 
     def sealed_hash(self, public_key: str, user: User) -> str:
         """Return the hash of a user's current password, or "" if none is sealed to this key."""

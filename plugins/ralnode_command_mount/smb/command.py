@@ -21,6 +21,7 @@ from ralnode_command_mount.smb import advice, enabling, folders, helper, samba, 
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.share import Share, check_name, comparable, default_name, find_account
 from ralnode_command_mount.smb.units import installed_shares, is_active
+from ralnode_command_mount.smb_accounts.messages import SmbAccounts
 
 PLACES: Final = Places()
 
@@ -65,8 +66,8 @@ def enable(
 ) -> None:
     """Let the pool's users open their folders over SMB.
 
-    Names, passwords and rights are those of `ralnode user`. Existing users gain SMB at their next sign-in on the page.
-    Needs root, systemd, Samba and fuse3. Machines with release 0.3.0 cannot be in the pool afterwards.
+    Names, passwords and rights are those of `ralnode user`. An existing user must first sign out of the page and sign in
+    again, or get a new password. The output names those users. Needs root, systemd, Samba and fuse3. Machines with release 0.3.0 cannot be in the pool afterwards.
 
     \b
     Example:
@@ -75,9 +76,11 @@ def enable(
     refuse_given(ctx, "--node", because="a share is served by the node on this machine")
     _require_root("enabling")
     _check_machine()
-    warnings = enabling.enable(PLACES, node_client(ctx), requires_encryption=encrypt) + advice.missing_parts(PLACES)
+    client = node_client(ctx)
+    warnings = enabling.enable(PLACES, client, requires_encryption=encrypt) + advice.missing_parts(PLACES)
     report = state.read_report(PLACES)
-    headline = plain(f"The pool's users can open their folders at //{platform.node()}.")
+    user_count = len(client.ask(SmbAccounts, "smb_accounts").accounts)
+    headline = plain(f"SMB is enabled at //{platform.node()}. {_count_served(report, user_count)}")
     output = Group(headline, _format_report(report), *map(plain, warnings))
     show(ctx, {"users": report, "warnings": warnings}, lambda _: output)
 
@@ -86,7 +89,7 @@ def enable(
 def disable(ctx: typer.Context) -> None:
     """Undo `enable`, and delete the users' SMB passwords.
 
-    The files and the shares of `add` stay. After another `enable`, each user must sign in on the page once more.
+    The files and the shares of `add` stay. After another `enable`, each user must sign out of the page and sign in again.
 
     \b
     Example:
@@ -281,6 +284,17 @@ def _users_report() -> state.Report | None:
     if not report.closed_because and os.geteuid() == 0 and not samba.tell_server(PLACES.samba_config, "ping"):
         return state.Report("Samba is not running. See: systemctl status smbd")
     return report
+
+
+def _count_served(report: state.Report, user_count: int) -> str:
+    """Return a sentence on how many of the pool's users can open a share at this moment."""
+    if not user_count:
+        return "The pool has no users yet."
+    served: set[str] = set()
+    if samba.tell_server(PLACES.samba_config, "ping"):
+        for share in report.shares:
+            served.update(share.read, share.write)
+    return f"{len(served)} of {user_count} {'user' if user_count == 1 else 'users'} can open their folders there."
 
 
 def _format_report(report: state.Report) -> RenderableType:

@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any, Final
 
 from ralnode.access import reset_links
+from ralnode.access.smb_passwords import SmbPasswords, trusted_machines
 from ralnode.access.users import Ended, RightsChange
 from ralnode.api import NotFoundError, UsageError
 from ralnode.api.access import Right, User
@@ -56,6 +57,7 @@ async def add(node: ControlAccess, params: AddUserParams) -> UserAnswer:
     if page_of(node):
         notes.insert(0, f"The name and password work for WebDAV and the page of every machine: {_page_url(node)}")
         notes += [_VIEWER] if "viewer" in shown.get("accounts", ()) else []
+    notes += await _smb_notes(node, user)
     notes += [_SHARED_WITH_LAN] if node.readers() == "lan" else []
     notes += _clear_text_notes(node)
     return UserAnswer(await _line_of(node, user, {}), notes=tuple(notes))
@@ -137,6 +139,19 @@ async def _page_credentials(node: ControlAccess) -> reset_links.PageCredentials:
 async def _link_expiries(node: ControlAccess) -> dict[str, int]:
     page, now_ms = await _page_credentials(node), clock().unix_ms
     return await node.namespace.read(lambda txn: reset_links.open_link_expiries(txn, node.identity, page, now_ms))
+
+
+async def _smb_notes(node: ControlAccess, user: User) -> list[str]:
+    """Name the machines whose SMB has a user's password. Only such a machine knows whether its Samba accepts the user."""
+    stored = await node.namespace.read(SmbPasswords.read)
+    names = sorted(
+        name for machine, name in trusted_machines(node.engine).items() if stored.has_password(machine, user)
+    )
+    if not names:
+        return []
+    return [
+        f"SMB on {' and '.join(names)} gets the name and password too. To see the shares there: `sudo ralnode smb list`"
+    ]
 
 
 def _page_url(node: ControlAccess) -> str:
