@@ -8,21 +8,16 @@ import stat
 import subprocess
 from pathlib import Path
 
-import cli_fork
 import pytest
 from helper_processes import wait_while_running
 from mounts import Mount, describe_tree, differences
+from offsite_repository import Repository, is_unfinished, needs_tools
 from releases import V0_2, V0_3, Pool, release, write_tree
-from restic_keys import PASSWORD, make_repository
 from waits import wait_for
 
-from ralnode_offsite.configuration import HOUSEHOLD_NAME
 from ralnode_offsite.folder_settings import SCRIPT_NAME
 
-pytestmark = pytest.mark.skipif(
-    not (all(map(shutil.which, ("restic", "fusermount3"))) and os.access("/dev/fuse", os.W_OK)),
-    reason="needs /dev/fuse, and: apt-get install restic fuse3",
-)
+pytestmark = needs_tools
 ODD = {
     "big.jpg": os.urandom(3_000_000),
     "empty": b"",
@@ -35,56 +30,6 @@ ODD = {
     "n" * 255: b"long",
     ".ralnode settings.sh": b"a user's file below the top",
 }
-
-
-class Repository:
-    """A restic repository. Its `calls` are the subcommands and process ids of restic in the last restore."""
-
-    def __init__(self, folder):
-        self.folder, self.path, self.password = folder, folder / "repository", folder / "password"
-        script = f'#!/bin/sh\necho "$1 $$" >>{folder}/calls\nexec {shutil.which("restic")} "$@"\n'
-        write_tree(folder, {"password": f"{PASSWORD}\n".encode(), "bin/restic": script.encode()})
-        (folder / "bin/restic").chmod(0o755)
-        (folder / "tmp").mkdir()
-        self.variables = {"RESTIC_REPOSITORY": str(self.path), "RESTIC_PASSWORD_FILE": str(self.password)}
-        make_repository(self.path)
-
-    @property
-    def calls(self):
-        return [line.split() for line in (self.folder / "calls").read_text().splitlines()]
-
-    def restic(self, *arguments, cwd=None):
-        return subprocess.check_output(["restic", "--no-cache", *arguments], env=os.environ | self.variables, cwd=cwd)
-
-    def copy(self, machine):
-        invocation = machine.invocation("--json", "offsite", "run")
-        invocation["env"] |= self.variables
-        return json.loads(cli_fork.run(**invocation, check=True, stdout=subprocess.PIPE).stdout)["id"]
-
-    def save(self, files, tag="complete", records=None):
-        """Add files to a local folder, and make a snapshot of it without a pool."""
-        source = write_tree(self.folder / "source", files)
-        write_tree(self.folder, records or {})
-        targets = [".", *(f"../{name}" for name in records or ())]
-        printed = self.restic("backup", "--host=ralnode", f"--tag={tag}", "--json", "--quiet", *targets, cwd=source)
-        return json.loads(printed.splitlines()[-1])["snapshot_id"]
-
-    def invocation(self, machine, *flags):
-        (self.folder / "calls").write_text("")
-        found = machine.invocation("--json", "offsite", "restore", self.path, "--password-file", self.password, *flags)
-        found["env"] |= {"PATH": f"{self.folder}/bin:{os.environ['PATH']}", "TMPDIR": str(self.folder / "tmp")}
-        return found | {"stdin": subprocess.DEVNULL, "text": True}
-
-    def attempt(self, machine, *flags):
-        done = subprocess.run(**self.invocation(machine, *flags), capture_output=True)
-        assert "Traceback" not in done.stderr + machine.read_log()
-        return done
-
-    def restore(self, machine, *flags):
-        done = self.attempt(machine, *flags)
-        assert done.returncode == 0, done.stderr
-        assert not is_unfinished(machine)
-        return json.loads(done.stdout)["files"]
 
 
 @pytest.fixture
@@ -101,10 +46,6 @@ def pool():
 @pytest.fixture
 def new(pool):
     return pool.machine("new", joins=False).start()
-
-
-def is_unfinished(machine):
-    return bool(machine.client.command("offsite")["unfinished_restore"])
 
 
 def file_count(machine):
@@ -322,19 +263,9 @@ def test_files_with_one_copy_fill_a_pool_whose_restoring_machine_is_smaller_than
     assert large.read("films") == files
 
 
-def save_household(repository, machine, **changes):
-    """Make a snapshot with the file `docs/a`, the user ann and two keys, none of which the machine keeps."""
-    machine.client.command("user_add", {"name": "ann", "password": "a long old password", "read": ["/"]})
-    (ann,) = machine.client.command("offsite.household")["users"]
-    machine.client.command("user_remove", {"name": "ann"})
-    keys = [{"name": name, "scope": "read", "folder": "docs", "user": ""} for name in ("tv", "stolen")]
-    record = {"format": 1, "users": [ann | changes], "keys": keys, "targets": []}
-    repository.save({"docs/a": b"a"}, records={HOUSEHOLD_NAME: json.dumps(record).encode()})
-
-
 @pytest.mark.release
 def test_a_refused_user_leaves_the_restore_unfinished_until_the_users_are_declined(repository, new):
-    save_household(repository, new, password_hash="[]")
+    repository.save_household(new, password_hash="[]")
     assert repository.attempt(new, "--yes").returncode == 74 and is_unfinished(new)
     repository.restore(new, "--no-users")
 
@@ -342,7 +273,7 @@ def test_a_refused_user_leaves_the_restore_unfinished_until_the_users_are_declin
 @pytest.mark.release
 @pytest.mark.parametrize("flag", ["--yes", "--no-users"])
 def test_resuming_lets_nobody_in_who_was_declined_or_has_been_removed(repository, new, flag):
-    save_household(repository, new)
+    repository.save_household(new)
     new.add("docs", {"a/in the way": b"x"})
     first = repository.attempt(new, "--merge", flag)
     assert is_unfinished(new)
