@@ -9,6 +9,7 @@ import re
 import stat
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from datetime import UTC, datetime, timedelta
 from functools import cached_property, lru_cache
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -106,40 +107,65 @@ class SnapshotTree:
     def _describe(self, path: str) -> SavedItem:
         local = self._local(path)
         info = os.lstat(local)
-        mode = info.st_mode | (stat.S_ISVTX if self._sticky_paths and _as_listed(path) in self._sticky_paths else 0)
+        mode, mtime_ns = info.st_mode, info.st_mtime_ns
+        if node := self._misshown_node(path):
+            mode |= stat.S_ISVTX if node.get("mode", 0) & _GO_STICKY else 0
+            mtime_ns = _parse_time_ns(node["mtime"])
         # A setuid file keeps its owner. It would otherwise run as whoever mounts the pool.
         set_ids = 0 if stat.S_ISDIR(mode) else mode
         attributes = Attributes(
             mode,
-            info.st_mtime_ns,
+            mtime_ns,
             info.st_uid if info.st_uid != self.snapshot.uid or set_ids & stat.S_ISUID else None,
             info.st_gid if info.st_gid != self.snapshot.gid or set_ids & stat.S_ISGID else None,
-            self._device_number(path) if stat.S_ISCHR(mode) or stat.S_ISBLK(mode) else 0,
+            int(self._stored_node(path).get("device", 0)) if stat.S_ISCHR(mode) or stat.S_ISBLK(mode) else 0,
             escape_target(os.readlink(local)) if stat.S_ISLNK(mode) else "",  # noqa: PTH115 - Path would tidy it
             _read_xattrs(local) if stat.S_ISREG(mode) or stat.S_ISDIR(mode) else {},
         )
         return SavedItem(path, attributes, info.st_size if stat.S_ISREG(mode) else 0)
 
+    def _misshown_node(self, path: str) -> dict[str, Any] | None:
+        """Return restic's own description of an item that its mount may show wrongly, or else None."""
+        if not self._misshown:
+            return None
+        listed = _as_listed(path)
+        if listed in self._misshown and "\ufffd" in listed:  # several names may be listed alike
+            return self._stored_node(path)
+        return self._misshown.get(listed)
+
     @cached_property
-    def _sticky_paths(self) -> set[str]:
-        """The paths that have the sticky bit, which the mount of restic 0.14 does not show."""
-        found = set()
+    def _misshown(self) -> dict[str, dict[str, Any]]:
+        """The mode and date of each listed path that restic's mount shows wrongly. In version 0.14 the mount hides the
+        sticky bit, rounds dates before 1970, and wraps those outside 1678 to 2262 round.
+        """
+        found = {}
         try:
             for each in restic.query("ls", self.snapshot.id):
-                if each.get("mode", 0) & _GO_STICKY:
-                    found.add(each["path"])
+                if "mtime" in each and (each.get("mode", 0) & _GO_STICKY or not "1971" < each["mtime"] < "2262"):
+                    found[each["path"]] = {"mode": each.get("mode", 0), "mtime": each["mtime"]}
         except LocalError:
             # `ls` stops at a damaged folder. The walk reports that folder, and saves the others.
             restic.check_reachable()
-            say("Warning: restic could not list all of the snapshot, so sticky bits may be missing.")
+            say(
+                "Warning: restic could not list all of the snapshot, so sticky bits may be missing, and dates before "
+                "1970 or after 2261 may be wrong."
+            )
         return found
 
-    def _device_number(self, path: str) -> int:
-        """Return a device file's number, which only the repository's own list of its folder has."""
+    def _stored_node(self, path: str) -> dict[str, Any]:
+        """Return an item's entry in the repository's own list of its folder. Only that has a device file's number."""
         node: dict[str, Any] = {"subtree": self.snapshot.tree}
         for name in unescape_path(path).split(b"/"):
             node = _list_tree(node["subtree"])[name]
-        return int(node.get("device", 0))
+        return node
+
+
+def _parse_time_ns(text: str) -> int:
+    """Return a time of restic, which has nanoseconds. A time zone can move the pool's first day into the year 0."""
+    fraction = re.search(r"\.([0-9]{1,9})", text)
+    whole = datetime.fromisoformat(max(re.sub(r"\.[0-9]+", "", text), "0001-01-01T00:00:00+00:00"))
+    seconds = (whole - datetime.fromtimestamp(0, UTC)) // timedelta(seconds=1)
+    return seconds * 10**9 + (int(fraction[1].ljust(9, "0")) if fraction else 0)
 
 
 def _uninterrupted(ask: Callable[[str], T], path: str) -> T:
