@@ -12,7 +12,19 @@ from collections.abc import AsyncIterator, Container, Mapping
 from dataclasses import replace
 from typing import Final
 
-from ralnode.api import BadNameError, ChangedError, Facts, OccupiedError, PeerError, RefusedError, Root, UsageError
+from ralnode.api import (
+    BadNameError,
+    ChangedError,
+    Facts,
+    OccupiedError,
+    PeerError,
+    RefusedError,
+    Root,
+    StorageFullError,
+    UnavailableError,
+    UsageError,
+)
+from ralnode.api.policy import QuotaError
 from ralnode.control.protocol.jsonable import from_jsonable, to_jsonable
 from ralnode.control.streams import NDJSON, Answer
 from ralnode.core.clock import clock
@@ -23,6 +35,7 @@ from ralnode.internal.posix_facts import attributes_of, facts_with, xattr_room
 from ralnode.namespace.model import folders
 from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts, is_within, joined, split
 from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.write.add_rules import AddTarget
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode_offsite.restore.marker import current_restore
 from ralnode_offsite.restore.messages import FAILED, KEPT, NEEDED, PRESENT, RESTORED, Offer, Outcome, Restore, SavedItem
@@ -45,15 +58,12 @@ class _NotNeededError(ChangedError):
 async def receive(node: NodeAccess, _query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
     """Answer an offer. A fault of one item is its outcome. An error that concerns all, such as a full pool, is raised."""
     offer, content = await _read_offer(body)
-    for item in offer.items:
-        if item.attributes.xattr_bytes > xattr_room(node):
-            await node.admin.require_feature(LARGE_FACTS, "restoring large extended attributes")
     if offer.has_content:
-        outcomes = [await _store_file(node, offer, content)]
+        outcomes = [await _store_unless_refused(node, offer, content)]
     else:
-        async for _ in content:  # the request must end before its answer does
-            pass
         outcomes = await _store_rows(node, offer)
+    async for _ in body:  # the request must end before its answer does
+        pass
     await answer.begin(NDJSON)
     await answer.lines(map(to_jsonable, outcomes))
     await answer.end()
@@ -85,18 +95,47 @@ async def _store_rows(node: NodeAccess, offer: Offer) -> list[Outcome]:
     for folder in sorted({item.path if item.attributes.is_folder else split(item.path)[0] for item in offer.items}):
         await node.namespace.expander.expand_above(joined(folder, "-"))
     node.namespace_db.check_room()
+    refusals = {item.path: reason for item in offer.items if (reason := await _allow_xattrs(node, item))}
     room_bytes, lost = xattr_room(node), frozenset(node.engine.damage(clock()))
 
     def work(batch: WriteBatch) -> list[Outcome]:
         restore = current_restore(ReadTransaction(batch.table), offer.began_unix_ms)
-        return [
-            _put(
-                batch, restore, item, _WITHOUT_CONTENT.get(stat.S_IFMT(item.attributes.mode)), Facts(), room_bytes, lost
-            )
-            for item in offer.items
-        ]
+        outcomes = []
+        for item in offer.items:
+            if item.path in refusals:
+                outcomes.append(Outcome(FAILED, refusals[item.path]))
+            else:
+                content = _WITHOUT_CONTENT.get(stat.S_IFMT(item.attributes.mode))
+                outcomes.append(_put(batch, restore, item, content, Facts(), room_bytes, lost))
+        return outcomes
 
     return await node.namespace.change(work)
+
+
+async def _allow_xattrs(node: NodeAccess, item: SavedItem) -> str:
+    """Let the pool take large extended attributes if an item has them. Return the reason if it cannot, or else ""."""
+    if item.attributes.xattr_bytes > xattr_room(node):
+        try:
+            await node.admin.require_feature(LARGE_FACTS, "restoring large extended attributes")
+        except RefusedError as error:
+            return str(error)
+    return ""
+
+
+async def _store_unless_refused(node: NodeAccess, offer: Offer, source: AsyncIterator[bytes]) -> Outcome:
+    """Store a file. If a setting of its path refuses it, then it fails alone, since other paths may still be written."""
+    (item,) = offer.items
+    if reason := await _allow_xattrs(node, item):
+        return Outcome(FAILED, reason)
+    try:
+        return await _store_file(node, offer, source)
+    except QuotaError as error:
+        return Outcome(FAILED, str(error))
+    except (StorageFullError, UnavailableError) as error:
+        destination = await node.writes.destinations.resolve(AddTarget(item.path))
+        if destination.needs_all_copies and destination.policy.copies > 1:
+            return Outcome(FAILED, str(error))
+        raise
 
 
 async def _store_file(node: NodeAccess, offer: Offer, source: AsyncIterator[bytes]) -> Outcome:
