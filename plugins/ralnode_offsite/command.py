@@ -1,12 +1,16 @@
-"""The command `ralnode offsite` and its subcommands. `run` makes a copy through run.py, and restore/ has `restore`. The
-others read or change the pool's off-site record through the node's control command `offsite` (extension.py).
+"""The command `ralnode offsite` and its subcommands. `run` makes a copy through run.py, and restore/ has `restore`.
+`restic` runs that program with the same variables. The others read or change the pool's off-site record
+through the node's control command `offsite` (extension.py).
 """
 
 from __future__ import annotations
 
+import os
 import signal
 import sys
 import time
+from functools import partial
+from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -17,11 +21,12 @@ from ralnode.api.offsite import OffsiteStatus
 from ralnode.api.quantities import format_duration, format_size, parse_duration
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.output import show
-from ralnode.cli.system import program
+from ralnode.cli.system import environment, program
 from ralnode.cli.text import clean, count
-from ralnode_offsite.restic import Snapshot
+from ralnode_offsite.restic import Snapshot, check_installed
 from ralnode_offsite.restore.command import restore
 from ralnode_offsite.run import copy_pool
+from ralnode_offsite.variables import SetupFiles, check_variables, export_variables, load_variables
 
 app = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)
 
@@ -49,8 +54,9 @@ def run(
 ) -> None:
     """Copy the pool to a restic repository now.
 
-    Needs restic and fuse3, and restic's variables for the repository and its password. The snapshot gets the tag
-    `complete`, and counts in the status, only if every file was read. No snapshot is ever deleted.
+    Needs restic and fuse3. The repository and its password come from restic's variables, or else from
+    /etc/ralnode/offsite.env and offsite.password. The snapshot gets the tag `complete`, and counts in the status, only
+    if every file was read. No snapshot is ever deleted.
 
     \b
     Example:
@@ -62,10 +68,40 @@ def run(
     places = (("--socket", options.socket), ("--config", options.config))
     ralnode = [*program(), *(word for flag, path in places if path for word in (flag, str(path)))]
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    show(ctx, copy_pool(node_client(ctx), ralnode, read_all=read_all), _format_snapshot)
+    snapshot = copy_pool(partial(node_client, ctx), ralnode, SetupFiles.beside(options.config), read_all=read_all)
+    show(ctx, snapshot, _format_snapshot)
 
 
 app.command("restore")(restore)
+
+
+@app.command("restic")
+def run_restic(
+    ctx: typer.Context,
+    arguments: Annotated[list[str], typer.Argument(metavar="ARGUMENT...", help="restic's command line, after `--`.")],
+) -> None:
+    """Run restic with the repository, password and keys that the nightly copy uses.
+
+    \b
+    Example:
+      sudo ralnode offsite restic -- snapshots --tag complete
+    """
+    options = global_options(ctx)
+    if options.node:
+        raise UsageError("this works on this machine only: leave --node out. Nothing was changed")
+    files = SetupFiles.beside(options.config)
+    load_variables(files)
+    check_variables(files)
+    check_installed()
+    signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # restic would inherit that Python ignores it
+    command = ["restic", *["--json"] * options.json, *arguments]
+    os.execvpe("restic", command, environment())  # noqa: S606 - the owner has typed these arguments
+
+
+@app.command("export-env", hidden=True)
+def export_env(ctx: typer.Context, target: Annotated[Path, typer.Argument(metavar="FILE")]) -> None:
+    """Write the variables of offsite.env to a file that systemd can read. The unit runs this before each copy."""
+    export_variables(SetupFiles.beside(global_options(ctx).config), target)
 
 
 @app.command("expect")

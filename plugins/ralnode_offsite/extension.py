@@ -4,11 +4,13 @@ to the status. It also answers the control command `offsite`, which reads and ch
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import time
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
+from weakref import WeakKeyDictionary
 
 from starlette.routing import Route as StarletteRoute
 
@@ -18,8 +20,8 @@ from ralnode.api.offsite import OffsiteStatus
 from ralnode.control.streams import Route
 from ralnode.core.clock import clock
 from ralnode.internal.extension import NodeAccess, NodeExtension
-from ralnode_offsite import household_commands
-from ralnode_offsite.record import OWNER, cached_record, load_record, with_offsite
+from ralnode_offsite import household_commands, pool_ids
+from ralnode_offsite.record import OWNER, REPORT_SECONDS, cached_record, load_record, recorded_run, with_offsite
 from ralnode_offsite.restore.marker import check_may_copy, offsite_restore
 from ralnode_offsite.restore.messages import COMMAND, ROUTE, RestoreParams
 from ralnode_offsite.restore.receiver import receive
@@ -29,6 +31,10 @@ _WITHIN_SECONDS: Final = 3 * 86400
 """The default age limit. It lets a nightly copy fail once or twice before the status warns."""
 _WITHIN_SECONDS_MAX: Final = 10 * 365 * 86400
 _FAILURE_CHARS_MAX: Final = 400
+_SILENCE_SECONDS_MAX: Final = 6 * REPORT_SECONDS
+"""The time without a report after which a run counts as killed."""
+_REPORTED_AT: Final = WeakKeyDictionary[NodeAccess, float]()
+"""The monotonic time at which a run last reported to each node."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,11 +42,13 @@ class OffsiteParams:
     """The parameters of the control command `offsite`."""
 
     action: str = "show"
-    """The action: `show`, `expect` or `off`. A run sends `begin`, and then `succeed` or `fail`."""
+    """The action: `show`, `expect` or `off`. A run sends `begin`, regularly `work`, and then `succeed` or `fail`."""
     within_seconds: int = _WITHIN_SECONDS
     """The greatest allowed age of the copy, for `expect`."""
     began_unix_ms: int = 0
-    """The start of the run by this node's clock, with which `begin` and `succeed` detect an overlapping restore."""
+    """The start of the run by this node's clock, with which `begin` and `succeed` detect an overlapping restore.
+    `work` records it.
+    """
     failure: str = ""
     """The reason for the failure, for `fail`."""
 
@@ -50,22 +58,31 @@ async def offsite(node: NodeAccess, params: OffsiteParams) -> OffsiteStatus:
     values = await load_record(node)
     if params.action in ("begin", "succeed"):
         check_may_copy(values, params.began_unix_ms)
-    if changes := _record_changes(node, params, is_new="expect" not in values):
+    if params.action == "work":
+        _REPORTED_AT[node] = time.monotonic()
+    if changes := _record_changes(node, params, values):
         await node.api.change_pool_settings(OWNER, changes)
         await load_record(node)
     return cached_record(node) or OffsiteStatus()
 
 
-def _record_changes(node: NodeAccess, params: OffsiteParams, *, is_new: bool) -> dict[str, str | None]:
+def _record_changes(node: NodeAccess, params: OffsiteParams, values: Mapping[str, str]) -> dict[str, str | None]:
     """Return the keys of the off-site record that an action changes; None deletes a key. Raises UsageError for an
     invalid request.
     """
     now_ms, known = clock().unix_ms, cached_record(node) or OffsiteStatus()
+    run_ms, run_node = recorded_run(values)
+    has_own_run = run_node == node.engine.me.id.hex()
+    end_of_run: dict[str, str | None] = {"run": None} if has_own_run else {}
     match params.action:
         case "show":
             return {}
         case "begin":
-            return {"expect": f"{_WITHIN_SECONDS} {now_ms}"} if is_new else {}
+            return {"expect": f"{_WITHIN_SECONDS} {now_ms}"} if "expect" not in values else {}
+        case "work":
+            # A run on another machine keeps the record, or the two would overwrite each other at every report.
+            is_recorded = known.running_on and (not has_own_run or run_ms >= params.began_unix_ms)
+            return {} if is_recorded else {"run": f"{params.began_unix_ms or now_ms} {node.engine.me.id.hex()}"}
         case "expect" if 1 <= params.within_seconds <= _WITHIN_SECONDS_MAX:
             since_ms = min(known.expected_unix_ms, now_ms) if known.within_seconds else now_ms
             return {"expect": f"{params.within_seconds} {since_ms}"}
@@ -74,13 +91,21 @@ def _record_changes(node: NodeAccess, params: OffsiteParams, *, is_new: bool) ->
         case "off":
             return {"expect": f"0 {now_ms}", "failure": None}
         case "succeed" if 0 < params.began_unix_ms <= now_ms:
-            return {"success": f"{params.began_unix_ms} {node.engine.me.name}", "failure": None}
+            return {"success": f"{params.began_unix_ms} {node.engine.me.name}", "failure": None, **end_of_run}
         case "succeed":
             raise UsageError("a copy must have begun in the past; check this machine's clock. Nothing was changed")
         case "fail":
             text = params.failure[:_FAILURE_CHARS_MAX]
-            return {"failure": "".join(char if char.isprintable() else "?" for char in text)}
-    raise UsageError("the action is show, expect, off, begin, succeed or fail. Nothing was changed")
+            return {"failure": "".join(char if char.isprintable() else "?" for char in text), **end_of_run}
+    raise UsageError("the action is show, expect, off, begin, work, succeed or fail. Nothing was changed")
+
+
+async def end_silent_run(node: NodeAccess, values: Mapping[str, str], now: float) -> None:
+    """Record a failure if this node's run has stopped reporting, as after a kill or a power cut. `now` is monotonic."""
+    if recorded_run(values)[1] != node.engine.me.id.hex():
+        return
+    if now - _REPORTED_AT.setdefault(node, now) > _SILENCE_SECONDS_MAX:
+        await offsite(node, OffsiteParams("fail", failure=f"it ended without a result on {node.engine.me.name}"))
 
 
 class OffsiteExtension(NodeExtension):
@@ -89,6 +114,7 @@ class OffsiteExtension(NodeExtension):
     commands = (
         NodeCommand("offsite", offsite, OffsiteParams, from_peer=True),
         NodeCommand(COMMAND, offsite_restore, RestoreParams),
+        NodeCommand(pool_ids.COMMAND, pool_ids.offsite_pool, pool_ids.PoolIds),
         *household_commands.COMMANDS,
     )
 
@@ -98,7 +124,7 @@ class OffsiteExtension(NodeExtension):
     async def run(self) -> None:
         while True:
             with suppress(RalnodeError):  # while the namespace cannot be read, the last value stays
-                await load_record(self.node)
+                await end_silent_run(self.node, await load_record(self.node), time.monotonic())
             await next_tick(POLL_SECONDS)
 
     def amend_status(self, status: ClusterStatus) -> ClusterStatus:

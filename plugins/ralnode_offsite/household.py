@@ -19,7 +19,7 @@ from ralnode.cli.client import NodeClient
 from ralnode.namespace.model.rows import folders_above, is_within
 from ralnode_offsite.configuration import Configuration, SavedKey, SavedTarget, SavedUser
 from ralnode_offsite.folder_settings import own_settings, set_command
-from ralnode_offsite.remaining import remaining_steps as remaining_steps
+from ralnode_offsite.remaining import as_typed
 
 
 @dataclass(slots=True)
@@ -42,6 +42,16 @@ class AccessReport:
         return [*lines, *self.notes, *self.failures]
 
 
+@dataclass(slots=True)
+class SettingsReport:
+    """The outcome of `restore_settings`."""
+
+    notes: list[str] = field(default_factory=list)
+    """Sentences on the settings that were withheld on purpose, or cannot be met."""
+    failures: list[str] = field(default_factory=list)
+    """Sentences on the settings that the pool refused."""
+
+
 def restore_fewer_copies(client: NodeClient, configuration: Configuration, folder: str = "") -> None:
     """Lower the copies of the folders that are still empty, so that their files need no more room than they had.
 
@@ -60,30 +70,61 @@ def restore_fewer_copies(client: NodeClient, configuration: Configuration, folde
 
 
 def restore_settings(
-    client: NodeClient, configuration: Configuration, folder: str = "", *, overwrite: bool = False, merge: bool = False
-) -> list[str]:
-    """Apply the settings at and below `folder`, and return sentences on those that were left out or cannot be met.
+    client: NodeClient,
+    configuration: Configuration,
+    folder: str = "",
+    *,
+    overwrite: bool = False,
+    merge: bool = False,
+    with_limits: bool = True,
+) -> SettingsReport:
+    """Apply the settings at and below `folder`. Raises RalnodeError.
 
-    With `merge`, the pool has files of its own there, so no copies or history are lowered.
-    Call this after the files are stored, since a quota or `sync` could refuse them. Raises RalnodeError.
+    With `merge`, the pool has files of its own there, so no copies or history are lowered. The limits are the settings
+    that can refuse a restored file (`_is_limit`), so apply them only when no attempt will follow.
     """
     if configuration.settings is None:
-        return ["This snapshot records no settings of folders. Set them again with `ralnode set`."]
+        return SettingsReport(["This snapshot records no settings of folders. Set them again with `ralnode set`."])
     default_copies = client.ask(ClusterStatus, "status").default_copies
-    notes: list[str] = []
+    report = SettingsReport()
     for path, saved in configuration.settings.items():
-        with _noting_refusal(notes, f"The settings of {path}"):
-            if is_within(path, folder):
-                notes += _apply_settings(client, path, saved, default_copies, overwrite=overwrite, merge=merge)
-            elif is_within(folder, path):
-                policy = client.ask(PolicyAnswer, "set", {"path": path}).policy
-                if other := {name: value for name, value in saved.items() if getattr(policy, name) != value}:
-                    notes.append(f"The folder above had other settings. To restore them: {set_command(path, other)}")
-    return notes
+        with _noting_refusal(report.failures, f"The settings of {path}"):
+            try:
+                if is_within(path, folder):
+                    report.notes += _apply_settings(
+                        client, path, saved, default_copies, overwrite=overwrite, merge=merge, with_limits=with_limits
+                    )
+                elif is_within(folder, path):
+                    report.notes += _compare_above(client, path, saved)
+            except NotFoundError:  # it was deleted during the off-site run, or has failed and is counted already
+                report.notes.append(f"The settings of {path} were left out, because it does not exist.")
+    return report
+
+
+def _is_limit(name: str, value: int) -> bool:
+    """Tell whether a setting can refuse a restored file. Without a history, `--overwrite` replaces no file."""
+    return name in ("copies", "quota_bytes", "sync") or (name == "keep_seconds" and not value)
+
+
+def _set_remedy(path: str, values: Mapping[str, int]) -> str:
+    return as_typed(set_command(path, values))
+
+
+def _compare_above(client: NodeClient, path: str, saved: Mapping[str, int]) -> Iterator[str]:
+    policy = client.ask(PolicyAnswer, "set", {"path": path}).policy
+    if other := {name: value for name, value in saved.items() if getattr(policy, name) != value}:
+        yield f"The folder above had other settings. To restore them: {_set_remedy(path, other)}"
 
 
 def _apply_settings(
-    client: NodeClient, path: str, saved: Mapping[str, int], default_copies: int, *, overwrite: bool, merge: bool
+    client: NodeClient,
+    path: str,
+    saved: Mapping[str, int],
+    default_copies: int,
+    *,
+    overwrite: bool,
+    merge: bool,
+    with_limits: bool,
 ) -> Iterator[str]:
     present = client.ask(PolicyAnswer, "set", {"path": path})
     own = own_settings(present, default_copies)
@@ -93,12 +134,15 @@ def _apply_settings(
     ]
     staying = {*own, *lower} if merge else set(own)
     if not overwrite and (left := {name: change.pop(name) for name in staying if name in change}):
-        yield f"{path} keeps its present settings. To restore the old ones: {set_command(path, left)}"
+        yield f"{path} keeps its present settings. To restore the old ones: {_set_remedy(path, left)}"
+    if not with_limits:
+        change = {name: value for name, value in change.items() if not _is_limit(name, value)}
     if client.ask(PolicyPreview, "preview_set", {"path": path, "settings": change}).version_count:
         left = {"keep_seconds": change.pop("keep_seconds")}
-        yield f"{path} keeps its history, which the old setting would erase. To erase it: {set_command(path, left)}"
+        yield f"{path} keeps its history, which the old setting would erase. To erase it: {_set_remedy(path, left)}"
     answer = client.ask(PolicyAnswer, "set", {"path": path, "settings": change})
-    if saved.get("sync"):  # the status reports a mere lack of machines, but with `sync` it stops all writes
+    # The status reports a mere lack of machines, but with `sync` that stops all writes.
+    if with_limits and saved.get("sync"):
         yield from (f"{path}: {warning}" for warning in answer.warnings)
 
 

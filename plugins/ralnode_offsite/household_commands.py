@@ -64,6 +64,11 @@ class RestoreKeyParams(SavedKey):
     may_add: bool = True
 
 
+@dataclass(frozen=True, slots=True)
+class ReadersParams:
+    folder: str = ""
+
+
 async def report_household(node: ControlAccess, _params: object) -> Household:
     """Report the users, keys, notifications and machines that an off-site snapshot records."""
     status = node.status()
@@ -168,9 +173,23 @@ async def restore_key(node: ControlAccess, params: RestoreKeyParams) -> dict[str
     return {"is_restored": True, "secret": key.secret}
 
 
+async def report_readers(node: ControlAccess, params: ReadersParams) -> dict[str, str]:
+    """Say who can read files at or below a path, in words that continue a sentence."""
+    users = node.users.all().values()
+    readers = [f"the user {user.name}" for user in users if user.grant.sees(params.folder)]
+    readers += [f"the key {key.name}" for key in node.program_keys.all().values() if key.sees(params.folder)]
+    page = page_of(node)
+    if page and (await page.administer("show", {}))["accounts"]:
+        readers.append("whoever has a shared password of the page")
+    elif page and not node.users.have_ever_existed():
+        readers.append("every account on the pool's machines, since the page asks for no sign-in until there is a user")
+    return {"readers": "; ".join(["root and the group ralnode", *readers])}
+
+
 COMMANDS: Final = (
     NodeCommand("offsite.household", report_household),
     NodeCommand("offsite.setup", report_setup, from_peer=True),
+    NodeCommand("offsite.readers", report_readers, ReadersParams),
     NodeCommand("offsite.user", restore_user, RestoreUserParams),
     NodeCommand("offsite.key", restore_key, RestoreKeyParams),
 )

@@ -9,6 +9,8 @@ it.
 | `expect` | the allowed age in seconds (0 for off), and the time in ms since which a copy has been expected |
 | `success` | the time in ms at which the last complete run began, and its machine |
 | `failure` | the reason why a later run failed |
+| `run` | the time in ms at which a run that is under way began, and its node's id in hex |
+| `pool` | the ids with which the pool tags its snapshots (pool_ids.py) |
 | `restore` | the time in ms at which an unfinished restore began, its snapshot, its mode (`keep`, `merge` or `overwrite`) with a comma and `Restore.access`, and its folder |
 | `restored` | the time in ms at which the last restore was finished or given up |
 """
@@ -29,6 +31,8 @@ from ralnode.internal.extension import NodeAccess
 from ralnode_offsite.restore.messages import Restore
 
 OWNER: Final = "offsite"
+REPORT_SECONDS: Final = 10.0
+"""The pause after which a run tells its node again that it is under way."""
 _LOADED: Final = WeakKeyDictionary[NodeAccess, OffsiteStatus | None]()
 """Each node's copy of the record, which its status and its command `offsite` share."""
 
@@ -36,7 +40,7 @@ _LOADED: Final = WeakKeyDictionary[NodeAccess, OffsiteStatus | None]()
 async def load_record(node: NodeAccess) -> Mapping[str, str]:
     """Read the record anew for `cached_record`, and return its keys. Raises RalnodeError."""
     values = await node.api.pool_settings(OWNER)
-    _LOADED[node] = _parse(values)
+    _LOADED[node] = _parse(values, _running_machine(node, values))
     return values
 
 
@@ -45,15 +49,33 @@ def cached_record(node: NodeAccess) -> OffsiteStatus | None:
     return _LOADED.get(node)
 
 
-def _parse(values: Mapping[str, str]) -> OffsiteStatus | None:
-    """Decode the record's keys. Return None if no copy has succeeded, is expected or is being restored."""
+def recorded_run(values: Mapping[str, str]) -> tuple[int, str]:
+    """Return the start and the node's id of the run that is recorded as under way, or 0 and ""."""
+    return _number_and_rest(values.get("run", ""))
+
+
+def _running_machine(node: NodeAccess, values: Mapping[str, str]) -> str:
+    """Return the name of the machine on which a run is under way. A machine that is offline cannot end its record."""
+    _, node_id = recorded_run(values)
+    for each in node.engine.nodes() if node_id else ():
+        if each.id.hex() == node_id and each.id in node.engine.live():
+            return each.name
+    return ""
+
+
+def _parse(values: Mapping[str, str], running_on: str) -> OffsiteStatus | None:
+    """Decode the record's keys. Return None if no copy has been tried, is expected or is being restored."""
     within_seconds, since = _number_and_rest(values.get("expect", ""))
     success_ms, machine = _number_and_rest(values.get("success", ""))
     restore = unfinished_restore(values)
-    if not (within_seconds or success_ms or restore):
+    failure = values.get("failure", "")
+    if not (within_seconds or success_ms or restore or failure or running_on):
         return None
     expected_ms, resume_command = _number_and_rest(since)[0], restore.command_line if restore else ""
-    return OffsiteStatus(within_seconds, expected_ms, success_ms, machine, values.get("failure", ""), resume_command)
+    running_ms = recorded_run(values)[0] if running_on else 0
+    return OffsiteStatus(
+        within_seconds, expected_ms, success_ms, machine, failure, resume_command, running_on, running_ms
+    )
 
 
 def format_restore(restore: Restore) -> str:

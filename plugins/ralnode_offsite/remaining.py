@@ -4,6 +4,7 @@ that root had set up on each machine. Nothing here runs a command.
 
 from __future__ import annotations
 
+import os
 import shlex
 from collections.abc import Iterator, Mapping
 from typing import Final
@@ -11,44 +12,63 @@ from typing import Final
 from ralnode.core.clock import clock
 from ralnode.core.plugins.planners import DEFAULT_PLANNER
 from ralnode_offsite.configuration import Configuration, Household, LocalSetup, SavedMachine, SavedWatch
+from ralnode_offsite.variables import SetupFiles
 
-_START_TIMER: Final = "systemctl enable --now ralnode-offsite.timer"
 _WITHOUT_RECORD: Final = (
     "The snapshot records no users, keys, links or notifications, because it predates 0.4.0. Add them again.",
     "On each machine, set up its shares, watched folders and mounts again.",
-    f"On one machine, resume the off-site copy: {_START_TIMER}",
 )
 
 
-def remaining_steps(configuration: Configuration) -> list[str]:
+def remaining_steps(configuration: Configuration, files: SetupFiles) -> list[str]:
     """Return a line for each step. The lines contain users' text, so clean them for a terminal."""
     saved = configuration.household
     if saved is None:
-        return list(_WITHOUT_RECORD)
+        return [*_WITHOUT_RECORD, _timer_step(files)]
     settings = configuration.settings or {}
     steps = [f"On {machine.name}, {step}" for machine in saved.machines for step in _machine_steps(machine, settings)]
+    if any(machine.makes_offsite_copy for machine in saved.machines):
+        steps.append(_timer_step(files))
     return [*steps, *_pool_steps(saved), *_link_steps(saved, clock().unix_ms)]
+
+
+def as_typed(command: str, *, needs_root: bool = False) -> str:
+    """Return a command with `sudo` if the owner has used that for this command, or will need it."""
+    needs_sudo = "SUDO_USER" in os.environ or (needs_root and os.geteuid() != 0)
+    return f"sudo {command}" if needs_sudo else command
+
+
+def _timer_step(files: SetupFiles) -> str:
+    contents = {
+        files.settings: "RESTIC_REPOSITORY and any keys of its provider",
+        files.password: "the repository's password",
+    }
+    missing = [f"{content} into {file}" for file, content in contents.items() if not os.path.lexists(file)]
+    start = as_typed("systemctl enable --now ralnode-offsite.timer", needs_root=True)
+    if missing:
+        return f"Write {', and '.join(missing)}, for root alone to read. Then resume the off-site copy here: {start}"
+    return f"Resume the off-site copy here: {start}"
 
 
 def _machine_steps(machine: SavedMachine, settings: Mapping[str, Mapping[str, int]]) -> Iterator[str]:
     if machine.is_laptop:
-        yield "join as a laptop: ralnode join CODE --no-storage"
+        yield f"join as a laptop: {_command('join', 'CODE', '--no-storage')}"
     if machine.zone:
         yield f'set zone = "{machine.zone}" in ralnode.toml.'
     if machine.serves_smb:
-        yield "serve SMB, which works for each user after one sign-in on the page: ralnode smb enable"
+        enable = as_typed("ralnode smb enable", needs_root=True)
+        yield f"serve SMB, which works for each user after one sign-in on the page: {enable}"
     for name, folder in machine.shares.items():
         # The pool does not know which shares were for Time Machine, but their folders have these two settings.
         own, hint = settings.get(folder, {}), ""
         if own.get("keep_seconds") == 0 and own.get("quota_bytes"):
             hint = f", with `--time-machine --quota={own['quota_bytes']}B` if it held a Mac's backups"
-        yield f"add a share{hint}: {_command('smb add', folder or '/', f'--name={name}', '--user=ACCOUNT')}"
+        add = _command("smb add", folder or "/", f"--name={name}", "--user=ACCOUNT", needs_root=True)
+        yield f"add a share{hint}: {add}"
     if machine.setup is None:
         yield "check for watched folders, mounts and keys of its page. It did not report them to the snapshot."
     else:
         yield from _setup_steps(machine.setup)
-    if machine.makes_offsite_copy:
-        yield f"resume the off-site copy: {_START_TIMER}"
 
 
 def _setup_steps(setup: LocalSetup) -> Iterator[str]:
@@ -77,9 +97,9 @@ def _pool_steps(saved: Household) -> Iterator[str]:
     if saved.address:
         yield f"Name the pool: {_command('address set', saved.address.removesuffix('.local'))}"
     if saved.has_https:
-        yield "Turn HTTPS on, and replace the old root certificate on every device: ralnode https enable"
+        yield f"Turn HTTPS on, and replace the old root certificate on every device: {_command('https', 'enable')}"
     for role in saved.password_roles:
-        yield f"Set the page's shared password: ralnode password --role {shlex.quote(role)}"
+        yield f"Set the page's shared password: {as_typed(f'ralnode password --role {shlex.quote(role)}')}"
     if saved.planner not in ("", DEFAULT_PLANNER):
         yield f"Install the pool's planner on every machine, and choose it: {_command('plan use', saved.planner)}"
 
@@ -96,7 +116,7 @@ def _link_steps(saved: Household, now_ms: int) -> Iterator[str]:
             yield f"Make a link again: {_command('link add', link.path, *options)}"
 
 
-def _command(name: str, argument: str, *options: str) -> str:
+def _command(name: str, argument: str, *options: str, needs_root: bool = False) -> str:
     """Return a command that is safe to paste into a shell, whatever a user has called a file."""
     words = [*options, "--", argument] if argument.startswith("-") else [argument, *options]
-    return f"ralnode {name} {shlex.join(words)}"
+    return as_typed(f"ralnode {name} {shlex.join(words)}", needs_root=needs_root)

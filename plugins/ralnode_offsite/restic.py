@@ -1,5 +1,5 @@
 """Runs restic for run.py and restore/. restic takes its repository and secrets from the environment, and its errors go to our
-stderr.
+stderr without those secrets.
 
 Nothing here forgets or prunes a snapshot, so no run can destroy older backups.
 """
@@ -13,7 +13,7 @@ import signal
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -22,15 +22,14 @@ from typing import Any, Final
 
 import typer
 
-from ralnode.api import ConfigError, LocalError, UnavailableError
+from ralnode.api import LocalError, UnavailableError
 from ralnode.api.files import atomic_write
 from ralnode.cli import system
 from ralnode.cli.text import clean_lines
+from ralnode_offsite.variables import hide_secrets
 
 _UNREAD_FILES: Final = 3
 """restic's exit code when the snapshot lacks files."""
-REPOSITORY_VARIABLES: Final = ("RESTIC_REPOSITORY", "RESTIC_REPOSITORY_FILE")
-PASSWORD_VARIABLES: Final = ("RESTIC_PASSWORD_FILE", "RESTIC_PASSWORD", "RESTIC_PASSWORD_COMMAND")
 _PATHS: Final = ("RESTIC_REPOSITORY_FILE", "RESTIC_PASSWORD_FILE", "RESTIC_CACHE_DIR", "RESTIC_CACERT")
 _LOCKED: Final = "another program has locked the repository"
 _REASONS: Final = {
@@ -87,19 +86,16 @@ def query(*arguments: str) -> Iterator[dict[str, Any]]:
 def prepare() -> None:
     """Open the repository, and remove stale locks, as a power cut leaves them. Raises RalnodeError."""
     check_installed()
-    for names in (REPOSITORY_VARIABLES, PASSWORD_VARIABLES):
-        if not any(map(os.environ.get, names)):
-            raise ConfigError(f"{names[0]} is not set; the service reads it from /etc/ralnode/offsite.env")
     _run("unlock")
 
 
-def back_up(folder: Path, extra_files: Mapping[str, bytes], *, read_all: bool) -> Snapshot:
-    """Make a snapshot with the tag `incomplete`. Raises LocalError, also when a file could not be read.
+def back_up(folder: Path, extra_files: Mapping[str, bytes], *, read_all: bool, tags: Sequence[str] = ()) -> Snapshot:
+    """Make a snapshot with `tags` and `incomplete`. Raises LocalError, also when a file could not be read.
 
     `extra_files` are put at the top of the snapshot, and are not counted. They are written beside `folder` meanwhile.
     """
     # restic skips unchanged files if host and paths are those of an earlier snapshot. Every new version has a new ctime.
-    flags = ["--host=ralnode", "--tag=incomplete", *["--force"] * read_all]
+    flags = ["--host=ralnode", "--tag=incomplete", *(f"--tag={tag}" for tag in tags), *["--force"] * read_all]
     with _written(folder.parent, extra_files):
         printed = _run("backup", *flags, *(f"../{name}" for name in extra_files), ".", cwd=folder)
     summaries = [each for each in printed if each.get("message_type") == "summary"]
@@ -132,7 +128,7 @@ def _written(folder: Path, files: Mapping[str, bytes]) -> Iterator[None]:
 
 def mark_complete(snapshot: Snapshot) -> str:
     """Tag a snapshot as `complete`, and return the new id that tagging gives it. Raises LocalError."""
-    _run_when_unlocked("tag", "--set=complete", snapshot.id)
+    _run_when_unlocked("tag", "--add=complete", "--remove=incomplete", snapshot.id)
     for each in _run_when_unlocked("snapshots", "--tag=complete"):  # `tag` succeeds even if it could not write
         if each.get("original", "").startswith(snapshot.id):
             return str(each["short_id"])
@@ -168,7 +164,7 @@ def _stream(*arguments: str, cwd: Path | None = None) -> Iterator[dict[str, Any]
     command = ["restic", *arguments, "--json", "--quiet"]
     reasons: list[str] = []
     with (
-        _relay_stderr(reasons) as stderr,
+        relay_stderr(reasons) as stderr,
         subprocess.Popen(
             command, cwd=cwd, env=environ, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=stderr
         ) as process,
@@ -188,7 +184,7 @@ def _stream(*arguments: str, cwd: Path | None = None) -> Iterator[dict[str, Any]
 
 
 @contextmanager
-def _relay_stderr(reasons: list[str]) -> Iterator[int]:
+def relay_stderr(reasons: list[str]) -> Iterator[int]:
     """Yield a descriptor that leads to our stderr, and keep the last known reason that passes through it."""
     source, sink = os.pipe()
 
@@ -197,7 +193,7 @@ def _relay_stderr(reasons: list[str]) -> Iterator[int]:
             for line in lines:
                 reasons[:] = [reason for phrase, reason in _REASONS.items() if phrase in line.lower()][:1] or reasons
                 with suppress(OSError):
-                    os.write(sys.stderr.fileno(), _as_text(line))
+                    os.write(sys.stderr.fileno(), _without_secrets(_as_text(line)))
 
     thread = threading.Thread(target=pass_on, name="restic's errors", daemon=True)
     thread.start()
@@ -206,6 +202,10 @@ def _relay_stderr(reasons: list[str]) -> Iterator[int]:
     finally:
         os.close(sink)
         thread.join(_STDERR_DRAIN_SECONDS)
+
+
+def _without_secrets(line: bytes) -> bytes:
+    return os.fsencode(hide_secrets(os.fsdecode(line)))
 
 
 def _as_text(line: bytes) -> bytes:

@@ -8,20 +8,33 @@ import fcntl
 import os
 import shutil
 import subprocess
+import threading
 import time
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from ralnode.api import ClusterStatus, Health, LocalError, NotFoundError, RalnodeError, RefusedError, UnavailableError
+from ralnode.api import (
+    ClusterStatus,
+    ConfigError,
+    Health,
+    LocalError,
+    NotFoundError,
+    RalnodeError,
+    RefusedError,
+    UnavailableError,
+)
 from ralnode.cli import system
 from ralnode.cli.client import NodeClient
 from ralnode_offsite import restic
 from ralnode_offsite.caveats import reason_not_to_count, reason_not_to_start
 from ralnode_offsite.configuration import HOUSEHOLD_NAME, Household, encode_household
 from ralnode_offsite.folder_settings import SCRIPT_NAME, settings_script
+from ralnode_offsite.pool_ids import ask_pool_ids
+from ralnode_offsite.record import REPORT_SECONDS
+from ralnode_offsite.variables import SetupFiles, check_variables, load_variables
 
 _MOUNT_VARIABLE: Final = "OFFSITE_MOUNT_IN"
 """Names a private folder for the mount point. Its path must stay the same, or restic reads every file again."""
@@ -32,34 +45,82 @@ _MOUNT_SECONDS_MAX: Final = 120.0
 _POLL_SECONDS: Final = 0.2
 
 
-def copy_pool(client: NodeClient, ralnode: Sequence[str], *, read_all: bool) -> restic.Snapshot:
-    """Copy the pool, and record the outcome in it. `ralnode` starts this program for the same node. Raises RalnodeError."""
-    place = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache").absolute() / "ralnode" / "offsite"
-    parent = os.environ.get(_MOUNT_VARIABLE)
-    mount_point = Path(parent, "ralnode-offsite").absolute() if parent else place / "pool"
-    with _exclusive_lock(place) as lock:
+def copy_pool(
+    connect: Callable[[], NodeClient], ralnode: Sequence[str], files: SetupFiles, *, read_all: bool
+) -> restic.Snapshot:
+    """Copy the pool, and record the outcome in it. Raises RalnodeError.
+
+    `connect` returns a client for the node, whose socket the files may name. `ralnode` starts this program for the
+    same node.
+    """
+    remarks: list[str] = []
+    with ExitStack() as stack:
+        try:
+            remarks = load_variables(files)
+            place = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache").absolute() / "ralnode" / "offsite"
+            lock = stack.enter_context(_exclusive_lock(place))
+        except (ConfigError, LocalError) as error:  # but not the refusal of a second run, since the first goes on
+            _record_failure(connect(), [str(error), *remarks])
+            raise
+        client = connect()
         client.command("offsite", {"action": "begin"})
         try:
-            restic.prepare()
-            before = settled_status(client)
-            if reason := reason_not_to_start(before):
-                raise UnavailableError(reason)
-            records, omission = make_records(client, before)
-            with _mounted(ralnode, mount_point, lock):
-                snapshot = restic.back_up(mount_point, records, read_all=read_all)
-            if not snapshot.file_count:
-                raise UnavailableError("the mount showed no files")
-            if reason := reason_not_to_count(before, settled_status(client), snapshot.size_bytes) or omission:
-                raise UnavailableError(reason)
-            # The node refuses this if a restore has overlapped the run, whose snapshot then lacks files.
-            client.command("offsite", {"action": "begin", "began_unix_ms": before.unix_ms})
-            snapshot = replace(snapshot, id=restic.mark_complete(snapshot))
-        except RalnodeError as error:
-            with suppress(RalnodeError):  # without a success the copy becomes overdue all the same
-                client.command("offsite", {"action": "fail", "failure": str(error)})
+            check_variables(files)
+            with _reporting_activity(client):
+                snapshot, began_unix_ms = _make_snapshot(client, ralnode, place, lock, read_all=read_all)
+        except (RalnodeError, KeyboardInterrupt) as error:
+            _record_failure(client, [str(error) or "it was stopped", *remarks])
             raise
-        client.command("offsite", {"action": "succeed", "began_unix_ms": before.unix_ms})
+        client.command("offsite", {"action": "succeed", "began_unix_ms": began_unix_ms})
         return snapshot
+
+
+def _record_failure(client: NodeClient, sentences: list[str]) -> None:
+    with suppress(RalnodeError):  # without a success the copy becomes overdue all the same
+        client.command("offsite", {"action": "fail", "failure": ". ".join(sentences)})
+
+
+@contextmanager
+def _reporting_activity(client: NodeClient) -> Iterator[None]:
+    """Tell the node regularly that this run is under way, for the duration of the `with` block."""
+    has_ended = threading.Event()
+    began_unix_ms = time.time_ns() // 1_000_000
+
+    def report() -> None:
+        while not has_ended.is_set():
+            with suppress(RalnodeError):  # the node may be restarting, or run an earlier release
+                client.command("offsite", {"action": "work", "began_unix_ms": began_unix_ms})
+            has_ended.wait(REPORT_SECONDS)
+
+    thread = threading.Thread(target=report, name="report the run", daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        has_ended.set()
+        thread.join()  # a report must not arrive after the outcome
+
+
+def _make_snapshot(
+    client: NodeClient, ralnode: Sequence[str], place: Path, lock: int, *, read_all: bool
+) -> tuple[restic.Snapshot, int]:
+    """Make a complete snapshot, and return it with the time at which it began by the node's clock."""
+    parent = os.environ.get(_MOUNT_VARIABLE)
+    mount_point = Path(parent, "ralnode-offsite").absolute() if parent else place / "pool"
+    restic.prepare()
+    before = settled_status(client)
+    if reason := reason_not_to_start(before):
+        raise UnavailableError(reason)
+    records, omission = make_records(client, before)
+    with _mounted(ralnode, mount_point, lock):
+        snapshot = restic.back_up(mount_point, records, read_all=read_all, tags=ask_pool_ids(client))
+    if not snapshot.file_count:
+        raise UnavailableError("the mount showed no files")
+    if reason := reason_not_to_count(before, settled_status(client), snapshot.size_bytes) or omission:
+        raise UnavailableError(reason)
+    # The node refuses this if a restore has overlapped the run, whose snapshot then lacks files.
+    client.command("offsite", {"action": "begin", "began_unix_ms": before.unix_ms})
+    return replace(snapshot, id=restic.mark_complete(snapshot)), before.unix_ms
 
 
 def make_records(client: NodeClient, status: ClusterStatus) -> tuple[dict[str, bytes], str]:

@@ -27,6 +27,8 @@ BUNDLED_COMMANDS: Final = {
     "offsite.setup": "offsite",
     "offsite.user": "offsite",
     "offsite.key": "offsite",
+    "offsite.pool": "offsite",
+    "offsite.readers": "offsite",
     "unstored": "mount",
     "large_attributes": "mount",
     "watched_originals": "watch",

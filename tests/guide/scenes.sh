@@ -63,7 +63,7 @@ serve_restic() { # stands in for a storage provider
 name_provider() { echo '192.168.1.31 backup.example' | sudo tee -a /etc/hosts; }
 paper=http://backup.example:8000/paper/config # the server also carries the owner's paper from one machine to the other
 hand_over_paper() {
-    sudo tar -C / -c etc/ralnode/offsite.{env,password} usr/local/bin/pool-restic | curl -fs --data-binary @- $paper
+    sudo tar -C / -c etc/ralnode/offsite.{env,password} | curl -fs --data-binary @- $paper
 }
 burn() { # nothing leaves the machine any more, but its disk stays for the later chapters
     sudo ip rule add priority 1 blackhole

@@ -2,13 +2,19 @@
 
 import json
 import os
+import pty
+import re
+import select
+import shlex
 import shutil
+import signal
 import subprocess
 
 import cli_fork
 import pytest
 from releases import write_tree
 from restic_keys import PASSWORD, make_repository
+from waits import LIMIT_SECONDS
 
 from ralnode_offsite.configuration import HOUSEHOLD_NAME
 
@@ -66,6 +72,45 @@ class Repository:
         assert done.returncode == 0, done.stderr
         assert not is_unfinished(machine)
         return json.loads(done.stdout)["files"]
+
+    def typed(self, *flags):
+        """Return the command of a restore as its owner types it."""
+        words = ["offsite", "restore", str(self.path), "--password-file", str(self.password), *flags]
+        return f"sudo ralnode {shlex.join(words)}"
+
+    def shell(self, machine, script, code=0, answer="y"):
+        """Run a script in a shell whose input is a terminal, give `answer` to each question, and return the output.
+
+        The stand-in for systemctl starts a run when the timer is enabled. The pool is not told the repository, so
+        the messages of its nodes have the word REPOSITORY, which is replaced here.
+        """
+        stand_ins = {
+            "ralnode": f'exec {shlex.join(map(str, machine.invocation()["args"]))} "$@"',
+            "sudo": 'SUDO_USER=owner exec "$@"',
+            "systemctl": '[ "$*" = "enable --now ralnode-offsite.timer" ] && exec ralnode offsite run',
+        }
+        for name, line in stand_ins.items():
+            (self.folder / "bin" / name).write_text(f"#!/bin/sh\n{line}\n")
+            (self.folder / "bin" / name).chmod(0o755)
+        script = script.replace(" REPOSITORY ", f" {self.path} --password-file {self.password} ")
+        environ = machine.environment() | {"PATH": f"{self.folder}/bin:{os.environ['PATH']}"}
+        keyboard, terminal = pty.openpty()
+        command = ["sh", "-ec", script]
+        output = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+        with subprocess.Popen(command, env=environ, stdin=terminal, start_new_session=True, **output) as shell:
+            said = b""
+            while select.select([shell.stdout], [], [], LIMIT_SECONDS)[0]:
+                if not (piece := os.read(shell.stdout.fileno(), 4096)):
+                    break
+                said += piece
+                if re.search(rb"(\[y/N\]|(?i:password|again)[^\n]*): \Z", said):
+                    os.write(keyboard, f"{answer}\n".encode())
+            else:
+                os.killpg(shell.pid, signal.SIGTERM)
+        os.close(keyboard)
+        os.close(terminal)
+        assert shell.returncode == code, said.decode()
+        return said.decode()
 
     def save_household(self, machine, **changes):
         """Make a snapshot with the file `docs/a`, the user ann and two keys, none of which the machine keeps."""

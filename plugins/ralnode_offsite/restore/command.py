@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 import signal
 import sys
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
@@ -21,13 +23,15 @@ from ralnode.cli.text import clean, count
 from ralnode.core.typed_secrets import ask_secret
 from ralnode_offsite import restic
 from ralnode_offsite.restore import procedure
-from ralnode_offsite.restore.messages import Restore, RestoreParams
+from ralnode_offsite.restore.messages import Restore
+from ralnode_offsite.restore.request import Request
+from ralnode_offsite.variables import PASSWORD_VARIABLES, REPOSITORY_VARIABLES, SetupFiles, is_set, load_variables
 
 
 def restore(
     ctx: typer.Context,
     repository: Annotated[
-        str | None, typer.Argument(metavar="[REPOSITORY]", help="The restic repository. Default: RESTIC_REPOSITORY.")
+        str | None, typer.Argument(metavar="[REPOSITORY]", help="The restic repository. Default: that of offsite.env.")
     ] = None,
     password_file: Annotated[
         Path | None, typer.Option(metavar="FILE", help="Read the repository's password from this file.")
@@ -43,6 +47,10 @@ def restore(
         bool, typer.Option("--overwrite", help="Also replace the files, settings and users that differ.")
     ] = False,
     no_users: Annotated[bool, typer.Option("--no-users", help="Restore no users, keys or notifications.")] = False,
+    untagged: Annotated[
+        bool,
+        typer.Option("--untagged", help="Treat the snapshots of 0.4.0 and earlier as a lost pool, and restore it."),
+    ] = False,
     give_up: Annotated[
         bool, typer.Option("--give-up", help="End an unfinished restore, so that off-site copies are made again.")
     ] = False,
@@ -50,8 +58,9 @@ def restore(
 ) -> None:
     """Bring files, settings and users back from the off-site copy.
 
-    Needs restic and fuse3, but no spare disk. It asks for the password unless restic's variables give it. Repeat the
-    command to resume after an interruption; no off-site copy is made until it has finished. It deletes no file.
+    Needs restic and fuse3, but no spare disk. It asks for the password unless a file or restic's variables give
+    it. Repeat the command to resume after an interruption; no off-site copy is made until it has finished. It deletes
+    no file.
 
     \b
     Examples:
@@ -62,20 +71,26 @@ def restore(
         raise UsageError("this works with the node on this machine only: leave --node out. Nothing was changed")
     if "" in (repository, snapshot, folder):
         raise UsageError("the repository, --snapshot and --folder cannot be empty. Nothing was changed")
-    if give_up:
-        if any((repository, password_file, snapshot, folder, merge, overwrite, no_users)):
-            raise UsageError("--give-up takes no repository, and no option but --yes. Nothing was changed")
-        show(ctx, procedure.give_up(node_client(ctx), yes=yes), _format_given_up)
-        return
+    if give_up and (
+        any((snapshot, folder, merge, overwrite, no_users, untagged)) or (password_file and not repository)
+    ):
+        raise UsageError("--give-up takes only a repository with its --password-file, and --yes. Nothing was changed")
     if merge and overwrite:
         raise UsageError("give only one of --merge and --overwrite. Nothing was changed")
     path = _pool_path(folder) if folder else ""
-    params = RestoreParams(snapshot=snapshot or "", folder=path, overwrites=overwrite, merges=merge)
-    restic.check_installed()
-    _set_variables(repository, password_file)
+    files = SetupFiles.beside(global_options(ctx).config)
+    if repository or not give_up:
+        restic.check_installed()
+        _set_variables(repository, password_file, files)
+        repository = os.environ.get("RESTIC_REPOSITORY", repository)
+    request = Request(repository or "", password_file, snapshot or "", path, merge, overwrite, no_users, untagged)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    report = procedure.restore_pool(ctx, node_client(ctx), params, with_users=not no_users, yes=yes)
-    show(ctx, report, _format_report)
+    if give_up:
+        ended = procedure.give_up(node_client(ctx), with_settings=bool(repository), yes=yes)
+        show(ctx, ended, partial(_format_given_up, request))
+        return
+    report = procedure.restore_pool(ctx, node_client(ctx), request, files, yes=yes)
+    show(ctx, report, partial(_format_report, request))
     if not report.is_finished:
         raise typer.Exit(LocalError.exit_code)
 
@@ -87,18 +102,19 @@ def _pool_path(typed: str) -> str:
         raise UsageError(f"{typed!r} cannot be a folder of the pool: {error}. Nothing was changed") from None
 
 
-def _set_variables(repository: str | None, password_file: Path | None) -> None:
+def _set_variables(repository: str | None, password_file: Path | None, files: SetupFiles) -> None:
     """Put the repository and its password into the environment, from which every restic process takes them."""
     if repository:
-        _set_only("RESTIC_REPOSITORY", repository, restic.REPOSITORY_VARIABLES)
-    elif not any(map(os.environ.get, restic.REPOSITORY_VARIABLES)):
+        _set_only("RESTIC_REPOSITORY", repository, REPOSITORY_VARIABLES)
+    load_variables(files)
+    if not is_set(REPOSITORY_VARIABLES):
         raise UsageError("name the repository, or set RESTIC_REPOSITORY. Nothing was changed")
     if password_file:
         try:  # it is read once, since it may be a pipe
             password = decode_text(password_file.read_bytes()).strip()
         except OSError as error:
             raise UsageError(f"cannot read {password_file}: {error.strerror}. Nothing was changed") from None
-    elif any(map(os.environ.get, restic.PASSWORD_VARIABLES)):
+    elif is_set(PASSWORD_VARIABLES):
         return
     elif sys.stdin.isatty():
         password = ask_secret("The repository's password: ", "password")
@@ -106,7 +122,7 @@ def _set_variables(repository: str | None, password_file: Path | None) -> None:
         raise UsageError("give the repository's password with --password-file. Nothing was changed")
     if not password or "\0" in password:
         raise UsageError("the password is empty or not text. Nothing was changed")
-    _set_only("RESTIC_PASSWORD", password, restic.PASSWORD_VARIABLES)
+    _set_only("RESTIC_PASSWORD", password, PASSWORD_VARIABLES)
 
 
 def _set_only(name: str, value: str, alternatives: tuple[str, ...]) -> None:
@@ -115,15 +131,22 @@ def _set_only(name: str, value: str, alternatives: tuple[str, ...]) -> None:
     os.environ[name] = value
 
 
-def _format_given_up(ended: Restore) -> str:
-    rest = ended.command_line + ("" if ended.overwrites else " --merge") + (" --no-users" if ended.access else "")
+def _format_given_up(request: Request, ended: Restore) -> str:
+    rest = replace(
+        request,
+        snapshot=ended.snapshot,
+        folder=ended.folder,
+        merge=not ended.overwrites,
+        overwrite=ended.overwrites,
+        no_users=bool(ended.access),
+    )
+    caveat = "" if request.repository else " Their settings, such as copies and quotas, may be missing."
     return clean(
-        "The restore was given up, and its files stay. Their settings, such as copies and quotas, may be missing. "
-        f"To restore the rest later, run: {rest}"
+        f"The restore was given up, and its files stay.{caveat} To restore the rest later, run: {rest.command_line}"
     )
 
 
-def _format_report(report: procedure.RestoreReport) -> str:
+def _format_report(request: Request, report: procedure.RestoreReport) -> str:
     files = report.files
     restored = f"{count(files.restored_count, 'file')}, {format_size(files.restored_bytes)}"
     lines = [f"Restored {restored}, from snapshot {report.snapshot}."]
@@ -134,11 +157,14 @@ def _format_report(report: procedure.RestoreReport) -> str:
     if files.kept_count:
         lines.append(f"The pool has kept its own version of {count(files.kept_count, 'item')}.")
     lines += [*report.notes, *(report.access.lines() if report.access else ())]
+    if report.readers:
+        lines.append(report.readers)
     if report.remaining_steps:
         lines += ["", "What remains to do:", *(f"- {step}" for step in report.remaining_steps)]
     if not report.is_finished:
         lines.append(
-            f"The restore is UNFINISHED: {count(files.failed_count, 'item')} could not be restored. Remove the cause and "
-            "repeat the command, or accept the loss with `ralnode offsite restore --give-up`."
+            f"The restore is UNFINISHED: {count(files.failed_count, 'item')} could not be restored, so copies, "
+            "quotas and `sync` are not applied yet. Remove the cause and repeat the command, or accept the loss and "
+            f"apply them: {request.without_choices().command_line} --give-up"
         )
     return "\n".join(map(clean, lines))

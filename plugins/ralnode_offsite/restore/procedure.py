@@ -9,19 +9,23 @@ from pathlib import Path
 
 import typer
 
-from ralnode.api import Health, LocalError, NotFoundError, RalnodeError, StorageFullError, UnavailableError
+from ralnode.api import Health, LocalError, NotFoundError, RalnodeError, StorageFullError, UnavailableError, UsageError
 from ralnode.api.quantities import format_size
 from ralnode.cli.client import NodeClient
 from ralnode.cli.confirmation import confirm
 from ralnode.cli.text import count
 from ralnode_offsite import household
 from ralnode_offsite.configuration import Configuration, read_configuration
+from ralnode_offsite.pool_ids import ask_pool_ids
+from ralnode_offsite.remaining import remaining_steps
 from ralnode_offsite.restore import repository
 from ralnode_offsite.restore.messages import COMMAND, DECLINED, RESTORED, Restore, RestoreParams, RestoreState
 from ralnode_offsite.restore.progress import RestoreMeter, say
+from ralnode_offsite.restore.request import Request
 from ralnode_offsite.restore.snapshot_tree import SnapshotTree
 from ralnode_offsite.restore.transfer import Counts, Transfer
 from ralnode_offsite.run import settled_status
+from ralnode_offsite.variables import SetupFiles
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,18 +40,21 @@ class RestoreReport:
     notes: list[str]
     """Sentences on the settings that were not restored."""
     remaining_steps: list[str]
+    readers: str
+    """A sentence on who can read the files, if no users came with them."""
 
 
 def restore_pool(
-    ctx: typer.Context, client: NodeClient, params: RestoreParams, *, with_users: bool, yes: bool
+    ctx: typer.Context, client: NodeClient, request: Request, files: SetupFiles, *, yes: bool
 ) -> RestoreReport:
-    """Begin or resume a restore. `params.snapshot` is as the user has typed it. Raises RalnodeError."""
+    """Begin or resume a restore. Raises RalnodeError."""
     earlier = _ask(client, RestoreParams())
-    snapshots = repository.list_snapshots()
-    snapshot = repository.choose_snapshot(snapshots, params.snapshot or (earlier.snapshot if earlier else ""))
-    params = replace(params, snapshot=snapshot.short_id)
+    snapshots = repository.list_snapshots(only_untagged=request.untagged)
+    snapshot = _choose_snapshot(snapshots, request, earlier)
+    params = RestoreParams("check", snapshot.short_id, request.folder, request.overwrite, request.merge)
+    with_users = not request.no_users
     _check_knows_pool(client)
-    _ask(client, replace(params, action="check"))
+    _ask(client, params)
     with repository.open_snapshots() as mounted:
         tree = SnapshotTree(mounted, snapshot)
         say(f"{'Resuming the restore of' if earlier else 'Reading'} the {snapshot.describe()}.")
@@ -63,7 +70,8 @@ def restore_pool(
         restore = _ask(client, replace(params, action="begin"))
         if restore is None:
             raise UnavailableError("another command has given this restore up")
-        if not (with_users or settled):
+        is_declined = settled == DECLINED or not (with_users or settled)
+        if is_declined and not settled:
             _note_access(client, restore, DECLINED)
         transfer, access = Transfer(client, tree, restore, say), None
         with _advising_to_resume(transfer.counts):
@@ -78,24 +86,97 @@ def restore_pool(
             say(f"Restoring {count(counts.file_count, 'file')}, {format_size(counts.size_bytes)}.")
             with RestoreMeter(ctx, counts.size_bytes) as meter:
                 transfer.store_files(meter.advance)
-            if settings:  # after the files, which a quota or `sync` could refuse
-                notes = household.restore_settings(
-                    client, settings, params.folder, overwrite=restore.overwrites, merge=restore.merges
-                )
+            if settings:
+                notes = _restore_settings(client, settings, restore, counts)
             if not counts.failed_count:
+                # A part of a pool, or a pool without its users, must not become that pool's newest snapshot.
+                if snapshot.pool_ids and not (params.folder or is_declined):
+                    ask_pool_ids(client, tuple(sorted(snapshot.pool_ids)))
                 _end(client, restore)
-    steps = household.remaining_steps(newest) if newest else []
-    return RestoreReport(snapshot.short_id, not counts.failed_count, counts, access, notes, steps)
+    steps = remaining_steps(newest, files) if newest else []
+    has_users = bool(newest and newest.household and newest.household.users and access and (settled or access.users))
+    readers = "" if has_users else _describe_readers(client, params.folder)
+    return RestoreReport(snapshot.short_id, not counts.failed_count, counts, access, notes, steps, readers)
 
 
-def give_up(client: NodeClient, *, yes: bool) -> Restore:
-    """End the unfinished restore, and return it. The restored files stay. Raises RalnodeError."""
+def give_up(client: NodeClient, *, with_settings: bool, yes: bool) -> Restore:
+    """End the unfinished restore, and return it. The restored files stay. Raises RalnodeError.
+
+    `with_settings` opens the repository, and applies the settings that were waiting for the missing files.
+    """
     restore = _ask(client, RestoreParams())
     if restore is None:
         raise NotFoundError("no restore is unfinished. Nothing was changed")
     confirm("give the restore up, so that the next off-site copy lacks the files that are still missing", yes=yes)
+    if with_settings:
+        snapshot = repository.choose_snapshot(repository.list_snapshots(only_untagged=False), restore.snapshot)
+        with repository.open_snapshots() as mounted:
+            try:
+                settings = read_configuration(snapshot.paths, SnapshotTree(mounted, snapshot).read_record)
+            except LocalError as error:
+                say(f"Could not restore the settings of folders: {error}")
+                settings = Configuration(settings={})
+        report = _apply_settings(client, settings, restore, with_limits=True)
+        for line in (*report.notes, *report.failures):
+            say(line)
     _end(client, restore)
     return restore
+
+
+def _choose_snapshot(
+    snapshots: list[repository.SavedSnapshot], request: Request, earlier: Restore | None
+) -> repository.SavedSnapshot:
+    """Return the snapshot to restore. Raise UsageError if the owner must choose between pools.
+
+    The newest snapshot may be that of a pool which has replaced the lost one, and an older pool may have users who
+    must not get in. So neither is a safe guess.
+    """
+    wanted = request.snapshot or (earlier.snapshot if earlier else "")
+    pools = repository.newest_of_each_pool(snapshots)
+    if not wanted and len(pools) > 1:
+        for each in pools:
+            choice = replace(request, snapshot=each.short_id)
+            say(f"For the pool that ends with the {each.describe()}, run: {choice.command_line}")
+        raise UsageError(f"the repository has snapshots of {len(pools)} pools, so choose one. Nothing was changed")
+    chosen = repository.choose_snapshot(snapshots, wanted)
+    untagged = [each for each in snapshots if each.is_complete and each.pool_ids and not each.is_tagged]
+    if untagged and not earlier:
+        other = replace(request, snapshot="" if chosen.is_tagged else request.snapshot, untagged=True)
+        say(
+            f"The {untagged[0].describe()} and earlier ones name no pool, so they belong to the pool that came "
+            f"next. If they are from a lost pool that it has replaced, run instead: {other.command_line}"
+        )
+    return chosen
+
+
+def _restore_settings(client: NodeClient, settings: Configuration, restore: Restore, counts: Counts) -> list[str]:
+    """Apply the settings, count the refused ones as failures, and return sentences on the withheld ones.
+
+    The limits come last, and only if nothing has failed, because they could refuse the files of the next attempt.
+    """
+    report = _apply_settings(client, settings, restore, with_limits=False)
+    if not (counts.failed_count or report.failures):
+        report = _apply_settings(client, settings, restore, with_limits=True)
+    for failure in report.failures:
+        say(failure)
+    counts.failed_count += len(report.failures)
+    return report.notes
+
+
+def _apply_settings(
+    client: NodeClient, settings: Configuration, restore: Restore, *, with_limits: bool
+) -> household.SettingsReport:
+    return household.restore_settings(
+        client, settings, restore.folder, overwrite=restore.overwrites, merge=restore.merges, with_limits=with_limits
+    )
+
+
+def _describe_readers(client: NodeClient, folder: str) -> str:
+    try:
+        readers = client.command("offsite.readers", {"folder": folder})["readers"]
+    except NotFoundError:  # the node still runs 0.4.0
+        return "No users were restored. `ralnode user list` shows who can read the files."
+    return f"No users were restored. These can now read restored files: {readers}."
 
 
 def _ask(client: NodeClient, params: RestoreParams) -> Restore | None:
@@ -141,10 +222,10 @@ def _read_settings(tree: SnapshotTree, transfer: Transfer) -> Configuration | No
 def _read_household(
     mounted: Path, snapshots: list[repository.SavedSnapshot], chosen: repository.SavedSnapshot
 ) -> Configuration | None:
-    """Return the configuration of the newest complete snapshot, so that old files bring back no removed user."""
-    newest = repository.newest_complete(snapshots)
+    """Return the configuration of its pool's newest complete snapshot, so that old files bring back no removed user."""
+    newest = repository.newest_of_pool(snapshots, chosen.pool_ids)
     if newest is None:
-        say("Warning: no snapshot is complete, so no users, keys or notifications are restored.")
+        say("Warning: no snapshot of this pool is complete, so no users, keys or notifications are restored.")
         return None
     if newest != chosen:
         say(f"The newest complete one, {newest.describe()}, decides on the users.")

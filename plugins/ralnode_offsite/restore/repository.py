@@ -11,16 +11,17 @@ import shutil
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from ralnode.api import LocalError, NotFoundError, UnavailableError, UsageError
 from ralnode.cli import system
 from ralnode_offsite import restic
+from ralnode_offsite.pool_ids import POOL_ID
 
 _POLL_SECONDS: Final = 0.05
 
@@ -38,6 +39,10 @@ class SavedSnapshot:
     uid: int
     """The user who made the snapshot. Files without a stored owner appear as that user's; likewise for `gid`."""
     gid: int
+    pool_ids: frozenset[str]
+    """The ids of the pool that it belongs to (pool_ids.py). They are empty for the pool of the untagged snapshots."""
+    is_tagged: bool
+    """Whether it names its pool itself, as snapshots after 0.4.0 do."""
 
     @property
     def short_id(self) -> str:
@@ -47,33 +52,55 @@ class SavedSnapshot:
         return f"snapshot {self.short_id} of {self.time.astimezone():%Y-%m-%d %H:%M}"
 
 
-def list_snapshots() -> list[SavedSnapshot]:
-    """Return the pool's snapshots, newest first. Raises LocalError."""
-    found = (
-        SavedSnapshot(
-            each["id"],
-            datetime.fromisoformat(each["time"]),
-            "complete" in (each.get("tags") or ()),
-            each["tree"],
-            tuple(each["paths"]),
-            each.get("uid", 0),
-            each.get("gid", 0),
-        )
-        for each in restic.query("snapshots", "--host=ralnode")
+def list_snapshots(*, only_untagged: bool) -> list[SavedSnapshot]:
+    """Return the snapshots of all pools, newest first. Raises LocalError.
+
+    Untagged snapshots belong to the pool that first tagged one, which is usually the same pool after an upgrade.
+    With `only_untagged` they are a pool of their own, and the others are left out.
+    """
+    found = [_parse_snapshot(each) for each in restic.query("snapshots", "--host=ralnode")]
+    found.sort(key=lambda each: each.time, reverse=True)
+    tagged = [each for each in found if each.is_tagged]
+    if only_untagged or not tagged:
+        return [each for each in found if not each.is_tagged]
+    return [each if each.is_tagged else replace(each, pool_ids=tagged[-1].pool_ids) for each in found]
+
+
+def _parse_snapshot(listed: Mapping[str, Any]) -> SavedSnapshot:
+    tags = listed.get("tags") or ()
+    pool_ids = frozenset(filter(POOL_ID.fullmatch, tags))
+    return SavedSnapshot(
+        listed["id"],
+        datetime.fromisoformat(listed["time"]),
+        "complete" in tags,
+        listed["tree"],
+        tuple(listed["paths"]),
+        listed.get("uid", 0),
+        listed.get("gid", 0),
+        pool_ids,
+        is_tagged=bool(pool_ids),
     )
-    return sorted(found, key=lambda each: each.time, reverse=True)
 
 
-def newest_complete(snapshots: Sequence[SavedSnapshot]) -> SavedSnapshot | None:
-    return next((each for each in snapshots if each.is_complete), None)
+def newest_of_pool(snapshots: Sequence[SavedSnapshot], pool_ids: frozenset[str]) -> SavedSnapshot | None:
+    """Return the newest complete snapshot of a pool, or of the pool that has carried it on."""
+    for each in snapshots:
+        if each.is_complete and (each.pool_ids == pool_ids or each.pool_ids & pool_ids):
+            return each
+    return None
+
+
+def newest_of_each_pool(snapshots: Sequence[SavedSnapshot]) -> list[SavedSnapshot]:
+    newest = {newest_of_pool(snapshots, pool_ids) for pool_ids in {each.pool_ids for each in snapshots}}
+    return [each for each in snapshots if each in newest]
 
 
 def choose_snapshot(snapshots: Sequence[SavedSnapshot], wanted: str) -> SavedSnapshot:
     """Return the snapshot whose id begins with `wanted`, or the newest complete one for "" and `latest`."""
     advice = "Nothing was changed. `restic snapshots --host ralnode` lists the ids for --snapshot"
     if wanted in ("", "latest"):
-        if newest := newest_complete(snapshots):
-            return newest
+        if newest := newest_of_each_pool(snapshots):
+            return newest[0]
         raise NotFoundError(f"the repository has no complete snapshot of a pool. {advice}")
     matches = [each for each in snapshots if each.id.startswith(wanted)]
     if not matches:
@@ -96,10 +123,15 @@ def open_snapshots() -> Iterator[Path]:
         try:
             with _mount_point(fusermount) as folder:
                 command = ["restic", "mount", "--no-lock", "--no-default-permissions", str(folder)]
+                stderr = stack.enter_context(restic.relay_stderr([]))
                 # If this process is killed early, restic ends when it writes its greeting to the pipe.
                 process = stack.enter_context(
                     subprocess.Popen(
-                        command, env=system.environment(), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE
+                        command,
+                        env=system.environment(),
+                        stdin=subprocess.DEVNULL,
+                        stdout=subprocess.PIPE,
+                        stderr=stderr,
                     )
                 )
                 stack.callback(process.kill)

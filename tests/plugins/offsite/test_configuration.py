@@ -18,7 +18,9 @@ from ralnode_offsite.configuration import (
 )
 from ralnode_offsite.folder_settings import SCRIPT_NAME, parse_script, set_command
 from ralnode_offsite.remaining import remaining_steps
+from ralnode_offsite.variables import SetupFiles
 
+FILES = SetupFiles.beside(None)
 ODD_PATHS = ["-top", "--", "a/it's $(touch run) ; x", "#a", "a\u2028b", 'a\\"b', " "]
 
 
@@ -64,8 +66,8 @@ def test_a_file_that_came_through_the_mount_is_not_the_record():
 @pytest.mark.parametrize("path", ODD_PATHS)
 def test_only_unexpired_links_are_listed_and_their_paths_stay_one_word(path):
     links = (SavedLink("expired", 1, "", False), SavedLink(path, 10**14, "", True))
-    (step,) = remaining_steps(Configuration(household=Household((), (), (), links=links)))
-    words = shlex.split(step.partition(": ")[2])
+    (step,) = remaining_steps(Configuration(household=Household((), (), (), links=links)), FILES)
+    words = shlex.split(step.partition(": ")[2].removeprefix("sudo "))
     assert "--password" in words
     assert words[-2:] == ["--", path] if path.startswith("-") else words[3] == path
 
@@ -75,7 +77,7 @@ def test_the_steps_name_mounts_silent_machines_and_the_planner():
     machines = (SavedMachine("nas", setup=LocalSetup(mounts=mounts)), SavedMachine("attic"))
     saved = Household((), (), (), machines=machines, address="home.local", has_https=True, planner="mirror")
     expected = ["/mnt/films", "On attic, check", "address set home", "https enable", "plan use mirror"]
-    assert all(map(str.__contains__, steps := remaining_steps(Configuration(household=saved)), expected))
+    assert all(map(str.__contains__, steps := remaining_steps(Configuration(household=saved), FILES), expected))
     assert len(steps) == len(expected)
 
 
@@ -84,5 +86,5 @@ def test_a_share_with_the_settings_of_time_machine_is_listed_with_its_options():
         (), (), (), machines=(SavedMachine("nas", shares={"mac": "mac", "docs": "docs"}, setup=LocalSetup()),)
     )
     settings = {"mac": {"keep_seconds": 0, "quota_bytes": 500}, "docs": {"quota_bytes": 500}}
-    mac, docs = remaining_steps(Configuration(settings, saved))
+    mac, docs = remaining_steps(Configuration(settings, saved), FILES)
     assert "--time-machine --quota=500B" in mac and "--time-machine" not in docs

@@ -15,7 +15,9 @@ from waits import free_port, wait_for
 from ralnode.api import ClusterStatus, RefusedError, UnavailableError
 from ralnode_offsite import household
 from ralnode_offsite.configuration import HOUSEHOLD_NAME, Configuration, Household, SavedKey, read_configuration
+from ralnode_offsite.remaining import remaining_steps
 from ralnode_offsite.run import make_records
+from ralnode_offsite.variables import SetupFiles
 
 pytestmark = pytest.mark.slow
 ODD = "home/anna/it's $(touch run) ; x"
@@ -116,8 +118,10 @@ def test_the_record_holds_no_secret_of_the_pool_and_no_peer_may_ask_for_it(lost)
 
 
 def test_the_steps_cover_the_other_machine_and_admit_when_it_was_off(lost):
-    steps, without = ("\n".join(household.remaining_steps(each)) for each in (lost.saved, lost.without_attic))
-    for expected in ("smb add homely --name=films", "On nas, resume the off-site copy", "anna to make the link"):
+    steps, without = (
+        "\n".join(remaining_steps(each, SetupFiles.beside(None))) for each in (lost.saved, lost.without_attic)
+    )
+    for expected in ("smb add homely --name=films", "the off-site copy here", "anna to make the link"):
         assert expected in steps and expected in without
     assert "attic/watched --to=/" in steps and "key add grafana --scope=metrics" in steps
     assert "On attic, check" in without and "On attic, check" not in steps
@@ -181,11 +185,11 @@ def own(machine):
 
 
 def test_settings_return_for_one_folder_or_all_and_present_ones_stay(lost, new):
-    above, unmet = household.restore_settings(new.client, lost.saved, "home/anna")
+    above, unmet = household.restore_settings(new.client, lost.saved, "home/anna").notes
     assert above.endswith("-- home") and "writes here are refused" in unmet
     assert list(own(new)) == ["home/anna", ODD]
     run(new, "set", path="home", settings={"priority": 5})
-    assert "--priority=-3" in household.restore_settings(new.client, lost.saved, "home")[0]
+    assert "--priority=-3" in household.restore_settings(new.client, lost.saved, "home").notes[0]
     assert own(new)["home"] == {**SETTINGS["home"], "priority": 5} and "homely" not in own(new)
     household.restore_settings(new.client, lost.saved, overwrite=True)
     assert own(new) == SETTINGS
@@ -197,8 +201,8 @@ def test_old_settings_erase_no_history_and_only_empty_folders_lose_copies_early(
     saved = Configuration({"living": {"keep_seconds": 0, "copies": 1}, "homely": {"copies": 1}, "gone": {"copies": 1}})
     household.restore_fewer_copies(new.client, saved)
     assert [run(new, "set", path=path)["policy"]["copies"] for path in ("living", "homely")] == [2, 1]
-    history, gone = household.restore_settings(new.client, saved, overwrite=True)
-    assert "keeps its history" in history and "gone could not be restored" in gone
+    history, gone = household.restore_settings(new.client, saved, overwrite=True).notes
+    assert "keeps its history" in history and "gone were left out" in gone
     assert run(new, "set", path="living")["policy"]["keep_seconds"] > 0
 
 

@@ -5,6 +5,7 @@ import os
 import shlex
 import shutil
 import subprocess
+import sys
 import urllib.request
 from dataclasses import replace
 from pathlib import Path
@@ -29,6 +30,8 @@ needs_tools = pytest.mark.skipif(
     not (all(map(shutil.which, ("restic", "fusermount3"))) and os.access("/dev/fuse", os.W_OK)),
     reason="needs /dev/fuse, and: apt-get install restic fuse3",
 )
+PLAIN = ". /etc/ralnode/offsite.env"
+"""Sets the variables for plain restic, within `Owner.attempt`."""
 UNTIDY = {
     "home/photos/big.jpg": os.urandom(3_000_000),
     "home/empty": b"",
@@ -53,10 +56,12 @@ class Owner:
 
     def __init__(self, folder):
         self.folder, self.etc = folder, folder / "etc"
-        self.etc.mkdir()
+        write_tree(self.etc, {"ralnode.toml": b""})
 
     def shell(self, machine, *lines, **words):
-        program = shlex.join([*machine.program, "--socket", str(machine.socket)])
+        program = shlex.join(
+            [*machine.program, "--socket", str(machine.socket), "--config", f"{self.etc}/ralnode.toml"]
+        )
         write_tree(self.folder, {"bin/ralnode": f'#!/bin/sh\nexec {program} "$@"\n'.encode()})
         (self.folder / "bin/ralnode").chmod(0o755)
         script = filled("\n".join(lines), **words).replace("/etc/ralnode", str(self.etc))
@@ -74,8 +79,7 @@ class Owner:
         unit = (ROOT / "systemd/ralnode-offsite.service").read_text().splitlines()
         settings = [line.split("=", 1) for line in unit if line.startswith(("Environment", "ExecStart"))]
         (command,) = [value.removeprefix("/usr/bin/") for key, value in settings if key == "ExecStart"]
-        given = [f". {value}" for key, value in settings if key == "EnvironmentFile"]
-        given += [value for _, value in settings if value.startswith("RESTIC_")]
+        given = [value for _, value in settings if value.startswith("RESTIC_")]
         # The unit has a /tmp of its own.
         given += [value.replace("=/tmp", f"={self.folder}/tmp") for _, value in settings if "=/tmp" in value]
         return self.shell(machine, "set -a", *given, *(lines or [f"{command} --json"]), **words)
@@ -86,7 +90,9 @@ class Owner:
         return done.stdout
 
     def tags(self, machine):
-        return [each["tags"] for each in json.loads(self.do(machine, "restic snapshots --json"))]
+        """Return the tags of each snapshot, without the pool's id."""
+        snapshots = json.loads(self.do(machine, "ralnode offsite restic --json -- snapshots"))
+        return [[tag for tag in each["tags"] if not tag.startswith("pool-")] for each in snapshots]
 
 
 def write_dated(folder, files, seconds):
@@ -137,7 +143,7 @@ def test_after_every_node_is_deleted_both_states_come_back_from_the_copy_alone(t
 
     with Pool() as pool:
         new = pool.machine("new")
-        owner.do(new.start(), *recipe("offsite restore"), *recipe("offsite earlier"), ID=first["id"])
+        owner.do(new.start(), PLAIN, *recipe("offsite restore"), *recipe("offsite earlier"), ID=first["id"])
         (back := tmp_path / "back").mkdir()
         for name in new.names():
             new.run("get", "-o", back, "--", name)
@@ -178,7 +184,7 @@ def test_modes_links_and_settings_come_back_and_only_changed_content_is_read_aga
         assert (second["file_count"], second["read_count"]) == (len(files), 1)
     with Pool() as pool:
         new = pool.machine("new").start()
-        owner.do(new, *recipe("offsite restore"))
+        owner.do(new, PLAIN, *recipe("offsite restore"))
         assert {each.name for each in (tmp_path / "restored").iterdir()} == {"-top", *RECORD_NAMES, "home"}
         assert new.names() == ["-top", "home"] and settings(new) == before and not (tmp_path / "run").exists()
         new.run("get", "home", "-o", tmp_path / "back")
@@ -235,8 +241,8 @@ def test_a_snapshot_that_may_lack_files_is_not_tagged_or_counted(tmp_path, misha
         assert owner.attempt(nas).returncode in (69, 74)
         copy = nas.status()["offsite"]
         assert copy["success_unix_ms"] == 0 and reason in copy["failure"]
-        (snapshot,) = json.loads(owner.do(nas, "restic snapshots --json"))
-        assert snapshot["tags"] == ["incomplete"] and f"{tmp_path}/tmp/ralnode-offsite" in snapshot["paths"]
+        (snapshot,) = json.loads(owner.do(nas, PLAIN, "restic snapshots --json"))
+        assert owner.tags(nas) == [["incomplete"]] and f"{tmp_path}/tmp/ralnode-offsite" in snapshot["paths"]
         assert not os.path.ismount(tmp_path / "tmp/ralnode-offsite")
 
 
@@ -259,7 +265,7 @@ def test_a_file_replaced_between_listing_and_reading_is_in_no_complete_snapshot_
         (tmp_path / "docs/a").write_bytes(later)
         if owner.attempt(nas).returncode:  # the pool has changed during the run, which may then not count
             assert owner.tags(nas) == [["incomplete"]]
-        assert owner.do(nas, "restic dump latest /docs/a") == later.decode()
+        assert owner.do(nas, PLAIN, "restic dump latest /docs/a") == later.decode()
 
 
 @pytest.mark.release(reason="it is a long run, and CI has a similar test of the feature")
@@ -282,7 +288,7 @@ def test_a_killed_run_does_not_block_the_next(tmp_path, victims):
             assert is_mounted(place / "pool") == (victims == "0")
             owner.do(nas, f"flock {place}/lock true")
             fake.unlink()
-            owner.do(nas, "restic init")
+            owner.do(nas, PLAIN, "restic init")
             assert json.loads(owner.do(nas, "OFFSITE_MOUNT_IN= ralnode offsite run --json"))["file_count"] == 1
             assert not is_mounted(place / "pool")
         finally:
@@ -361,6 +367,22 @@ def test_a_node_that_checks_or_lacks_files_makes_no_copy_that_counts():
         bad = replace(well, **changes)
         assert reason in reason_not_to_count(bad, well, size_bytes)
         assert reason in reason_not_to_count(well, bad, size_bytes)
+
+
+@pytest.mark.slow
+def test_a_run_that_has_stopped_reporting_counts_as_failed():
+    with Pool() as pool:
+        nas, attic = pool.machine("nas").start(), pool.machine("attic").start()
+        nas.client.command("offsite", {"action": "work"})
+        wait_for(lambda: attic.client.command("offsite")["running_on"] == "nas")
+        nas.stop()
+        wait_for(lambda: not attic.client.command("offsite")["running_on"])
+        impatient = (
+            "import ralnode_offsite.extension as e, ralnode.cli.main as m; e._SILENCE_SECONDS_MAX = -1; m.main()"
+        )
+        nas.start((sys.executable, "-c", impatient))
+        wait_for(lambda: attic.client.command("offsite")["failure"] == "it ended without a result on nas")
+        assert not attic.client.command("offsite")["running_on"]
 
 
 def test_a_copy_is_overdue_by_its_last_success_or_else_since_it_is_expected():

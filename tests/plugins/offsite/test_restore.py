@@ -166,7 +166,7 @@ def test_bad_input_is_explained_and_begins_no_restore(repository, new):
         (("--folder", "../x"), 64, "cannot be a folder"),
         (("--folder", ""), 64, "cannot be empty"),
         (("--merge", "--overwrite"), 64, "only one of"),
-        (("--give-up",), 64, "takes no repository"),
+        (("--give-up", "--merge"), 64, "takes only a repository"),
         (("--password-file", repository.folder / "wrong"), 74, "the password does not open"),
     ):
         done = repository.attempt(new, *flags)

@@ -1,0 +1,99 @@
+"""Parses `offsite.env`, the file with restic's variables. variables.py applies the result.
+
+A plain assignment is read by the rules of systemd's EnvironmentFile, which earlier units used for this file. An
+assignment after `export` was written for a shell, so it is skipped if a shell would give it another value.
+
+The file holds secrets. No sentence from this module quotes any part of it; they name lines by their numbers.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
+from typing import Final
+
+from ralnode.api.typed_text import decode_text
+
+_STATEMENT: Final = re.compile(
+    r"""
+    [ \t]* (?:
+        [#;] [^\n]*
+      | (?P<export> export [ \t]+ )? (?P<name> [^=\n]* ) =
+        (?P<quoted> (?: [ \t]* (?: '[^']*' | "(?: [^"\\] | \\. )*" ) )* )
+        (?P<gap> [ \t]* )
+        (?P<bare> (?: [^\\\n] | \\.? )* )
+      | (?P<other> [^\n]* )
+    ) \n?
+    """,
+    re.VERBOSE | re.DOTALL,
+)
+"""One comment, assignment or other line. A value has quoted parts, and then a bare part in which quotes are text."""
+_QUOTED_PART: Final = re.compile(r"""'([^']*)'|"((?:[^"\\]|\\.)*)\"""", re.DOTALL)
+_NAME: Final = re.compile("[A-Za-z_][A-Za-z0-9_]*")
+_CURLY_QUOTED: Final = re.compile("[\u2018\u201a\u201c\u201e](.*)[\u2018\u2019\u201c\u201d]")
+
+
+@dataclass(slots=True)
+class EnvFile:
+    """The contents of one file."""
+
+    values: dict[str, str] = field(default_factory=dict, repr=False)
+    skipped: list[str] = field(default_factory=list)
+    """A clause for each line that was left out, with the reason."""
+
+
+class _UnclearError(Exception):
+    """An assignment has no certain meaning. The text continues the words "line N"."""
+
+
+def parse_env_file(content: bytes) -> EnvFile:
+    """Return the variables in a file. Raises ValueError if an open quote would take in the lines after it."""
+    text = decode_text(content)
+    parsed = EnvFile()
+    for statement in _STATEMENT.finditer(text):
+        line_number = text.count("\n", 0, statement.start()) + 1
+        if statement["name"] is None:
+            if (statement["other"] or "").strip():
+                parsed.skipped.append(f"line {line_number} is not of the form NAME=VALUE")
+            continue
+        if statement["bare"].startswith(("'", '"')):
+            raise ValueError(f"line {line_number} has a quote that is never closed")
+        try:
+            name = _name_of(statement)
+            parsed.values[name] = _value_of(statement, name)
+        except _UnclearError as error:
+            parsed.skipped.append(f"line {line_number} {error}")
+    return parsed
+
+
+def _name_of(statement: re.Match[str]) -> str:
+    name = statement["name"].strip()
+    if not _NAME.fullmatch(name) or "\0" in statement[0]:
+        raise _UnclearError("is not of the form NAME=VALUE")
+    return name
+
+
+def _value_of(statement: re.Match[str], name: str) -> str:
+    bare = statement["bare"]
+    if statement["gap"] and bare.startswith("#") and (statement["quoted"] or statement["export"]):
+        bare = ""
+    if statement["export"]:
+        bare = re.sub(r"(?<!\\)(;?[ \t]+#.*|;?[ \t]*)\Z", "", bare, count=1)
+        _check_is_literal(statement, bare)
+    value = ""
+    for single, double in _QUOTED_PART.findall(statement["quoted"]):
+        value += single + re.sub(r'\\(?:\n|(["\\`$]))', r"\1", double)
+    bare = re.sub(r"\\(?:\n|(.)|\Z)|[ \t]+\Z", r"\1", bare)
+    # A word processor makes curly quotes. A repository may have been created with them in its password, though.
+    if not value and name != "RESTIC_PASSWORD" and (inside := _CURLY_QUOTED.fullmatch(bare)):
+        return inside[1]
+    return value + bare
+
+
+def _check_is_literal(statement: re.Match[str], bare: str) -> None:
+    """Raise _UnclearError if a shell would expand or split an exported value."""
+    double_quoted = "".join(double for _, double in _QUOTED_PART.findall(statement["quoted"]))
+    is_expanded = re.search("[$`]", re.sub(r"\\.", "", double_quoted + bare, flags=re.DOTALL))
+    is_split = re.search(r"""[ \t'"]""", re.sub(r"\\.", "", bare, flags=re.DOTALL))
+    if is_expanded or is_split or (statement["quoted"] and statement["gap"] and bare):
+        raise _UnclearError("needs single quotes around its whole value")

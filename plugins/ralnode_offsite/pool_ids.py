@@ -1,0 +1,60 @@
+"""Keeps the ids with which a pool tags its snapshots, so that a restore can tell the pools in a repository apart.
+
+A pool draws an id at its first run, and keeps it in the off-site record (record.py). A pool that has been restored
+whole carries the lost pool on, so it adopts that pool's ids. It keeps its own id too, so that its earlier snapshots
+never count as the newest of any pool. restore/repository.py reads the tags.
+"""
+
+from __future__ import annotations
+
+import re
+import secrets
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from ralnode.api import NotFoundError, UsageError
+from ralnode.internal.extension import NodeAccess
+from ralnode.namespace.model.pool_settings import read_settings, write_settings
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.write.batch import WriteBatch
+from ralnode_offsite.record import OWNER
+
+if TYPE_CHECKING:
+    from ralnode.cli.client import NodeClient
+
+COMMAND: Final = "offsite.pool"
+POOL_ID: Final = re.compile("pool-[A-Za-z0-9_-]{1,40}")
+"""The form of an id, which is also its tag. An owner may make one up, and add it with `restic tag`."""
+_IDS_MAX: Final = 32
+"""The most ids that a pool keeps. Each restore into a pool that has made copies adds one."""
+
+
+@dataclass(frozen=True, slots=True)
+class PoolIds:
+    """The ids that `COMMAND` shall adopt, and its answer."""
+
+    ids: tuple[str, ...] = ()
+
+
+def ask_pool_ids(client: NodeClient, adopted: tuple[str, ...] = ()) -> tuple[str, ...]:
+    """Return the pool's ids, after adding `adopted`. A node that still runs an earlier release has none."""
+    with suppress(NotFoundError):
+        return client.ask(PoolIds, COMMAND, {"ids": adopted}).ids
+    return ()
+
+
+async def offsite_pool(node: NodeAccess, adopted: PoolIds) -> PoolIds:
+    """Add ids to those of the pool, and return all of them. A pool that would have none draws one."""
+    if not all(map(POOL_ID.fullmatch, adopted.ids)):
+        raise UsageError("a pool's id is `pool-` and up to 40 letters or digits. Nothing was changed")
+    return await node.namespace.change(partial(_adopt, adopted.ids, f"pool-{secrets.token_hex(4)}"))
+
+
+def _adopt(adopted: tuple[str, ...], drawn: str, batch: WriteBatch) -> PoolIds:
+    own = read_settings(ReadTransaction(batch.table), OWNER).get("pool", "").split()
+    ids = list(dict.fromkeys([*adopted, *filter(POOL_ID.fullmatch, own)]))[:_IDS_MAX] or [drawn]
+    if ids != own:
+        write_settings(batch, OWNER, {"pool": " ".join(ids)})
+    return PoolIds(tuple(ids))
