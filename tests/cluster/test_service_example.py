@@ -11,6 +11,7 @@ from urllib.request import ProxyHandler, build_opener
 
 import pytest
 from spawned_node import CURRENT, LOOPBACK, SpawnedNode, end_all
+from status_words import words_of
 from waits import LIMIT_SECONDS
 
 PAGE = Path(__file__).parents[2] / "ralnode/docs/plugins.md"
@@ -82,7 +83,7 @@ def test_the_example_reports_a_stale_backup_until_a_new_file_arrives(node):
 
     back_up(node, phone=0)
     assert run(node, "freshness") == "No backup is stale.\n"
-    assert "stale" not in node.ask("status")["sentence"]
+    assert "stale" not in words_of(node.ask("status"))
     assert "\nfreshness_stale_folders 0" in fetch(node, "/metrics")
 
 

@@ -3,6 +3,7 @@
 from random import Random
 
 import pytest
+from status_words import words_of
 
 from ralnode.api import Health
 from ralnode.api.limits import MIB
@@ -95,7 +96,7 @@ def test_steady_writes_do_not_hide_that_copies_lack_room_until_a_machine_is_swit
         for _ in range(20):
             c.run(0.25)
             status = c["n0"].engine.status(c["n0"].now)
-            sentences |= {status.sentence} if status.health is Health.NO_ROOM else set()
+            sentences |= {words_of(status)} if status.health is Health.NO_ROOM else set()
     assert sentences
     assert all("Switch on nas" in sentence for sentence in sentences)
 

@@ -4,6 +4,7 @@ from dataclasses import replace
 from random import Random
 
 import pytest
+from status_words import words_of
 
 from ralnode.api import Health
 from ralnode.api.problems import LEFT_OUT, LONG_AWAY, NAMES_DAMAGED, PEER_TOO_OLD, SCANNING, UNSTORED, WAITING, Problem
@@ -160,7 +161,7 @@ def test_leaving_in_the_middle_of_an_upload_is_an_alarm_until_it_returns(parts):
     c.run(10)
     c.crash("laptop")
     c.run(60)
-    assert "laptop is away, and 1 file is not in the pool yet." in status(c).sentence
+    assert "laptop is away, and 1 file is not in the pool yet." in words_of(status(c))
     c["laptop"].lie = Lie.NONE
     c.restart("laptop")
     c.run(60)

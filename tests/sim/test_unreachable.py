@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 import pytest
+from status_words import words_of
 
 from ralnode.api import Health
 from ralnode.api.limits import MIB
@@ -40,7 +41,7 @@ def test_the_others_keep_two_copies_and_the_status_stays_at_risk_until_it_is_rea
     assert all(has_all(pool, name, source) for name in ("ann", "bob") for source in (old, new))
     assert kept_far_away <= set(pool["far"].disk.copies())
     found = status(pool, "ann")
-    assert found.health is Health.AT_RISK and "cannot be reached (far)" in found.sentence
+    assert found.health is Health.AT_RISK and "cannot be reached (far)" in words_of(found)
     assert "no other machine can reach it" in next(node.warning for node in found.nodes if node.name == "far")
 
     pool.world.refused_dials.clear()

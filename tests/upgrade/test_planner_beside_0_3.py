@@ -53,7 +53,7 @@ def test_the_hash_of_a_planners_code_counts_once_both_machines_report_it(pool):
 
     old.stop()
     old.start()
-    wait_for(lambda: "has other code on old than on new" in new.status()["sentence"])
+    wait_for(lambda: "has other code on old than on new" in words_of(new.status()))
 
 
 def test_a_pinned_pool_agrees_across_releases_and_chooses_its_planner_after_the_upgrade(pool):

@@ -297,7 +297,7 @@ async def test_nodes_whose_planners_have_other_options_do_not_agree(lab):
     pin = '[use]\nplanner = "mirror"\n'
     a, b = await lab.start("a", settings=pin), await lab.start("b", settings=pin + "[planner.mirror]\ndepth = 2")
     await until(lambda: know_each_other(a, b) and len({info.report.digest for info in a.engine.nodes()}) == 1)
-    await until(lambda: "has other options on b than on a" in a.status().sentence)
+    await until(lambda: "has other options on b than on a" in words_of(a.status()))
     assert not a.status().plan_agreement and not is_safe(a.status().health)
     await lab.start("b", settings=pin)
     await until(lambda: a.status().plan_agreement and is_safe(a.status().health))
@@ -385,8 +385,8 @@ async def test_an_edited_planner_does_not_agree_and_is_named_as_the_cause(lab):
     a, b = await lab.start("a", settings=pin, code="first"), await lab.start("b", settings=pin, code="edited")
     await until(lambda: know_each_other(a, b) and len({info.report.digest for info in a.engine.nodes()}) == 1)
     await until(lambda: len(a.engine.active_plan.holders) == 2)
+    await until(lambda: "has other code on b than on a" in words_of(a.status()))
     assert not a.status().plan_agreement and not is_safe(a.status().health)
-    assert "has other code on b than on a" in a.status().sentence
     assert "b has other code for mirror than a" in await refusal(a)
     for code in ("first", ""):  # a planner without source has no hash, and agrees
         await lab.start("b", settings=pin, code=code)

@@ -7,6 +7,7 @@ from contextlib import AsyncExitStack
 import pytest
 from home_nodes import Home, add, know_each_other
 from name_tables import content
+from status_words import words_of
 from waits import until
 
 from ralnode.api import Health
@@ -87,7 +88,7 @@ async def test_a_poor_planner_costs_no_trash_and_the_status_names_it(tmp_path, m
             await a.trash._make_room_for_repair()
         assert len(a.engine.content_set) == 101
         await until(lambda: a.status().is_planner_at_fault)
-        assert "The planner `random` leaves some copies without a place" in a.status().sentence
+        assert "The planner `random` leaves some copies without a place" in words_of(a.status())
 
 
 async def test_trash_that_no_machine_has_stops_neither_freeing_nor_a_green_status(tmp_path):

@@ -17,6 +17,7 @@ from mounts import describe_tree, differences
 from page_status import node, status
 from releases import FORMAT_2, ROOT, Pool, release, write_tree
 from restic_keys import PASSWORD, lower_key_cost, make_repository
+from status_words import words_of
 from waits import wait_for
 
 from ralnode.api import Health, LocalError
@@ -338,7 +339,7 @@ def test_an_overdue_copy_is_told_by_the_others_when_its_machine_is_dead_until_it
         assert "ralnode_offsite_overdue" in json.dumps(attic.client.command("metrics"))
         attic.run("offsite", "off")
         attic.client.command("offsite", {"action": "begin"})
-        assert attic.status()["offsite"] is None and "off-site" not in attic.status()["sentence"]
+        assert attic.status()["offsite"] is None and "off-site" not in words_of(attic.status())
 
 
 @pytest.mark.release(reason="it installs 636bb0d, whose recordings CI checks")
@@ -347,7 +348,7 @@ def test_an_earlier_release_is_not_disturbed_by_an_overdue_copy():
     with Pool() as pool:
         nas, old = pool.machine("nas").start(), pool.machine("old").start(release(FORMAT_2))
         nas.run("offsite", "expect", "1s")
-        wait_for(lambda: "overdue" in nas.status()["sentence"])
+        wait_for(lambda: "overdue" in words_of(nas.status()))
         nas.add("letter", b"dear Ann", "--wait")
         wait_for(lambda: old.status()["health"] == "healthy" and old.names() == ["letter"])
 

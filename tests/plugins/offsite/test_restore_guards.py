@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from releases import V0_3, Pool, release
+from status_words import words_of
 from waits import wait_for
 
 from ralnode.api import ClusterStatus, RalnodeError, RefusedError, UsageError
@@ -95,7 +96,7 @@ def test_no_machine_makes_a_copy_or_another_restore_until_the_restore_is_given_u
     run_began_ms = attic.status()["unix_ms"]
     began_ms = begin(nas, folder="my photos")
     wait_for(lambda: "--folder 'my photos'" in (attic.status()["offsite"] or {}).get("unfinished_restore", ""))
-    assert attic.status()["health"] == "at risk" and "A restore is unfinished" in attic.status()["sentence"]
+    assert attic.status()["health"] == "at risk" and "A restore is unfinished" in words_of(attic.status())
     assert not any(node.problem_warning for node in attic.client.ask(ClusterStatus, "status").nodes)
     refused = attic.attempt("offsite", "run")
     assert refused.returncode == 77 and b"--give-up" in refused.stderr
@@ -105,7 +106,7 @@ def test_no_machine_makes_a_copy_or_another_restore_until_the_restore_is_given_u
             begin(attic, **{"folder": "my photos", **other})
     assert attic.attempt("offsite", "restore", "--give-up").returncode == 64
     assert b"settings" in attic.attempt("offsite", "restore", "--give-up", "--yes").stdout
-    wait_for(lambda: "restore" not in nas.status()["sentence"])
+    wait_for(lambda: "restore" not in words_of(nas.status()))
     with pytest.raises(RefusedError, match="given it up"):
         offer(nas, began_ms, "my photos/late", b"late")
     for action in ("begin", "succeed"):
