@@ -101,13 +101,11 @@ def parse_duration(text: str, *, may_be_months: bool = False) -> float:
     """Read a duration of one or several parts, in seconds. A month has 30 days and a year 365. Raises ValueError.
 
     `m` is minutes. With `may_be_months`, or beside weeks or years, it is refused unless hours or seconds settle it.
-    The same holds for a capital `M`, which many programs read as months.
     """
     refusal = f"{text[:_TEXT_MAX]!r} is not a duration such as '90s', '10min' or '1h 30min'"
     parts = _parts(text, refusal)
     if any(unit not in _SECONDS for _, unit in parts):
         raise ValueError(refusal)
-    may_be_months = may_be_months or re.search(r"\d ?M(?![A-Za-z])", tidy(text)) is not None
     shortest = min((_SECONDS[unit] for _, unit in parts if unit != "m"), default=_SECONDS["d"])
     for number, unit in parts:
         if unit == "m" and shortest >= _SECONDS["d" if may_be_months else "w"]:

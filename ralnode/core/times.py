@@ -47,9 +47,10 @@ def parse_time(text: str, now_ms: int) -> int:
 
 def _refuse_ambiguous_age(text: str) -> None:
     """Raise NotFoundError for an age such as `3M`. This needs the text as it was typed, since `3m` is minutes."""
+    age = re.sub(r"(?i) ago$", "", tidy(text))
     with suppress(ValueError):
         try:
-            parse_duration(re.sub(r"(?i) ago$", "", tidy(text)))
+            parse_duration(age, may_be_months=age.endswith("M"))
         except AmbiguousError as error:
             raise NotFoundError(str(error)) from None
 

@@ -37,10 +37,3 @@ def test_settings_as_they_are_typed(word: str, text: str, value: int | None) -> 
 def test_two_readings_are_both_named(word: str, text: str, cure: str) -> None:
     with pytest.raises(UsageError, match=cure):
         parse_setting(word, text)
-
-
-@pytest.mark.parametrize("text", ["3M", "3 M", "1d 3M"])
-def test_a_capital_m_could_be_months_in_every_duration(text: str) -> None:
-    with pytest.raises(ValueError, match="3min or 3mo"):
-        parse_duration(text)
-    assert parse_duration("1H30M") == parse_duration("90 Min") == 5400

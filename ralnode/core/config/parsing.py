@@ -251,7 +251,8 @@ def _number(value: Any, annotation: type, name: str) -> Any:
 
 def _duration(text: str, name: str) -> float:
     seconds = parse_duration(text)
-    if name in _MAY_BE_MONTHS and seconds <= _MONTHS_MAX * 60:
+    looks_like_months = text.rstrip().endswith("M") or seconds <= _MONTHS_MAX * 60
+    if name in _MAY_BE_MONTHS and looks_like_months:
         return parse_duration(text, may_be_months=True)
     return seconds
 
