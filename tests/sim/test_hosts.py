@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
+from status_words import words_of
 
 from ralnode.api import Health, Held, Plan, View
 from ralnode.api.limits import MIB
@@ -36,7 +37,7 @@ def least_hosts(c: Cluster, *sources, without: str = "") -> int:
 
 def statuses(c: Cluster, without: str = "") -> set[tuple[Health, str]]:
     found = [node.engine.status(node.now) for node in c.up() if node.name != without]
-    return {(status.health, status.sentence) for status in found}
+    return {(status.health, words_of(status)) for status in found}
 
 
 class Mirror:

@@ -100,7 +100,7 @@ def find_planner_differences(
     me: NodeInfo, compared: Sequence[NodeInfo], copies: ReplicaSummary
 ) -> Iterator[PoolFinding]:
     """Yield a finding for each way in which the planners of the `compared` nodes differ from this node's."""
-    for planner in sorted({info.planner for info in compared if info.planner} - {me.planner}):
+    for planner in sorted({info.planner for info in compared} - {me.planner}):
         names = [info.name for info in compared if info.planner == planner]
         use = "uses" if len(names) == 1 else "use"
         found = f"{listed(names, 'and')} {use} the planner {planner} and {me.name} uses {me.planner}"
