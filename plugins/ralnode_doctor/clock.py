@@ -37,10 +37,19 @@ def check(target: Target) -> Iterator[Finding]:
     faults = [each for each in findings if each.level is not Level.OK]
     faults.sort(key=lambda each: each.level is not Level.BAD)
     if faults:
-        remedies = dict.fromkeys(each.remedy for each in faults)
-        distinct = [each for each in remedies if not any(each in other for other in remedies if other != each)]
         found = "; ".join(each.found.removesuffix(".") for each in faults)
-        yield Finding(faults[0].level, "clock", found, "; ".join(distinct))
+        yield Finding(faults[0].level, "clock", found, _joined_remedies(faults))
+
+
+def _joined_remedies(faults: list[Finding]) -> str:
+    """Join the faults' remedies, without those that another one repeats or contains."""
+    remedies = dict.fromkeys(each.remedy for each in faults)
+    kept = []
+    for remedy in remedies:
+        others = remedies.keys() - {remedy}
+        if not any(remedy in other for other in others):
+            kept.append(remedy)
+    return "; ".join(kept)
 
 
 def _time_server() -> Iterator[Finding]:

@@ -51,7 +51,7 @@ def was_uninstalled(layout: Layout) -> bool:
 def describe_services_off(layout: Layout, *, is_reinstall: bool) -> list[str]:
     """Return a note for SMB and for the off-site timer, if `uninstall` may have turned them off and they are still off.
 
-    The shares leave no trace, so SMB is named only at a reinstallation, and on any machine that has Samba.
+    Removed shares leave no trace, so every reinstallation on a machine with Samba gets the note on SMB.
     """
     units_dir = layout.at("/etc/systemd/system")
     notes = []

@@ -94,7 +94,8 @@ def run_restic(
     check_variables(files)
     check_installed()
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # restic would inherit that Python ignores it
-    command = ["restic", *["--json"] * options.json, *arguments]
+    flags = ["--json"] if options.json else []
+    command = ["restic", *flags, *arguments]
     os.execvpe("restic", command, environment())  # noqa: S606 - the owner has typed these arguments
 
 

@@ -75,16 +75,19 @@ def _name_of(statement: re.Match[str]) -> str:
 
 def _value_of(statement: re.Match[str], name: str) -> str:
     bare = statement["bare"]
-    if statement["gap"] and bare.startswith("#") and (statement["quoted"] or statement["export"]):
+    may_have_comment = statement["quoted"] or statement["export"]
+    if may_have_comment and statement["gap"] and bare.startswith("#"):
         bare = ""
     if statement["export"]:
+        # A shell drops a final semicolon and a comment.
         bare = re.sub(r"(?<!\\)(;?[ \t]+#.*|;?[ \t]*)\Z", "", bare, count=1)
         _check_is_literal(statement, bare)
     value = ""
     for single, double in _QUOTED_PART.findall(statement["quoted"]):
         value += single + re.sub(r'\\(?:\n|(["\\`$]))', r"\1", double)
+    # Join continued lines, undo the escapes, and drop the spaces at the end.
     bare = re.sub(r"\\(?:\n|(.)|\Z)|[ \t]+\Z", r"\1", bare)
-    # A word processor makes curly quotes. A repository may have been created with them in its password, though.
+    # Curly quotes come from a word processor. A password keeps them, since the repository may have been created with them.
     if not value and name != "RESTIC_PASSWORD" and (inside := _CURLY_QUOTED.fullmatch(bare)):
         return inside[1]
     return value + bare

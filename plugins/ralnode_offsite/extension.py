@@ -42,7 +42,7 @@ class OffsiteParams:
     """The parameters of the control command `offsite`."""
 
     action: str = "show"
-    """The action: `show`, `expect` or `off`. A run sends `begin`, regularly `work`, and then `succeed` or `fail`."""
+    """The action: `show`, `expect` or `off`. A run sends `begin`, repeats `work`, and ends with `succeed` or `fail`."""
     within_seconds: int = _WITHIN_SECONDS
     """The greatest allowed age of the copy, for `expect`."""
     began_unix_ms: int = 0
@@ -81,8 +81,9 @@ def _record_changes(node: NodeAccess, params: OffsiteParams, values: Mapping[str
             return {"expect": f"{_WITHIN_SECONDS} {now_ms}"} if "expect" not in values else {}
         case "work":
             # A run on another machine keeps the record, or the two would overwrite each other at every report.
-            is_recorded = known.running_on and (not has_own_run or run_ms >= params.began_unix_ms)
-            return {} if is_recorded else {"run": f"{params.began_unix_ms or now_ms} {node.engine.me.id.hex()}"}
+            if known.running_on and (not has_own_run or run_ms >= params.began_unix_ms):
+                return {}
+            return {"run": f"{params.began_unix_ms or now_ms} {node.engine.me.id.hex()}"}
         case "expect" if 1 <= params.within_seconds <= _WITHIN_SECONDS_MAX:
             since_ms = min(known.expected_unix_ms, now_ms) if known.within_seconds else now_ms
             return {"expect": f"{params.within_seconds} {since_ms}"}
@@ -124,7 +125,8 @@ class OffsiteExtension(NodeExtension):
     async def run(self) -> None:
         while True:
             with suppress(RalnodeError):  # while the namespace cannot be read, the last value stays
-                await end_silent_run(self.node, await load_record(self.node), time.monotonic())
+                values = await load_record(self.node)
+                await end_silent_run(self.node, values, time.monotonic())
             await next_tick(POLL_SECONDS)
 
     def amend_status(self, status: ClusterStatus) -> ClusterStatus:

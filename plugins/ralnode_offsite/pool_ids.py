@@ -1,8 +1,8 @@
 """Keeps the ids with which a pool tags its snapshots, so that a restore can tell the pools in a repository apart.
 
 A pool draws an id at its first run, and keeps it in the off-site record (record.py). A pool that has been restored
-whole carries the lost pool on, so it adopts that pool's ids. It keeps its own id too, so that its earlier snapshots
-never count as the newest of any pool. restore/repository.py reads the tags.
+whole succeeds the lost pool, so it adopts that pool's ids. It keeps its own id too, or its snapshots from before the
+restore would look like a separate pool. restore/repository.py reads the tags.
 """
 
 from __future__ import annotations
@@ -53,8 +53,11 @@ async def offsite_pool(node: NodeAccess, adopted: PoolIds) -> PoolIds:
 
 
 def _adopt(adopted: tuple[str, ...], drawn: str, batch: WriteBatch) -> PoolIds:
-    own = read_settings(ReadTransaction(batch.table), OWNER).get("pool", "").split()
-    ids = list(dict.fromkeys([*adopted, *filter(POOL_ID.fullmatch, own)]))[:_IDS_MAX] or [drawn]
-    if ids != own:
+    record = read_settings(ReadTransaction(batch.table), OWNER)
+    stored = record.get("pool", "").split()
+    valid = filter(POOL_ID.fullmatch, stored)
+    distinct = list(dict.fromkeys([*adopted, *valid]))
+    ids = distinct[:_IDS_MAX] or [drawn]
+    if ids != stored:
         write_settings(batch, OWNER, {"pool": " ".join(ids)})
     return PoolIds(tuple(ids))

@@ -55,9 +55,14 @@ def recorded_run(values: Mapping[str, str]) -> tuple[int, str]:
 
 
 def _running_machine(node: NodeAccess, values: Mapping[str, str]) -> str:
-    """Return the name of the machine on which a run is under way. A machine that is offline cannot end its record."""
+    """Return the name of the machine on which a run is under way, or "".
+
+    The run of an offline machine does not count, because that machine cannot record the run's end.
+    """
     _, node_id = recorded_run(values)
-    for each in node.engine.nodes() if node_id else ():
+    if not node_id:
+        return ""
+    for each in node.engine.nodes():
         if each.id.hex() == node_id and each.id in node.engine.live():
             return each.name
     return ""

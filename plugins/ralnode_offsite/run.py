@@ -59,7 +59,7 @@ def copy_pool(
             remarks = load_variables(files)
             place = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache").absolute() / "ralnode" / "offsite"
             lock = stack.enter_context(_exclusive_lock(place))
-        except (ConfigError, LocalError) as error:  # but not the refusal of a second run, since the first goes on
+        except (ConfigError, LocalError) as error:  # a run that finds another under way is no failure to record
             _record_failure(connect(), [str(error), *remarks])
             raise
         client = connect()

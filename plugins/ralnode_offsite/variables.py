@@ -22,7 +22,9 @@ from ralnode_offsite.env_file import EnvFile, parse_env_file
 
 REPOSITORY_VARIABLES: Final = ("RESTIC_REPOSITORY", "RESTIC_REPOSITORY_FILE")
 PASSWORD_VARIABLES: Final = ("RESTIC_PASSWORD_FILE", "RESTIC_PASSWORD", "RESTIC_PASSWORD_COMMAND")
-_DEFAULTS: Final = re.compile(r"PATH|HOME|USER|LOGNAME|SHELL|LANG|SSL_CERT_FILE|XDG_CACHE_HOME|OFFSITE_.*|RALNODE_.*")
+_OVERRIDABLE: Final = re.compile(
+    r"PATH|HOME|USER|LOGNAME|SHELL|LANG|SSL_CERT_FILE|XDG_CACHE_HOME|OFFSITE_.*|RALNODE_.*"
+)
 """The variables that systemd, the unit or ralnode set by themselves, and that the file therefore overrides."""
 _SECRET_NAME: Final = re.compile(r"(PASS|SECRET|KEY|TOKEN|SAS)(?!.*_(FILE|PATH)$)")
 _SECRET_CHARS_MIN: Final = 4
@@ -47,17 +49,17 @@ class SetupFiles:
 def load_variables(files: SetupFiles) -> list[str]:
     """Add the files' variables to this process's environment. Print and return a sentence on each line that is unused.
 
-    A variable that the owner has set already stays, as from a drop-in. The files are left alone if the environment
-    names another repository than theirs. Raises ConfigError.
+    A variable that the owner has set already, for example in a drop-in, keeps its value. The files are not used if the
+    environment names another repository than they do. Raises ConfigError.
     """
-    is_optional = is_set(REPOSITORY_VARIABLES)
+    has_repository = is_set(REPOSITORY_VARIABLES)
     try:
         found = _read(files.settings)
     except ConfigError:
-        if is_optional:
+        if has_repository:
             return []
         raise
-    if is_optional and any(os.environ.get(name) != found.values.get(name) for name in REPOSITORY_VARIABLES):
+    if has_repository and any(os.environ.get(name) != found.values.get(name) for name in REPOSITORY_VARIABLES):
         return []
     if os.environ.get("RESTIC_PASSWORD_FILE") == str(files.password):
         del os.environ["RESTIC_PASSWORD_FILE"]  # this is the unit's default, which is set again below
@@ -67,7 +69,7 @@ def load_variables(files: SetupFiles) -> list[str]:
     remarks = [f"In {files.settings}, {clause}" for clause in found.skipped]
     for name, value in found.values.items():
         is_taken = name in os.environ or (has_own_password and name in PASSWORD_VARIABLES)
-        if not is_taken or _DEFAULTS.fullmatch(name):
+        if not is_taken or _OVERRIDABLE.fullmatch(name):
             os.environ[name] = value
         elif os.environ.get(name) != value:
             remarks.append(f"The environment overrides {name} of {files.settings}")
@@ -80,7 +82,8 @@ def load_variables(files: SetupFiles) -> list[str]:
 
 def export_variables(files: SetupFiles, target: Path) -> None:
     """Write the variables to a private file, in a form of which systemd accepts every line. Raises RalnodeError."""
-    found, lines = _read(files.settings), []
+    found = _read(files.settings)
+    lines = []
     for clause in found.skipped:  # the run itself may be unable to read the file
         typer.echo(f"Warning: In {files.settings}, {clause}.", err=True)
     for name, value in found.values.items():

@@ -152,9 +152,11 @@ class Incidents:
 
 def status_lines(status: ClusterStatus, above: Sequence[str] = ()) -> list[str]:
     """Return the status sentence, and a line with its details. Causes that end one of the lines `above` are left out."""
-    untold = [
-        each for each in causes(status) if not any(line.endswith(each.partition(": ")[2] or each) for line in above)
-    ]
+    untold = []
+    for cause in causes(status):
+        without_machine = cause.partition(": ")[2] or cause
+        if not any(line.endswith(without_machine) for line in above):
+            untold.append(cause)
     details = " ".join([status.details, *untold]).strip()
     return [one_line(each, _STATUS_CHARS_MAX) for each in (status.sentence, details) if each]
 

@@ -22,8 +22,8 @@ _SHOWN_MAX: Final = 20
 _ROOM_PART: Final = 0.1
 """A warning appears when the remaining space is less than this fraction of the stored data."""
 _FREE_PART_MIN: Final = 0.9
-"""The least part of a node's unused capacity that its disk should have free. A smaller lack may vanish in the rounding of
-sizes, and arises by itself where the capacity is the whole disk.
+"""The least part of a node's unused capacity that its disk should have free. A smaller shortfall gets no warning:
+rounded sizes may not show it, and it is normal where the capacity is the whole disk.
 """
 _RECENT_MS: Final = 3_600_000
 FINDING_TITLES: Final[dict[str, tuple[str, str]]] = {
@@ -61,7 +61,7 @@ def repairs(status: ClusterStatus) -> tuple[Repair, ...]:
     return tuple(found[:_SHOWN_MAX])
 
 
-def _found(status: ClusterStatus) -> Iterator[Repair]:
+def _pool_findings(status: ClusterStatus) -> Iterator[Repair]:
     """Yield the faults of the whole pool, in the words of the status."""
     for each in status.findings:
         text = f"{each.found} {each.remedy}"
@@ -187,7 +187,7 @@ def _up(status: ClusterStatus) -> Iterator[NodeStatus]:
 
 
 _FINDERS: Final[tuple[Callable[[ClusterStatus], Iterator[Repair]], ...]] = (
-    _found,
+    _pool_findings,
     _warned,
     _reported,
     _away,

@@ -65,7 +65,7 @@ class UserViews(Views):
 
     async def add_reset_link(self, request: Request) -> Response:
         answer = await node_of(request).command("user_reset_link", request.path_params)
-        # The link does not list a credential that ended while this request was under way, and so would outlive it.
+        # If the visitor's credential has ended during this request, the link does not list it, and would outlive it.
         who = self._auth.recognise(request.scope)
         if who is None or not who.is_admin:
             raise ForbiddenError("your sign-in or key has ended, so the link is not shown")

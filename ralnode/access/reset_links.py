@@ -62,8 +62,11 @@ class _Link:
     machine: str = ""
     """The id of the node that made the link, in hex. It is empty if that node ran 0.4.0, which lists no credentials."""
     marks: frozenset[str] = frozenset()
-    """The marks of the user's account, and of the pool's credentials that could have made the link."""
+    """The marks of the user's account, and of the pool's credentials that could have made the link. A *mark* is a short
+    keyed hash that changes when the credential does.
+    """
     keys: frozenset[str] = frozenset()
+    """The short hashes of the admin keys that the maker's page accepted when it made the link."""
 
     def encode(self) -> str:
         # Release 0.4.0 takes the list for a part of the proof, and so refuses a link that it could not check.
@@ -129,12 +132,14 @@ def rows_to_delete(
     `has_credential_ended` says that the shared admin password or an admin key has just ended, which ends the links
     that list no credentials.
     """
-    return [
-        name
-        for name, value in rows.items()
-        if (link := _Link.decode(value))
-        and (link.has_lost_key(identity, page) or (has_credential_ended and not link.machine))
-    ]
+    names = []
+    for name, value in rows.items():
+        link = _Link.decode(value)
+        if link is None:
+            continue
+        if link.has_lost_key(identity, page) or (has_credential_ended and not link.machine):
+            names.append(name)
+    return names
 
 
 def _open_links(
@@ -172,7 +177,10 @@ def _admin_marks(txn: ReadTransaction, identity: Identity) -> set[str]:
 
 
 def _password_mark(txn: ReadTransaction, identity: Identity) -> str:
-    """Return the mark of the shared admin password. One that is only in a page's file lasts until the pool has a row."""
+    """Return the mark of the shared admin password.
+
+    A password that is only in a page's file has no row. Its mark holds until a change or removal writes one.
+    """
     row = setting_row(txn, SHARED_PASSWORDS_OWNER, "admin")
     return _mark(identity, "shared", tuple(row.id) if row else None)
 

@@ -40,7 +40,7 @@ class SmbPasswords:
 
     @classmethod
     async def fetch(cls, node: NodeApi) -> SmbPasswords:
-        """Read them through the interface that the page has."""
+        """Read the keys and hashes through `NodeApi`, for a plugin that has no transaction."""
         return cls(await node.pool_settings(KEYS_OWNER), await node.pool_settings(_HASHES_OWNER))
 
     def has_password(self, machine: NodeId, user: User) -> bool:

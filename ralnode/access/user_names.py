@@ -1,8 +1,8 @@
 """Defines the form of users' names, which may have letters of any script. Every entrance compares names by these rules.
 
 A name is stored in lower case, where every release looks for it. Its *folded* form also ignores the ways in which
-keyboards write one letter. That form is never stored, because a pool may have two users with one folded name: from
-release 0.4.0, or from machines that were apart.
+keyboards write one letter. That form is never stored, because two users may share it. Release 0.4.0 could add
+such a pair, and so can two machines that are apart.
 """
 
 from __future__ import annotations

@@ -15,22 +15,22 @@ from ralnode.api.model import Liveness
 from ralnode.api.problems import Problem
 from ralnode.api.status import ClusterStatus, Health, NodeStatus
 
-WORDS_MAX: Final = 20
-CHARS_MAX: Final = 160
+_WORDS_MAX: Final = 20
+_CHARS_MAX: Final = 160
 """The limits of the headline. Only its first statement may use them up, as when it lists several machines."""
 _USUAL_WORDS: Final = 16
 _USUAL_CHARS: Final = 120
 """The length up to which the headline takes further statements."""
 _CAUSE_WORDS_MAX: Final = 6
-"""A problem's text of this length only says where or why. A longer one is a detail."""
+"""The headline quotes a problem's text of up to this many words. A longer text is a detail."""
 _CUT: Final = "…"
 
 
-def fits(text: str, words_max: int = WORDS_MAX, chars_max: int = CHARS_MAX) -> bool:
+def fits(text: str, words_max: int = _WORDS_MAX, chars_max: int = _CHARS_MAX) -> bool:
     return len(text.split()) <= words_max and len(text) <= chars_max
 
 
-def shorten(text: str, words_max: int = WORDS_MAX, chars_max: int = CHARS_MAX) -> str:
+def shorten(text: str, words_max: int = _WORDS_MAX, chars_max: int = _CHARS_MAX) -> str:
     """Return the text, or its beginning and an ellipsis if it exceeds a limit."""
     if fits(text, words_max, chars_max):
         return text
@@ -102,9 +102,14 @@ def causes(status: ClusterStatus) -> Iterator[str]:
     told = f"{status.sentence} {status.details}"
     for node in status.nodes:
         for problem in node.primary_problems:
-            whole, bare = node.headline(problem), _without_text(node, problem)
-            if whole != bare and whole not in told:
-                yield f"{node.name}: {problem.text.removesuffix('.')}." if bare in told else whole
+            whole = node.headline(problem)
+            bare = _without_text(node, problem)
+            if whole == bare or whole in told:
+                continue
+            if bare in told:
+                yield f"{node.name}: {problem.text.removesuffix('.')}."
+            else:
+                yield whole
 
 
 def full_text(status: ClusterStatus) -> str:

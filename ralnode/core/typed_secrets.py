@@ -1,4 +1,4 @@
-"""Reads passwords and other secrets from files and terminals. Nobody sees a secret, so nobody would notice a misreading."""
+"""Reads passwords and other secrets from files and terminals. It is strict, because nobody sees a misread secret."""
 
 from __future__ import annotations
 

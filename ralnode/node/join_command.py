@@ -143,7 +143,8 @@ def _store_capacity(folder: Path, capacity_bytes: int, configured_bytes: int | N
     from ralnode.identity.data_dir import DataDir
 
     with DataDir(folder) as opened:
-        opened.wanted_capacity(configured_bytes)  # or the next start would take the configured value for the newer one
+        # This records the configured value as seen. Otherwise the next start would take it for the newer choice.
+        opened.wanted_capacity(configured_bytes)
         opened.declare_capacity(capacity_bytes)
     systemd_service.chown_to_folder_owner(folder)
 

@@ -67,7 +67,8 @@ def enable(
     """Let the pool's users open their folders over SMB.
 
     Names, passwords and rights are those of `ralnode user`. An existing user must first sign out of the page and sign in
-    again, or get a new password. The output names those users. Needs root, systemd, Samba and fuse3. Machines with release 0.3.0 cannot be in the pool afterwards.
+    again, or get a new password. The output names those users. Needs root, systemd, Samba and fuse3. Machines with
+    release 0.3.0 cannot be in the pool afterwards.
 
     \b
     Example:

@@ -88,7 +88,7 @@ def make_plan(
 ) -> SambaPlan:
     """Return a plan that leaves Samba's other users and shares alone. Raise PeerError if the list is too long.
 
-    `other_users` has the command that frees each of their names.
+    `other_users` maps the name of each of those users to the shell command that frees the name.
     """
     if len(users) > _USERS_MAX or sum(len(user.read) + len(user.write) for user in users) > _RIGHTS_MAX:
         raise PeerError("the node lists more users or rights than a pool can have")

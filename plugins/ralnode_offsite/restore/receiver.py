@@ -113,7 +113,7 @@ async def _store_rows(node: NodeAccess, offer: Offer) -> list[Outcome]:
 
 
 async def _allow_xattrs(node: NodeAccess, item: SavedItem) -> str:
-    """Let the pool take large extended attributes if an item has them. Return the reason if it cannot, or else ""."""
+    """Let the pool take large extended attributes if an item has them. Return the reason for a refusal, or ""."""
     if item.attributes.xattr_bytes > xattr_room(node):
         try:
             await node.admin.require_feature(LARGE_FACTS, "restoring large extended attributes")

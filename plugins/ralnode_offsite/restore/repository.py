@@ -63,7 +63,8 @@ def list_snapshots(*, only_untagged: bool) -> list[SavedSnapshot]:
     tagged = [each for each in found if each.is_tagged]
     if only_untagged or not tagged:
         return [each for each in found if not each.is_tagged]
-    return [each if each.is_tagged else replace(each, pool_ids=tagged[-1].pool_ids) for each in found]
+    first_pool_ids = tagged[-1].pool_ids
+    return [each if each.is_tagged else replace(each, pool_ids=first_pool_ids) for each in found]
 
 
 def _parse_snapshot(listed: Mapping[str, Any]) -> SavedSnapshot:
@@ -83,7 +84,7 @@ def _parse_snapshot(listed: Mapping[str, Any]) -> SavedSnapshot:
 
 
 def newest_of_pool(snapshots: Sequence[SavedSnapshot], pool_ids: frozenset[str]) -> SavedSnapshot | None:
-    """Return the newest complete snapshot of a pool, or of the pool that has carried it on."""
+    """Return the newest complete snapshot of a pool, or of the pool that has adopted its ids."""
     for each in snapshots:
         if each.is_complete and (each.pool_ids == pool_ids or each.pool_ids & pool_ids):
             return each
@@ -91,7 +92,9 @@ def newest_of_pool(snapshots: Sequence[SavedSnapshot], pool_ids: frozenset[str])
 
 
 def newest_of_each_pool(snapshots: Sequence[SavedSnapshot]) -> list[SavedSnapshot]:
-    newest = {newest_of_pool(snapshots, pool_ids) for pool_ids in {each.pool_ids for each in snapshots}}
+    """Return each pool's newest complete snapshot, newest first."""
+    pools = {each.pool_ids for each in snapshots}
+    newest = {newest_of_pool(snapshots, pool_ids) for pool_ids in pools}
     return [each for each in snapshots if each in newest]
 
 

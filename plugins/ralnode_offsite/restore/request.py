@@ -1,4 +1,4 @@
-"""The choices that the owner has typed for a restore, from which the commands that it prints as remedies are made."""
+"""Holds the choices that the owner has typed for a restore. The restore makes the commands in its remedies from them."""
 
 from __future__ import annotations
 

@@ -136,7 +136,7 @@ class SnapshotTree:
     @cached_property
     def _misshown(self) -> dict[str, dict[str, Any]]:
         """The mode and date of each listed path that restic's mount shows wrongly. In version 0.14 the mount hides the
-        sticky bit, rounds dates before 1970, and wraps those outside 1678 to 2262 round.
+        sticky bit, rounds dates before 1970, and overflows on dates outside 1678 to 2262.
         """
         found = {}
         try:
@@ -161,11 +161,14 @@ class SnapshotTree:
 
 
 def _parse_time_ns(text: str) -> int:
-    """Return a time of restic, which has nanoseconds. A time zone can move the pool's first day into the year 0."""
+    """Convert one of restic's ISO times to nanoseconds since 1970."""
     fraction = re.search(r"\.([0-9]{1,9})", text)
-    whole = datetime.fromisoformat(max(re.sub(r"\.[0-9]+", "", text), "0001-01-01T00:00:00+00:00"))
+    nanoseconds = int(fraction[1].ljust(9, "0")) if fraction else 0
+    whole_text = re.sub(r"\.[0-9]+", "", text)
+    # A time zone can move a date into the year 0, which Python cannot represent.
+    whole = datetime.fromisoformat(max(whole_text, "0001-01-01T00:00:00+00:00"))
     seconds = (whole - datetime.fromtimestamp(0, UTC)) // timedelta(seconds=1)
-    return seconds * 10**9 + (int(fraction[1].ljust(9, "0")) if fraction else 0)
+    return seconds * 10**9 + nanoseconds
 
 
 def _uninterrupted(ask: Callable[[str], T], path: str) -> T:

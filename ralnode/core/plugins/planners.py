@@ -100,7 +100,9 @@ def source_digest(module_name: str) -> bytes:
     Return b"" for a bundled plugin, whose `module_name` is empty, and for a plugin whose source cannot be read.
     """
     module = sys.modules.get(module_name)
-    paths = [path for folder in getattr(module, "__path__", ()) for path in sorted(Path(folder).rglob("[!.]*.py"))]
+    paths: list[Path] = []
+    for folder in getattr(module, "__path__", ()):
+        paths += sorted(Path(folder).rglob("[!.]*.py"))
     file = getattr(module, "__file__", None) or ""
     if not paths and file.endswith(".py"):
         paths = [Path(file)]
@@ -108,7 +110,9 @@ def source_digest(module_name: str) -> bytes:
         source = b"".join(path.read_bytes() for path in paths)
     except OSError:
         return b""
-    return hashlib.blake2b(source.replace(b"\r\n", b"\n"), digest_size=DIGEST_BYTES).digest() if source else b""
+    if not source:
+        return b""
+    return hashlib.blake2b(source.replace(b"\r\n", b"\n"), digest_size=DIGEST_BYTES).digest()
 
 
 def _canonical(value: Any) -> str:

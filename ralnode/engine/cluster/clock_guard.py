@@ -283,7 +283,9 @@ class ClockGuard:
             return list(infos)
         judged = []
         for info in infos:
-            problems = [replace(each, is_consequence=_waits_for(wrong, each, info.name)) for each in info.problems]
+            problems = [
+                replace(each, is_consequence=_follows_from_clocks(wrong, each, info.name)) for each in info.problems
+            ]
             if text := warnings.get(info.id):
                 problems.insert(0, Problem(CLOCK_WRONG, text=text))
             judged.append(replace(info, problems=tuple(problems)))
@@ -371,10 +373,10 @@ class ClockGuard:
         )
 
 
-def _waits_for(wrong: Set[str], problem: Problem, reporter: str) -> bool:
+def _follows_from_clocks(wrong: Set[str], problem: Problem, reporter: str) -> bool:
     """Tell whether a problem says only that changes are refused because of the clocks of the `wrong` machines.
 
-    Every release writes the text of `NAMES_STUCK` as "PEER: REASON", for the first of the peers that it counts.
+    Every release writes the text of `NAMES_STUCK` as "PEER: REASON", where PEER is the first of `count` peers.
     """
     peer, _, reason = problem.text.partition(": ")
     if problem.kind != NAMES_STUCK or "clock" not in reason:

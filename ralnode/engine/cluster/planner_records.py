@@ -56,7 +56,7 @@ def read_choice(value: Any, record_clock: int) -> PlannerChoice:
 
 
 def pack_report(report: PlannerReport) -> list[Any]:
-    """Return the report's place in a record. An empty hash of the code is left out."""
+    """Return the report as a record holds it. An empty hash of the code is left out."""
     return list(report if report.code_digest else report[:-1])
 
 

@@ -2,8 +2,8 @@
 `ClusterStatus` that users see. It only reports: no decision of the engine is made here.
 
 `StatusBuilder` supplies the `HealthInputs`. Knowledge of replicas comes from the nodes' reports (replica_reports.py)
-and from the plan. findings.py and headline.py word the result.
-The pool is called *whole* when every block has all its replicas.
+and from the plan. findings.py and headline.py word the result. The pool is called *whole* when every block has all its
+replicas.
 """
 
 from __future__ import annotations

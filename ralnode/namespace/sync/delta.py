@@ -185,8 +185,8 @@ def read_delta(data: bytes | DeltaSpool, now_ms: int, known_ms: int = 0, base: V
             raise ValueError("made by another version of ralnode")
     except ValueError as error:
         raise _malformed(error) from error
-    latest_ms_max = (known_ms if known_ms > now_ms + CLOCK_AHEAD_MS_MAX else now_ms) + CLOCK_AHEAD_MS_MAX
-    if delta.latest > latest_ms_max or delta.expired > now_ms + AHEAD_MS_MAX + DAY_MS:
+    reference_ms = known_ms if known_ms > now_ms + CLOCK_AHEAD_MS_MAX else now_ms
+    if delta.latest > reference_ms + CLOCK_AHEAD_MS_MAX or delta.expired > now_ms + AHEAD_MS_MAX + DAY_MS:
         raise PeerError("the names that another node has sent are dated ahead: one of the two clocks is wrong")
     return delta
 

@@ -47,7 +47,8 @@ def carry_late_settings(
         if is_current and is_late(path, row):
             was_taken_along = _has_had(batch, new + path[len(old) :], setting, row)
             # A removal matters only if the rename took the setting along, and a value only if it did not.
-            if was_taken_along == (value is None):
+            is_removal = value is None
+            if was_taken_along == is_removal:
                 changes[path][setting] = value
     for path, change in sorted(changes.items()):
         _carry(batch, path, renamed(path), change)
