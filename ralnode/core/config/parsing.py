@@ -40,9 +40,7 @@ own narrower bounds.
 """
 
 _MAY_BE_MONTHS: Final = frozenset({"session_seconds", "expires_seconds", "within_seconds"})
-"""The durations for which months are as likely as minutes, so that `3m` is ambiguous."""
-_MONTHS_MAX: Final = 12
-"""A larger number before `m` is minutes. Refusing `session = "30m"` would keep an upgraded node from starting."""
+"""The durations for which `3M` could mean months. `3m` stays minutes, or an upgraded node might not start."""
 
 _REMEDIES: Final[Mapping[tuple[str, type], str]] = {
     ("a list", str): '; write it as ["a", "b"]',
@@ -250,11 +248,8 @@ def _number(value: Any, annotation: type, name: str) -> Any:
 
 
 def _duration(text: str, name: str) -> float:
-    seconds = parse_duration(text)
-    looks_like_months = text.rstrip().endswith("M") or seconds <= _MONTHS_MAX * 60
-    if name in _MAY_BE_MONTHS and looks_like_months:
-        return parse_duration(text, may_be_months=True)
-    return seconds
+    has_capital_m = text.rstrip().endswith("M")
+    return parse_duration(text, may_be_months=has_capital_m and name in _MAY_BE_MONTHS)
 
 
 def _one_of(value: Any, known: Iterable[Any]) -> Any:

@@ -88,12 +88,12 @@ def test_a_value_of_several_lines_is_named_by_its_key(tmp_path: Path) -> None:
         read(tmp_path, "[node]\ncapacity = [\n1]")
 
 
-@pytest.mark.parametrize("text", ["3M", "3m", "18M"])
+@pytest.mark.parametrize("text", ["3M", "18M"])
 def test_a_session_that_could_be_minutes_or_months_is_refused(text: str) -> None:
     with pytest.raises(ConfigError, match=r"\dmin or \d+mo"):
         parse(WebOptions, {"session": text}, "[ui.web]")
 
 
-def test_minutes_that_nobody_would_take_for_months_still_start_a_node() -> None:
-    options = parse(WebOptions, {"session": "30m", "session_idle": "5M"}, "[ui.web]")
-    assert options.session_limits() == (300, 1800)
+def test_minutes_as_earlier_releases_took_them_still_start_a_node() -> None:
+    options = parse(WebOptions, {"session": "10m", "session_idle": "5M"}, "[ui.web]")
+    assert options.session_limits() == (300, 600)
