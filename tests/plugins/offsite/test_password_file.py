@@ -5,11 +5,12 @@ import os
 import pytest
 
 from ralnode_offsite.restore import command
+from ralnode_offsite.variables import SetupFiles
 
 
 @pytest.mark.parametrize(("encoding", "given"), [("utf-16", "utf-8"), ("utf-8-sig", "utf-8"), ("cp1252", "cp1252")])
 def test_restic_gets_the_bytes_that_it_would_take_from_the_file(tmp_path, monkeypatch, encoding, given):
     monkeypatch.setattr(os, "environ", {})
     (tmp_path / "password").write_bytes("Grüße aus Köln\r\n".encode(encoding))
-    command._set_variables("repository", tmp_path / "password")
+    command._set_variables("repository", tmp_path / "password", SetupFiles.beside(tmp_path / "ralnode.toml"))
     assert os.fsencode(os.environ["RESTIC_PASSWORD"]) == "Grüße aus Köln".encode(given)
