@@ -32,6 +32,7 @@ from ralnode.namespace.model import content_refs
 from ralnode.namespace.model.access_keys import keys_in
 from ralnode.namespace.model.encodings import HIDDEN, KEYS, USERS
 from ralnode.namespace.model.folder_quotas import QuotaExcessError
+from ralnode.namespace.model.moved_rights import end_revoked
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.quota import NamespaceQuota, has_more_rows_than, too_many_rows
 from ralnode.namespace.model.rows import AHEAD_MS_MAX, DAY_MS, NEVER, Kind, Writer
@@ -257,6 +258,7 @@ class NamespaceStore:
                 quota = NamespaceQuota(self.table, self.capacity_bytes(), len(data))
                 if self.inline_contents_max is not None:
                     batch.rows.drain = overflow.drain
+                gaps = None
                 if request_vector is None or request_vector:
                     merge(batch, delta, quota)
                 else:
@@ -264,6 +266,8 @@ class NamespaceStore:
                     repair_state.note_differing(batch, merge_full_state(batch, delta, gaps, quota))
                     repair_state.close_gaps(batch, delta.writers)
                 repair_state.end_resurrected(batch)
+                if gaps is not None:
+                    end_revoked(batch)
                 batch.rows.finish()
                 self._end_loss_wait_if_found()
                 repair_state.end_wait_if_complete(self.table)
@@ -402,6 +406,7 @@ class NamespaceStore:
                 return None
             batch = self._new_batch(0)
             repair_state.close_gaps(batch, ())
+            end_revoked(batch)
             batch.rows.finish()
             return self._changed(batch.touched)
 

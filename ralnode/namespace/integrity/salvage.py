@@ -42,7 +42,7 @@ from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import NEVER, WRITER_BYTES, Dot, Row, Runs, Writer, entry_of, join, joined, node_of
 from ralnode.namespace.model.table import FILE, Table
 from ralnode.namespace.sync.delta import Delta, WriterRecord, read_entry, read_row, vector_with
-from ralnode.namespace.sync.merge import is_same_version, merge
+from ralnode.namespace.sync.merge import is_same_version, merge_salvaged
 from ralnode.namespace.write.batch import WriteBatch
 
 UNCHECKED_FILE: Final = f"{FILE}-unchecked"
@@ -266,7 +266,7 @@ class _IntactRecords:
             ),
         )
         table.local_id_of(own_writer, machine)
-        merge(WriteBatch(table, own_writer, 0), delta)
+        merge_salvaged(WriteBatch(table, own_writer, 0), delta)
         for key in ("lost", repair_state.ENDED, *repair_state.FLAGS):
             table.set_value(key, self._meta.get(key, 0))
         if remaining_ms := self._meta.get(loss_wait.REMAINING):

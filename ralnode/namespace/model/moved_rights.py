@@ -22,6 +22,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from ralnode.api import Facts
+from ralnode.namespace.integrity.repair_state import has_gaps
 from ralnode.namespace.model.conflicts import resolve_one
 from ralnode.namespace.model.encodings import KEYS, USERS
 from ralnode.namespace.model.rows import NEVER, Content, Kind, Row, decode_facts, encode_facts, joined, split
@@ -71,7 +72,12 @@ def delete_row(batch: WriteBatch, path: str) -> None:
 
 
 def end_revoked(batch: WriteBatch) -> None:
-    """Apply the module's two rules until neither ends another row."""
+    """Apply the module's two rules until neither ends another row.
+
+    A table with gaps waits until they are closed, since a row that damage has cost would pass for a revoked one.
+    """
+    if has_gaps(batch.table):
+        return
     for parent in (USERS, KEYS):
         while rows := _next_to_end(batch.table, parent):
             _end(batch, rows)

@@ -51,6 +51,11 @@ def merge(batch: WriteBatch, delta: Delta, quota: NamespaceQuota | None = None) 
     _Merge(batch, delta).run(quota)
 
 
+def merge_salvaged(batch: WriteBatch, delta: Delta) -> None:
+    """Fill an empty table with the intact rows of a damaged one. No right ends because one of its rows is missing."""
+    _Merge(batch, delta).run(None, ends_rights=False)
+
+
 def merge_full_state(batch: WriteBatch, delta: Delta, gaps: DotSet | None, quota: NamespaceQuota | None = None) -> int:
     """Merge a delta that holds every row of its sender. Its rows fill `gaps`, and settle differences that no change
     explains.
@@ -99,7 +104,7 @@ class _Merge:
         self._has_changed_rights = False
         self._rename_notes: list[Row] = []
 
-    def run(self, quota: NamespaceQuota | None) -> None:
+    def run(self, quota: NamespaceQuota | None, *, ends_rights: bool = True) -> None:
         for frame in batched(self._delta.rows(), FRAME_ROWS):
             self._merge_frame(frame)
             if quota and any(row.ended == NEVER and _is_file(row) and not self._is_known(row.id) for row, _ in frame):
@@ -122,7 +127,7 @@ class _Merge:
         self._amendments.settle()
         self._table.set_value("clock", self._latest)
         batch.touched.add_roots(resolve_noted(self._table))
-        if self._has_changed_rights:
+        if self._has_changed_rights and ends_rights:
             end_revoked(batch)
         if self._policy_paths:
             batch.policy_changed(())
