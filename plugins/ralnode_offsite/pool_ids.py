@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from ralnode.api import NotFoundError, UsageError
 from ralnode.internal.extension import NodeAccess
-from ralnode.namespace.model.pool_settings import read_settings, write_settings
+from ralnode.namespace.model.pool_settings import concurrent_values, write_settings
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode_offsite.record import OWNER
@@ -49,12 +49,14 @@ async def offsite_pool(node: NodeAccess, adopted: PoolIds) -> PoolIds:
     """Add ids to those of the pool, and return all of them. A pool that would have none draws one."""
     if not all(map(POOL_ID.fullmatch, adopted.ids)):
         raise UsageError("a pool's id is `pool-` and up to 40 letters or digits. Nothing was changed")
-    return await node.namespace.change(partial(_adopt, adopted.ids, f"pool-{secrets.token_hex(4)}"))
+    drawn = f"pool-{secrets.token_hex(4)}"
+    return await node.namespace.remove(partial(_adopt, adopted.ids, drawn))  # also on a full disk
 
 
 def _adopt(adopted: tuple[str, ...], drawn: str, batch: WriteBatch) -> PoolIds:
-    record = read_settings(ReadTransaction(batch.table), OWNER)
-    stored = record.get("pool", "").split()
+    # Machines that were apart may each have drawn an id, and tagged snapshots with it.
+    values = concurrent_values(ReadTransaction(batch.table), OWNER, "pool")
+    stored = " ".join(values).split()
     valid = filter(POOL_ID.fullmatch, stored)
     distinct = list(dict.fromkeys([*adopted, *valid]))
     ids = distinct[:_IDS_MAX] or [drawn]

@@ -31,6 +31,12 @@ def read_settings(txn: ReadTransaction, owner: str) -> dict[str, str]:
     return {key: meta["value"] for key, meta in metas.items() if "value" in meta}
 
 
+def concurrent_values(txn: ReadTransaction, owner: str, key: str) -> list[str]:
+    """Return all values of a key. There are several if machines that were apart have written it, until the next write."""
+    metas = (decode_facts(row.facts).meta for row in txn.table.live_at(joined(_folder(owner), key)))
+    return [meta["value"] for meta in metas if "value" in meta]
+
+
 def setting_row(txn: ReadTransaction, owner: str, key: str) -> Row | None:
     """Return the row that holds a value, whose dot and date tell one write from another."""
     return txn.table.shown_at(joined(_folder(owner), key))
