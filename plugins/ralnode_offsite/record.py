@@ -12,6 +12,7 @@ it.
 | `run` | the time in ms at which a run that is under way began, and its node's id in hex |
 | `pool` | the ids with which the pool tags its snapshots (pool_ids.py) |
 | `restore` | the time in ms at which an unfinished restore began, its snapshot, its mode (`keep`, `merge` or `overwrite`) with a comma and `Restore.access`, and its folder |
+| `untagged` | the time in ms at which the unfinished restore began, if it has `Restore.untagged` |
 | `restored` | the time in ms at which the last restore was finished or given up |
 """
 
@@ -97,7 +98,8 @@ def unfinished_restore(values: Mapping[str, str]) -> Restore | None:
     snapshot, _, rest = rest.partition(" ")
     mode, _, folder = rest.partition(" ")
     mode, _, access = mode.partition(",")
-    return Restore(snapshot, folder, mode == "overwrite", began_ms, mode == "merge", access)
+    untagged = values.get("untagged") == str(began_ms)
+    return Restore(snapshot, folder, mode == "overwrite", began_ms, mode == "merge", access, untagged)
 
 
 def restore_ended_ms(values: Mapping[str, str]) -> int:

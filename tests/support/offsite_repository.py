@@ -112,14 +112,14 @@ class Repository:
         assert shell.returncode == code, said.decode()
         return said.decode()
 
-    def save_household(self, machine, **changes):
+    def save_household(self, machine, tag="complete", **changes):
         """Make a snapshot with the file `docs/a`, the user ann and two keys, none of which the machine keeps."""
         machine.client.command("user_add", {"name": "ann", "password": "a long old password", "read": ["/"]})
         (ann,) = machine.client.command("offsite.household")["users"]
         machine.client.command("user_remove", {"name": "ann"})
         keys = [{"name": name, "scope": "read", "folder": "docs", "user": ""} for name in ("tv", "stolen")]
         record = {"format": 1, "users": [ann | changes], "keys": keys, "targets": []}
-        return self.save({"docs/a": b"a"}, records={HOUSEHOLD_NAME: json.dumps(record).encode()})
+        return self.save({"docs/a": b"a"}, tag, records={HOUSEHOLD_NAME: json.dumps(record).encode()})
 
 
 def is_unfinished(machine):

@@ -139,6 +139,7 @@ def _format_given_up(request: Request, ended: Restore) -> str:
         merge=not ended.overwrites,
         overwrite=ended.overwrites,
         no_users=bool(ended.access),
+        untagged=ended.untagged,
     )
     caveat = "" if request.repository else " Their settings, such as copies and quotas, may be missing."
     return clean(

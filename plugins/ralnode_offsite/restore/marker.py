@@ -66,14 +66,17 @@ def _begin(params: RestoreParams, now_ms: int, batch: WriteBatch) -> None:
     if earlier := unfinished_restore(read_settings(txn, OWNER)):
         if earlier.command_line != wanted.command_line:
             raise RefusedError(f"another restore is unfinished. Nothing was changed. {_ways_out(earlier)}")
-        return
-    if not (params.merges or params.overwrites) and (example := _any_file(txn, params.folder)):
+    elif not (params.merges or params.overwrites) and (example := _any_file(txn, params.folder)):
         raise RefusedError(
             f"the pool has files there already, such as {example}. Nothing was changed. --merge restores only what is "
             "missing, and --overwrite also replaces the files that differ"
         )
     if params.action == "begin":
-        write_settings(batch, OWNER, {"restore": format_restore(wanted)})
+        restore = earlier or wanted
+        changes = {} if earlier else {"restore": format_restore(restore)}
+        if params.untagged:
+            changes["untagged"] = str(restore.began_unix_ms)
+        write_settings(batch, OWNER, changes)
 
 
 def _note_access(params: RestoreParams, batch: WriteBatch) -> None:
@@ -85,7 +88,7 @@ def _note_access(params: RestoreParams, batch: WriteBatch) -> None:
 
 def _end(began_unix_ms: int, now_ms: int, batch: WriteBatch) -> None:
     current_restore(ReadTransaction(batch.table), began_unix_ms)
-    write_settings(batch, OWNER, {"restore": None, "restored": str(now_ms)})
+    write_settings(batch, OWNER, {"restore": None, "untagged": None, "restored": str(now_ms)})
 
 
 def _any_file(txn: ReadTransaction, folder: str) -> str:

@@ -40,6 +40,8 @@ class Restore:
     """Whether it began with --merge, so that the pool may have files of its own there."""
     access: str = ""
     """`RESTORED` or `DECLINED` once the users, keys and notifications are dealt with. Resuming then adds none."""
+    untagged: bool = False
+    """Whether an attempt had --untagged. Later ones then take the users from the same pool without it."""
 
     @property
     def command_line(self) -> str:
@@ -64,6 +66,7 @@ class RestoreParams:
     """The start of the restore that `note` and `end` refer to."""
     access: str = ""
     """The value that `note` records as `Restore.access`."""
+    untagged: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -49,9 +49,12 @@ def restore_pool(
 ) -> RestoreReport:
     """Begin or resume a restore. Raises RalnodeError."""
     earlier = _ask(client, RestoreParams())
-    snapshots = repository.list_snapshots(only_untagged=request.untagged)
+    untagged = request.untagged or bool(earlier and earlier.untagged)
+    snapshots = repository.list_snapshots(only_untagged=untagged)
     snapshot = _choose_snapshot(snapshots, request, earlier)
-    params = RestoreParams("check", snapshot.short_id, request.folder, request.overwrite, request.merge)
+    params = RestoreParams(
+        "check", snapshot.short_id, request.folder, request.overwrite, request.merge, untagged=untagged
+    )
     with_users = not request.no_users
     _check_knows_pool(client)
     _ask(client, params)
@@ -90,8 +93,8 @@ def restore_pool(
                 notes = _restore_settings(client, settings, restore, counts)
             if not counts.failed_count:
                 # A part of a pool, or a pool without its users, must not become that pool's newest snapshot.
-                if snapshot.pool_ids and not (params.folder or is_declined):
-                    ask_pool_ids(client, tuple(sorted(snapshot.pool_ids)))
+                if snapshot.is_complete and not (params.folder or is_declined):
+                    _carry_pool_on(client, snapshots, snapshot)
                 _end(client, restore)
     steps = remaining_steps(newest, files) if newest else []
     has_users = bool(newest and newest.household and newest.household.users and access and (settled or access.users))
@@ -147,6 +150,15 @@ def _choose_snapshot(
             f"next. If they are from a lost pool that it has replaced, run instead: {other.command_line}"
         )
     return chosen
+
+
+def _carry_pool_on(
+    client: NodeClient, snapshots: list[repository.SavedSnapshot], restored: repository.SavedSnapshot
+) -> None:
+    """Adopt the ids of a restored snapshot, and those that its pool has adopted since."""
+    newest = repository.newest_of_pool(snapshots, restored.pool_ids) or restored
+    if ids := restored.pool_ids | newest.pool_ids:
+        ask_pool_ids(client, tuple(sorted(ids)))
 
 
 def _restore_settings(client: NodeClient, settings: Configuration, restore: Restore, counts: Counts) -> list[str]:

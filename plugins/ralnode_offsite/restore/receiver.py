@@ -6,9 +6,11 @@ The last comparison is a part of the commit, so a file that somebody writes mean
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import json
 import stat
 from collections.abc import AsyncIterator, Container, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
@@ -18,6 +20,7 @@ from ralnode.api import (
     Facts,
     OccupiedError,
     PeerError,
+    RalnodeError,
     RefusedError,
     Root,
     StorageFullError,
@@ -53,6 +56,28 @@ class _NotNeededError(ChangedError):
     def __init__(self, outcome: Outcome) -> None:
         super().__init__(outcome.state)
         self.outcome = outcome
+
+
+class _HashedSource:
+    """Passes a file's content on, and keeps its hash."""
+
+    def __init__(self, source: AsyncIterator[bytes]) -> None:
+        self._source = source
+        self._hash = hashlib.sha256()
+
+    def __aiter__(self) -> _HashedSource:
+        return self
+
+    async def __anext__(self) -> bytes:
+        piece = await anext(self._source)
+        self._hash.update(piece)
+        return piece
+
+    async def digest(self) -> bytes:
+        """Read the rest of the content, and return the hash of the whole."""
+        async for _ in self:
+            pass
+        return self._hash.digest()
 
 
 async def receive(node: NodeAccess, _query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
@@ -127,15 +152,29 @@ async def _store_unless_refused(node: NodeAccess, offer: Offer, source: AsyncIte
     (item,) = offer.items
     if reason := await _allow_xattrs(node, item):
         return Outcome(FAILED, reason)
+    content = _HashedSource(source)
     try:
-        return await _store_file(node, offer, source)
+        return await _store_file(node, offer, content)
     except QuotaError as error:
-        return Outcome(FAILED, str(error))
+        reason = str(error)
     except (StorageFullError, UnavailableError) as error:
         destination = await node.writes.destinations.resolve(AddTarget(item.path))
-        if destination.needs_all_copies and destination.policy.copies > 1:
-            return Outcome(FAILED, str(error))
-        raise
+        if not (destination.needs_all_copies and destination.policy.copies > 1):
+            raise
+        reason = str(error)
+    # --overwrite sends equal files too, which the limits from an earlier attempt must not turn into failures.
+    return Outcome(PRESENT) if await _has_equal_file(node, item, content) else Outcome(FAILED, reason)
+
+
+async def _has_equal_file(node: NodeAccess, item: SavedItem, content: _HashedSource) -> bool:
+    """Tell whether the pool has a readable file with an item's path, attributes and content."""
+    with suppress(RalnodeError):
+        file = await node.tree.stat(item.path)
+        row = await node.namespace.read(lambda txn: txn.table.shown_at(item.path))
+        if row and _looks_same(row, item):
+            stored = _HashedSource(await node.tree.open(file))
+            return await stored.digest() == await content.digest()
+    return False
 
 
 async def _store_file(node: NodeAccess, offer: Offer, source: AsyncIterator[bytes]) -> Outcome:

@@ -114,6 +114,21 @@ def test_a_refused_setting_leaves_the_restore_unfinished(repository, pool):
     assert policy(new, "docs")["keep_seconds"] == 34_560_000
 
 
+def test_restored_limits_do_not_block_an_overwrite_of_equal_files(repository, new):
+    files = {"small": b"the same", "large": os.urandom(1_500_000)}
+    script = b"ralnode set --copies=3 --quota=9B --sync -- letters\n"
+    repository.save({f"letters/{name}": data for name, data in files.items()}, records={SCRIPT_NAME: script})
+    date_ns = (repository.folder / "source/letters/small").stat().st_mtime_ns
+    repository.restore(new, "--overwrite", "--yes")
+    assert repository.restore(new, "--overwrite", "--yes")["present_count"] == 2
+
+    other = write_tree(repository.folder / "source", {"letters/small": b"not same"}) / "letters/small"
+    os.utime(other, ns=(0, date_ns))
+    repository.save({})
+    done = repository.attempt(new, "--overwrite", "--yes")
+    assert re.findall("Could not restore (.*?):", done.stderr) == ["letters/small"]
+
+
 def test_a_withheld_setting_lets_the_restore_finish_and_is_applied_as_printed(repository, new):
     script = b"ralnode set --copies=1 -- 'my docs'\nralnode set --priority=1 -- gone\n"
     repository.save({"my docs/a": b"a"}, records={SCRIPT_NAME: script})
@@ -162,6 +177,35 @@ def test_untagged_snapshots_belong_to_the_first_tagged_pool_unless_the_owner_say
     assert users(new) == [] and "No users were restored" in said
     repository.shell(new, printed(said, "--untagged"))
     assert users(new) == ["ann"]
+
+
+def test_a_resumed_restore_of_untagged_snapshots_still_takes_their_users(repository, new):
+    repository.save_household(new)
+    new.add("docs", b"a file in place of the folder")
+    repository.copy(new)
+    assert repository.attempt(new, "--merge", "--untagged", "--yes").returncode == 74
+    new.run("mv", "docs", "note")
+    said = repository.shell(new, new.client.command("offsite")["unfinished_restore"])
+    assert "The key tv now has the secret" in said and "No users were restored" not in said
+
+
+def test_an_incomplete_snapshot_does_not_carry_its_pool_on(repository, new):
+    repository.save({"a": b"a"}, tag="incomplete,pool-0123abcd")
+    whole = repository.save({"b": b"b"}, tag="complete,pool-0123abcd")
+    repository.restore(new, "--snapshot", json.loads(repository.restic("snapshots", "--json"))[0]["id"])
+    repository.copy(new)
+    assert whole[:8] in repository.attempt(new, "--merge").stderr
+
+
+def test_an_early_snapshot_carries_on_all_the_pools_that_its_own_has_carried_on(repository, new):
+    first = repository.save({"a": b"a"}, tag="complete,pool-first")
+    early = repository.save({"b": b"b"}, tag="complete,pool-second")
+    repository.save_household(new, tag="complete,pool-first,pool-second")
+    repository.restore(new, "--snapshot", early, "--yes")
+    new.client.command("user_remove", {"name": "ann"})
+    repository.copy(new)
+    repository.restore(new, "--merge", "--snapshot", first, "--yes")
+    assert users(new) == []
 
 
 def test_a_restore_without_users_names_the_readers_and_does_not_carry_the_pool_on(repository, new):
