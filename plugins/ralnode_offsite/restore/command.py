@@ -79,11 +79,14 @@ def restore(
         raise UsageError("give only one of --merge and --overwrite. Nothing was changed")
     path = _pool_path(folder) if folder else ""
     files = SetupFiles.beside(global_options(ctx).config)
+    is_from_file = not (repository or give_up or is_set(REPOSITORY_VARIABLES))
     if repository or not give_up:
         restic.check_installed()
         _set_variables(repository, password_file, files)
         repository = os.environ.get("RESTIC_REPOSITORY", repository)
-    request = Request(repository or "", password_file, snapshot or "", path, merge, overwrite, no_users, untagged)
+    request = Request(
+        repository or "", password_file, snapshot or "", path, merge, overwrite, no_users, untagged, is_from_file
+    )
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     if give_up:
         ended = procedure.give_up(node_client(ctx), with_settings=bool(repository), yes=yes)

@@ -22,12 +22,16 @@ class Request:
     overwrite: bool = False
     no_users: bool = False
     untagged: bool = False
+    is_from_file: bool = False
+    """Whether offsite.env names the repository, so that a command need not."""
 
     @property
     def command_line(self) -> str:
         """Return the command with these choices. It has a placeholder for a repository whose address holds a secret."""
         is_printable = self.repository and hide_secrets(self.repository) == self.repository
-        words = ["ralnode", "offsite", "restore", self.repository if is_printable else "REPOSITORY"]
+        words = ["ralnode", "offsite", "restore"]
+        if not self.is_from_file:
+            words.append(self.repository if is_printable else "REPOSITORY")
         if self.password_file and self.password_file.is_file():  # a pipe cannot be read again
             words += ["--password-file", str(self.password_file)]
         if self.snapshot:
@@ -44,5 +48,5 @@ class Request:
         return as_typed(shlex.join(words))
 
     def without_choices(self) -> Request:
-        """Return a request that only opens the same repository."""
+        """Return a request that only opens the same repository. It names the repository, as `--give-up` needs."""
         return Request(self.repository, self.password_file)

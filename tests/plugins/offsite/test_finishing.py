@@ -169,6 +169,19 @@ def test_a_replacement_pool_hides_neither_files_nor_users_and_carries_the_lost_p
     assert json.loads(repository.attempt(new, "--merge", "--yes").stdout)["snapshot"] == newest
 
 
+def test_a_remedy_leaves_out_the_repository_of_offsite_env_whose_address_has_a_password(repository, new):
+    repository.save({"home/a": b"a"}, tag="complete,pool-other")
+    lost = repository.save({"home/b": b"b"}, tag="complete,pool-lost")[:8]
+    secret = repository.folder / "sesame"
+    secret.symlink_to(repository.path)
+    new.config.with_name("offsite.env").write_text(f"RESTIC_REPOSITORY={secret}\nPROVIDER_PASSWORD=sesame\n")
+    new.config.with_name("offsite.password").write_bytes(repository.password.read_bytes())
+    said = repository.shell(new, "sudo ralnode offsite restore", code=64)
+    assert printed(said, lost) == f"sudo ralnode offsite restore --snapshot {lost}"
+    repository.shell(new, printed(said, lost))
+    assert new.read("home") == {"a": b"a", "b": b"b"}
+
+
 def test_untagged_snapshots_belong_to_the_first_tagged_pool_unless_the_owner_says_otherwise(repository, new):
     untagged = repository.save_household(new)
     new.add("note", b"new")
