@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -59,7 +60,9 @@ def load_variables(files: SetupFiles) -> list[str]:
         if has_repository:
             return []
         raise
-    if has_repository and any(os.environ.get(name) != found.values.get(name) for name in REPOSITORY_VARIABLES):
+    if has_repository and _repository_in(os.environ) != _repository_in(found.values):
+        if any(_repository_in(found.values)):
+            typer.echo(f"Warning: {files.settings} names another repository, so it is not used.", err=True)
         return []
     if os.environ.get("RESTIC_PASSWORD_FILE") == str(files.password):
         del os.environ["RESTIC_PASSWORD_FILE"]  # this is the unit's default, which is set again below
@@ -71,13 +74,18 @@ def load_variables(files: SetupFiles) -> list[str]:
         is_taken = name in os.environ or (has_own_password and name in PASSWORD_VARIABLES)
         if not is_taken or _OVERRIDABLE.fullmatch(name):
             os.environ[name] = value
-        elif os.environ.get(name) != value:
+        elif os.environ.get(name) != value and name not in REPOSITORY_VARIABLES:
             remarks.append(f"The environment overrides {name} of {files.settings}")
     if not has_own_password and os.path.lexists(files.password):
         os.environ.setdefault("RESTIC_PASSWORD_FILE", str(files.password))
     for remark in remarks:
         typer.echo(f"Warning: {remark}.", err=True)
     return remarks
+
+
+def _repository_in(variables: Mapping[str, str]) -> list[str]:
+    """Return the values that name the repository, in a form in which they can be compared."""
+    return [variables.get(name, "").rstrip("/") for name in REPOSITORY_VARIABLES]
 
 
 def export_variables(files: SetupFiles, target: Path) -> None:

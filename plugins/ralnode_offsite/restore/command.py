@@ -168,7 +168,7 @@ def _format_report(request: Request, report: procedure.RestoreReport) -> str:
     if not report.is_finished:
         lines.append(
             f"The restore is UNFINISHED: {count(files.failed_count, 'item')} could not be restored, so copies, "
-            "quotas and `sync` are not applied yet. Remove the cause and repeat the command, or accept the loss and "
+            "quotas and `sync` may not be applied yet. Remove the cause and repeat the command, or accept the loss and "
             f"apply them: {request.without_choices().command_line} --give-up"
         )
     return "\n".join(map(clean, lines))

@@ -136,7 +136,7 @@ def _choose_snapshot(
     """
     wanted = request.snapshot or (earlier.snapshot if earlier else "")
     pools = repository.newest_of_each_pool(snapshots)
-    if not wanted and len(pools) > 1:
+    if wanted in ("", "latest") and len(pools) > 1:
         for each in pools:
             choice = replace(request, snapshot=each.short_id)
             say(f"For the pool that ends with the {each.describe()}, run: {choice.command_line}")

@@ -24,6 +24,7 @@ from ralnode_offsite import restic
 from ralnode_offsite.pool_ids import POOL_ID
 
 _POLL_SECONDS: Final = 0.05
+_NAMED_SNAPSHOTS_MAX: Final = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,7 +101,8 @@ def newest_of_each_pool(snapshots: Sequence[SavedSnapshot]) -> list[SavedSnapsho
 
 def choose_snapshot(snapshots: Sequence[SavedSnapshot], wanted: str) -> SavedSnapshot:
     """Return the snapshot whose id begins with `wanted`, or the newest complete one for "" and `latest`."""
-    advice = "Nothing was changed. `restic snapshots --host ralnode` lists the ids for --snapshot"
+    latest = ", ".join(each.describe() for each in snapshots[:_NAMED_SNAPSHOTS_MAX])
+    advice = f"Nothing was changed. The newest choices for --snapshot: {latest}" if latest else "Nothing was changed"
     if wanted in ("", "latest"):
         if newest := newest_of_each_pool(snapshots):
             return newest[0]

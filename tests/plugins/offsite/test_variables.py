@@ -127,3 +127,12 @@ def test_a_file_from_windows_serves_the_manuals_steps_and_a_run_whose_errors_hid
         write_tree(tmp_path, {"bin/restic": b'#!/bin/sh\necho "refused $AWS_SECRET_ACCESS_KEY" >&2; exit 1\n'})
         said = repository.shell(nas, "ralnode offsite run", code=74)
         assert "refused ***" in said and "hunter2" not in said + nas.read_log() + str(nas.status())
+
+
+def test_files_for_another_repository_are_not_left_out_in_silence(files, capsys):
+    files.settings.write_text("RESTIC_REPOSITORY=s3:host/pool\nKEY=file\n")
+    os.environ["RESTIC_REPOSITORY"] = "s3:host/other"
+    load_variables(files)
+    assert f"{files.settings} names another repository, so it is not used" in capsys.readouterr().err
+    os.environ["RESTIC_REPOSITORY"] = "s3:host/pool/"
+    assert load_variables(files) == [] and os.environ["KEY"] == "file"
