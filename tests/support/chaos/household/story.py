@@ -17,6 +17,8 @@ _FILM_BYTES = (3_000_000, 5_000_000)
 _HALF_FULL_BYTES = 26_000_000
 """So many bytes of files are more than the smallest machine holds, and leave the others much room."""
 _TAXES_QUOTA_BYTES = 1_500_000
+_VAULT_BYTES_MAX = 1_000_000
+"""The vault has a copy on every machine, so the pool settles only if the smallest one has room for it."""
 _LOG_VERSIONS = 20
 
 
@@ -216,7 +218,8 @@ def the_full_machine_returns_to_its_share(house):
     off = [node for node in (house.nas, pi) if not node.is_running]
     house.act("owner", lambda owner: list(_add_films(house, owner, 1)))
     if pi in off:
-        pi.capacity_bytes = int(house.copy_bytes(pi) * house.dice.uniform(0.85, 0.98))
+        lowered_bytes = int(house.copy_bytes(pi) * house.dice.uniform(0.85, 0.98))
+        pi.capacity_bytes = max(lowered_bytes, OVERHEAD_BYTES + _VAULT_BYTES_MAX)
         house.note(f"pi keeps {house.copy_bytes(pi):,} bytes, and gets a capacity of {pi.capacity_bytes:,}")
     for node in off:
         house.switch_on(node)
