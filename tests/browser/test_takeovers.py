@@ -186,7 +186,6 @@ def test_files_that_are_sent_again_do_not_add_to_the_size_of_the_choice(scene):
     assert "of 122 MB" in summary.inner_text(), "only the film of the earlier choice is added"
 
 
-@pytest.mark.release
 def test_a_successor_gets_the_uploads_that_it_never_heard_of_even_if_they_are_small(scene):
     scene.upload(scene.write("note", 1000))
     wait_for(lambda: scene.names_on(scene.new) == ["note"])
