@@ -2,5 +2,4 @@
 
 - The `*_contract` modules are pytest suites that a plugin subclasses to prove that it fills its role.
 - The `memory_*` modules are in-memory stand-ins for a store, a peer and the tree of files.
-- `simulation` runs a whole cluster in virtual time, and `safety` and `liveness` hold the invariants that it checks.
 """

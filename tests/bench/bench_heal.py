@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import statistics
+import sys
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).parents[1] / "support"))
 
 from pairs import Figure, options, report, sized
+from simulator.simulation import Cluster, NodeSpec
+from simulator.world import Parts
 
 from ralnode.api.limits import MIB
-from ralnode.testing.simulation import Cluster, NodeSpec
-from ralnode.testing.world import Parts
 from ralnode_gossip_swim import NullCipher, Swim, SwimOptions
 from ralnode_planner_rendezvous import RendezvousPlanner
 

@@ -10,15 +10,18 @@ from __future__ import annotations
 
 import sys
 import time
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).parents[1] / "support"))
 
 from pairs import Figure, options, report, sized
+from simulator.simulated_node import SimulatedNode
+from simulator.simulation import Cluster, NodeSpec
+from simulator.world import Parts
 
 from ralnode.api import Instant
 from ralnode.api.limits import GIB
 from ralnode.engine.events import Effect, Event
-from ralnode.testing.simulated_node import SimulatedNode
-from ralnode.testing.simulation import Cluster, NodeSpec
-from ralnode.testing.world import Parts
 from ralnode_gossip_swim import Swim, SwimOptions
 from ralnode_planner_rendezvous import RendezvousPlanner
 

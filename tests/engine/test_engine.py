@@ -10,6 +10,7 @@ from typing import Any
 
 import numpy as np
 import pytest
+from simulator.authors import Author
 from tables import computed, shrink_limits
 
 from ralnode.api import (
@@ -43,7 +44,6 @@ from ralnode.engine.replication.have import (
     encode_response,
 )
 from ralnode.engine.version_vector import VersionVector
-from ralnode.testing.authors import Author
 from ralnode.testing.fake_identity import FakeIdentity
 
 ANN = FakeIdentity("ann")

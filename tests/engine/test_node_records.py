@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from simulator.authors import DAY_MS, LIMIT_BYTES, Author, settle
 
 from ralnode.api import NodeInfo
 from ralnode.engine.cluster.node_records import RECORD, NodeRecords
 from ralnode.engine.cluster.signed_records import SIGNED_PREFIX
 from ralnode.engine.encoding import dagcbor
-from ralnode.testing.authors import DAY_MS, LIMIT_BYTES, Author, settle
 
 
 @pytest.fixture

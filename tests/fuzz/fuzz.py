@@ -4,7 +4,7 @@
     python tests/fuzz/fuzz.py {varint,cid,dag-pb,unixfs,car,dag-cbor,dag-json} [SECONDS] [CORPUS_FOLDER]
     python tests/fuzz/fuzz.py {frames,push,peer-reads,small-files} [SECONDS] [CORPUS_FOLDER]
 
-What must hold is in ralnode/testing/decoders.py, where it begins too; hypothesis asks the same of it in tests/dag/test_fuzz.py.
+What must hold is in tests/support/decoders.py, where it begins too; hypothesis asks the same of it in tests/dag/test_fuzz.py.
 The checks of the second line are in tests/support/message_checks.py.
 A crash leaves its input beside, and ends with code 77.
 """
@@ -16,10 +16,10 @@ from pathlib import Path
 import atheris
 
 sys.path.append(str(Path(__file__).parents[1] / "support"))
-PARSERS = ["ralnode", "ralnode_transport_http"]
+PARSERS = ["ralnode", "ralnode_transport_http", "decoders"]
 
 with atheris.instrument_imports(include=PARSERS):
-    from ralnode.testing.decoders import CHECKS, seeds
+    from decoders import CHECKS, seeds
 
     if sys.argv[1:] and sys.argv[1] not in CHECKS:  # instrumenting these imports takes seconds
         from message_checks import CHECKS, seeds

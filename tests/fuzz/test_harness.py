@@ -7,8 +7,7 @@ from pathlib import Path
 
 import message_checks
 import pytest
-
-from ralnode.testing.decoders import CHECKS
+from decoders import CHECKS
 
 pytestmark = pytest.mark.release_cases(spare=3)
 

@@ -4,9 +4,9 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
+from simulator.world import Parts
 
 from ralnode.api import Context, Planner, Provider
-from ralnode.testing.world import Parts
 from ralnode_gossip_swim import NullCipher, Swim, SwimOptions
 from ralnode_planner_random import provide_planner as provide_random
 from ralnode_planner_rendezvous import provide_planner as provide_rendezvous

@@ -17,6 +17,10 @@ import cbor2
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
+from simulator.safety import TURN_CALLS_MAX, Safety
+from simulator.simulated_node import SimulatedNode
+from simulator.simulation import Cluster, cluster
+from simulator.world import Machine, Parts
 
 from ralnode.api import Address, NodeId, Peer
 from ralnode.engine import events as ev
@@ -24,10 +28,6 @@ from ralnode.engine.cluster.fault_boundary import UNFORESEEN
 from ralnode.engine.cluster.signed_records import SIGNED_PREFIX
 from ralnode.engine.events import Event
 from ralnode.testing.fake_identity import FakeIdentity
-from ralnode.testing.safety import TURN_CALLS_MAX, Safety
-from ralnode.testing.simulated_node import SimulatedNode
-from ralnode.testing.simulation import Cluster, cluster
-from ralnode.testing.world import Machine, Parts
 from ralnode_gossip_swim import exchange
 
 MESSAGES: Final = 1500

@@ -5,11 +5,11 @@ from itertools import count
 
 import numpy as np
 import pytest
+from simulator.simulation import NodeSpec, cluster
 
 from ralnode.api import Health, Held
 from ralnode.engine import events as ev
 from ralnode.engine.replication import have
-from ralnode.testing.simulation import NodeSpec, cluster
 
 
 class Burst:

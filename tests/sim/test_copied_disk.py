@@ -3,10 +3,10 @@
 from dataclasses import replace
 
 import pytest
+from simulator.simulation import Cluster, NodeSpec, cluster
+from simulator.world import Parts
 
 from ralnode.api.limits import MIB
-from ralnode.testing.simulation import Cluster, NodeSpec, cluster
-from ralnode.testing.world import Parts
 
 SEEDS = [1, 2, 3]
 HOUR_MS = 3_600_000

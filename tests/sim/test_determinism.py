@@ -7,10 +7,9 @@ from pathlib import Path
 from random import Random
 
 import pytest
-
-from ralnode.testing.chaos_schedule import ChaosSchedule
-from ralnode.testing.simulation import cluster
-from ralnode.testing.world import Parts
+from simulator.chaos_schedule import ChaosSchedule
+from simulator.simulation import cluster
+from simulator.world import Parts
 
 ROOT = Path(__file__).parents[2]
 SCRIPT = """
@@ -18,8 +17,8 @@ import importlib.util, random
 spec = importlib.util.spec_from_file_location("conftest", "tests/sim/conftest.py")
 conftest = importlib.util.module_from_spec(spec)
 spec.loader.exec_module(conftest)
-from ralnode.testing.chaos_schedule import ChaosSchedule
-from ralnode.testing.simulation import cluster
+from simulator.chaos_schedule import ChaosSchedule
+from simulator.simulation import cluster
 c = cluster(11, 4, conftest.default_parts())
 ChaosSchedule(c, random.Random(11)).play(12)
 print(c.trace)
@@ -46,7 +45,7 @@ def test_the_order_of_hashes_decides_nothing(parts: Parts) -> None:
     """Sets and dictionaries of bytes are ordered otherwise in each process."""
     expected = str(played(11, parts))
     for hash_seed in ("1", "2"):
-        environment = os.environ | {"PYTHONHASHSEED": hash_seed}
+        environment = os.environ | {"PYTHONHASHSEED": hash_seed, "PYTHONPATH": str(ROOT / "tests/support")}
         run = subprocess.run(
             [sys.executable, "-c", SCRIPT], cwd=ROOT, env=environment, capture_output=True, text=True, check=False
         )

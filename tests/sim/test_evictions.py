@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import pytest
+from simulator.simulation import NodeSpec, cluster
+from simulator.world import Parts
 
 from ralnode.api import Held
 from ralnode.api.limits import MIB
-from ralnode.testing.simulation import NodeSpec, cluster
-from ralnode.testing.world import Parts
 
 
 @pytest.mark.slow

@@ -3,12 +3,12 @@
 from dataclasses import replace
 
 import pytest
+from simulator import liveness
+from simulator.simulation import cluster
 from status_words import words_of
 
 from ralnode.api import Health
 from ralnode.engine.events import FeatureActivated
-from ralnode.testing import liveness
-from ralnode.testing.simulation import cluster
 
 pytestmark = pytest.mark.slow
 

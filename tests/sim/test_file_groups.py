@@ -3,13 +3,13 @@
 from random import Random
 
 import pytest
+from simulator.chaos_schedule import ChaosSchedule
+from simulator.simulation import cluster
 from tables import shrink_limits
 
 from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.cluster.features import FILE_GROUPS
 from ralnode.engine.events import FeatureActivated
-from ralnode.testing.chaos_schedule import ChaosSchedule
-from ralnode.testing.simulation import cluster
 
 
 @pytest.fixture(autouse=True, params=["small", "large"])

@@ -1,11 +1,11 @@
 """A user forgets a dead node: everybody plans without it at once, and whoever was forgotten wrongly is a member again."""
 
 import pytest
+from simulator import liveness
+from simulator.simulation import Cluster, cluster
+from simulator.world import Parts
 
 from ralnode.engine.options import EngineOptions
-from ralnode.testing import liveness
-from ralnode.testing.simulation import Cluster, cluster
-from ralnode.testing.world import Parts
 
 LONG_GRACE = EngineOptions(repair_grace_seconds=3600.0, repair_grace_last_copy_seconds=3600.0)
 

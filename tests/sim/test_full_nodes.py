@@ -3,12 +3,12 @@
 from random import Random
 
 import pytest
+from simulator import liveness
+from simulator.simulation import NodeSpec, cluster
 from status_words import words_of
 
 from ralnode.api import Health
 from ralnode.api.limits import MIB
-from ralnode.testing import liveness
-from ralnode.testing.simulation import NodeSpec, cluster
 
 pytestmark = pytest.mark.slow
 WITHHELD_BYTES = 3 * MIB

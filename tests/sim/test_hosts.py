@@ -7,6 +7,8 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
+from simulator.simulation import OPTIONS, Cluster, NodeSpec, cluster
+from simulator.world import Parts
 from status_words import words_of
 
 from ralnode.api import Health, Held, Plan, View
@@ -14,8 +16,6 @@ from ralnode.api.limits import MIB
 from ralnode.api.planning import my_room_bytes
 from ralnode.api.problems import READ_ONLY
 from ralnode.engine import events as ev
-from ralnode.testing.simulation import OPTIONS, Cluster, NodeSpec, cluster
-from ralnode.testing.world import Parts
 
 pytestmark = pytest.mark.slow
 

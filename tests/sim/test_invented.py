@@ -2,13 +2,13 @@
 
 import numpy as np
 import pytest
+from simulator import liveness
+from simulator.simulation import Cluster, NodeSpec, cluster
+from simulator.world import Parts
 
 from ralnode.api import Plan, Source, View
 from ralnode.api.limits import MIB
 from ralnode.engine.options import EngineOptions
-from ralnode.testing import liveness
-from ralnode.testing.simulation import Cluster, NodeSpec, cluster
-from ralnode.testing.world import Parts
 
 INVENTED = [NodeSpec(10**9 * MIB, name=f"invented{number}") for number in range(20)]
 

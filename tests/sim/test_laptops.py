@@ -4,6 +4,9 @@ from dataclasses import replace
 from random import Random
 
 import pytest
+from simulator.chaos_schedule import ChaosSchedule
+from simulator.simulated_node import Lie
+from simulator.simulation import NodeSpec, cluster
 from status_words import words_of
 
 from ralnode.api import Health
@@ -12,9 +15,6 @@ from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.cluster.features import LAPTOPS, SUPPORTED
 from ralnode.engine.events import ProblemsChanged, ReplySync, SyncRequested
 from ralnode.engine.replication import have
-from ralnode.testing.chaos_schedule import ChaosSchedule
-from ralnode.testing.simulated_node import Lie
-from ralnode.testing.simulation import NodeSpec, cluster
 
 pytestmark = pytest.mark.slow
 

@@ -5,11 +5,11 @@ import os
 import time
 
 import pytest
+from simulator import liveness
+from simulator.simulation import Cluster, NodeSpec
+from simulator.world import Parts
 
 from ralnode.api.limits import MIB
-from ralnode.testing import liveness
-from ralnode.testing.simulation import Cluster, NodeSpec
-from ralnode.testing.world import Parts
 
 FIFTY = 50
 ON_DEMAND = int(os.environ.get("RALNODE_SIM_NODES", "0"))

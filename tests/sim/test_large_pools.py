@@ -4,13 +4,13 @@ from dataclasses import replace
 from random import Random
 
 import pytest
+from simulator.chaos_schedule import ChaosSchedule
+from simulator.simulation import cluster
 from tables import shrink_limits
 
 from ralnode.engine.cluster.features import FILE_GROUPS, PATH_POLICY
 from ralnode.engine.events import FeatureActivated
 from ralnode.engine.placement import plan_computation, plan_scheduler
-from ralnode.testing.chaos_schedule import ChaosSchedule
-from ralnode.testing.simulation import cluster
 
 
 @pytest.fixture(autouse=True)

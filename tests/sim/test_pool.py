@@ -6,16 +6,16 @@ from collections.abc import Sequence
 
 import numpy as np
 import pytest
+from simulator import liveness
+from simulator.simulated_node import SimulatedNode
+from simulator.simulation import Cluster, NodeSpec, cluster
+from simulator.world import Parts
 
 from ralnode.api import Health
 from ralnode.api.limits import MIB
 from ralnode.engine import events as ev
 from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.replication import have
-from ralnode.testing import liveness
-from ralnode.testing.simulated_node import SimulatedNode
-from ralnode.testing.simulation import Cluster, NodeSpec, cluster
-from ralnode.testing.world import Parts
 
 pytestmark = pytest.mark.slow
 

@@ -7,11 +7,11 @@ from types import SimpleNamespace
 
 import pytest
 from simulated_pushes import PushShell
+from simulator.safety import InvariantError
+from simulator.simulation import NodeSpec, cluster
 
 from ralnode.api import Held
 from ralnode.files.push import leases, messages, recipients
-from ralnode.testing.safety import InvariantError
-from ralnode.testing.simulation import NodeSpec, cluster
 
 STEPS = ("begun", "stored", "committed")
 ACCIDENTS = ("writer crashes", "peers crash", "leases end", "twin is erased", "peers fill", "peers hang", "delay")

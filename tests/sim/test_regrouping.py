@@ -3,14 +3,14 @@
 import asyncio
 
 import pytest
+from simulator import liveness
+from simulator.simulation import NodeSpec, cluster
 
 from ralnode.api import Health
 from ralnode.api.limits import MIB
 from ralnode.control.commands.plan_preview import try_planner
 from ralnode.engine.cluster.features import FILE_GROUPS
 from ralnode.engine.events import FeatureActivated
-from ralnode.testing import liveness
-from ralnode.testing.simulation import NodeSpec, cluster
 
 pytestmark = pytest.mark.slow
 FILE_BLOCKS = 8

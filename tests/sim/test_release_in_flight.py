@@ -2,9 +2,10 @@
 
 from dataclasses import replace
 
+from simulator.simulation import NodeSpec, cluster
+from simulator.world import Parts, Timings
+
 from ralnode.api.limits import MIB
-from ralnode.testing.simulation import NodeSpec, cluster
-from ralnode.testing.world import Parts, Timings
 
 
 def test_a_file_that_wants_more_copies_while_one_is_being_released_gets_them_afterwards(parts: Parts) -> None:

@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
+from simulator.simulation import OPTIONS, NodeSpec, cluster
+from simulator.world import Parts
 
 from ralnode.api.limits import MIB
-from ralnode.testing.simulation import OPTIONS, NodeSpec, cluster
-from ralnode.testing.world import Parts
 
 
 @pytest.mark.slow

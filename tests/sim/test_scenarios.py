@@ -1,17 +1,17 @@
 """What happens to clusters, one thing at a time. Safety is checked after every event, liveness by `settle`."""
 
 import pytest
+from simulator import liveness
+from simulator.safety import InvariantError
+from simulator.simulated_node import Lie
+from simulator.simulation import Cluster, NodeSpec, cluster
+from simulator.world import Parts
 from status_words import words_of
 
 from ralnode.api import Health, Held, Liveness, Source
 from ralnode.api.limits import MIB
-from ralnode.testing import liveness
 from ralnode.testing.clock import START_UNIX_MS
 from ralnode.testing.datagrams import Conditions
-from ralnode.testing.safety import InvariantError
-from ralnode.testing.simulated_node import Lie
-from ralnode.testing.simulation import Cluster, NodeSpec, cluster
-from ralnode.testing.world import Parts
 
 SEEDS = [1, 2, 3]
 HOUR_MS = 3_600_000

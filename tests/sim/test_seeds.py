@@ -14,13 +14,13 @@ from pathlib import Path
 from random import Random, SystemRandom
 
 import pytest
+from simulator.chaos_schedule import ChaosSchedule
+from simulator.simulation import cluster
+from simulator.world import Parts
 
 from ralnode import __version__
 from ralnode.engine.cluster.features import FILE_GROUPS
 from ralnode.engine.events import FeatureActivated
-from ralnode.testing.chaos_schedule import ChaosSchedule
-from ralnode.testing.simulation import cluster
-from ralnode.testing.world import Parts
 
 REGRESSIONS = Path(__file__).with_name("regressions.txt")
 FIXED = range(40)

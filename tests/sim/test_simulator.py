@@ -6,6 +6,10 @@ from typing import Any
 
 import numpy as np
 import pytest
+from simulator.safety import TURN_CALLS_MAX, InvariantError
+from simulator.simulated_node import COUNTED_TURNS
+from simulator.simulation import Cluster, NodeSpec, cluster
+from simulator.world import Parts
 from tables import take_plan
 
 from ralnode.api import (
@@ -30,10 +34,6 @@ from ralnode.engine.cluster.node_records import RECORD
 from ralnode.engine.cluster.signed_records import Record, sign, trust
 from ralnode.namespace.model.rows import NEVER
 from ralnode.testing.fake_identity import FakeIdentity
-from ralnode.testing.safety import TURN_CALLS_MAX, InvariantError
-from ralnode.testing.simulated_node import COUNTED_TURNS
-from ralnode.testing.simulation import Cluster, NodeSpec, cluster
-from ralnode.testing.world import Parts
 from ralnode_gossip_swim import Swim, SwimOptions
 
 pytestmark = pytest.mark.slow

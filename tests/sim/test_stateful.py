@@ -4,12 +4,12 @@ import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
+from simulator.simulation import Cluster, NodeSpec, cluster
+from simulator.world import Parts
 
 from ralnode.api import Context
 from ralnode.api.limits import MIB
 from ralnode.testing.datagrams import Conditions
-from ralnode.testing.simulation import Cluster, NodeSpec, cluster
-from ralnode.testing.world import Parts
 from ralnode_gossip_swim import Swim, SwimOptions
 from ralnode_planner_rendezvous import provide_planner
 

@@ -1,11 +1,11 @@
 """A node that has lost the list of a deleted file's blocks cannot tell those blocks from leftovers, so it keeps both."""
 
 import pytest
+from simulator.simulation import NodeSpec, cluster
+from simulator.world import Parts
 
 from ralnode.api import Held
 from ralnode.api.limits import MIB
-from ralnode.testing.simulation import NodeSpec, cluster
-from ralnode.testing.world import Parts
 
 
 def test_the_only_copies_of_a_deleted_file_stay_while_its_interior_node_is_on_a_machine_that_is_off(

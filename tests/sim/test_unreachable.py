@@ -3,12 +3,12 @@
 from dataclasses import replace
 
 import pytest
+from simulator.simulation import NodeSpec, cluster
 from status_words import words_of
 
 from ralnode.api import Health
 from ralnode.api.limits import MIB
 from ralnode.engine.cluster.features import CUT_OFF_NODES
-from ralnode.testing.simulation import NodeSpec, cluster
 
 
 @pytest.fixture

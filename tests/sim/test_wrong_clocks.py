@@ -3,15 +3,15 @@
 from random import Random
 
 import pytest
+from simulator.chaos_schedule import ChaosSchedule
+from simulator.simulation import NodeSpec, cluster
 from status_words import words_of
 
 from ralnode.api import Health
 from ralnode.api.problems import CLOCK_WRONG, NAMES_STUCK
 from ralnode.engine.events import ProblemsChanged
 from ralnode.namespace.model.rows import DAY_MS, HOUR_MS
-from ralnode.testing.chaos_schedule import ChaosSchedule
 from ralnode.testing.clock import START_UNIX_MS
-from ralnode.testing.simulation import NodeSpec, cluster
 
 IN_1970, IN_2100 = -START_UNIX_MS, 77 * 365 * DAY_MS
 OFFSETS_MS = (IN_1970, -DAY_MS, -HOUR_MS, HOUR_MS, DAY_MS, 20 * DAY_MS, IN_2100)

@@ -1,4 +1,4 @@
-"""Properties that the parsers of calls and uploads must have for any input, in the form of ralnode/testing/decoders.py.
+"""Properties that the parsers of calls and uploads must have for any input, in the form of tests/support/decoders.py.
 
 They are kept here because `ralnode.testing` imports neither plugins nor the parts of a node.
 """

@@ -25,7 +25,7 @@ from typing import Any
 
 PACKAGES = ("ralnode.api", "ralnode.cliapi", "ralnode.dag", "ralnode.testing")
 TESTING = re.compile(r"\w+_(contract|under_test)|memory_\w+|planner_(views|measures)")
-"""The modules of `ralnode.testing` for plugin authors. The simulator is internal."""
+"""The modules of `ralnode.testing` for plugin authors. The others are internal."""
 ROLES = {
     "BlockClient", "BlockSource", "CallingTransport", "CopyingTransport", "Discovery", "Door", "ExplainingPlanner",
     "Gateway", "GaugingGossip", "Gossip", "Listening", "ListingStorage", "ListsHeld", "ManagedUi", "MetricService",

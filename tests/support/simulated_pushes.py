@@ -12,6 +12,9 @@ from types import SimpleNamespace
 from typing import Any
 
 import numpy as np
+from simulator.contents import Content
+from simulator.simulated_fetches import SimulatedFetches
+from simulator.simulated_node import SimulatedNode
 
 from ralnode.api import Block, BlockKey, Held, Keys, Liveness, NodeId, RalnodeError, UnavailableError
 from ralnode.blocks.gc_guard import GcGuard, RemovalWatch
@@ -25,9 +28,6 @@ from ralnode.files.push.recipients import Recipients
 from ralnode.files.push.targets import Placement, Targets
 from ralnode.files.write.commit import Committer
 from ralnode.testing.clock import VirtualClock
-from ralnode.testing.contents import Content
-from ralnode.testing.simulated_fetches import SimulatedFetches
-from ralnode.testing.simulated_node import SimulatedNode
 
 
 class VirtualLoop(asyncio.BaseEventLoop):

@@ -17,7 +17,7 @@ from ralnode.engine.version_vector import VersionVector
 from ralnode.namespace.retention.expiry import TrashExpiry
 from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.write.batch import WriteBatch
-from ralnode.testing.world import Machine, Shell
+from simulator.world import Machine, Shell
 
 T = TypeVar("T")
 

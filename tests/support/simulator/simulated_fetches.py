@@ -15,7 +15,7 @@ from ralnode.api import Block, BlockKey, Held, StorageError
 from ralnode.dag import cid
 from ralnode.engine import events as ev
 from ralnode.engine.events import Effect
-from ralnode.testing.world import Machine, Shell
+from simulator.world import Machine, Shell
 
 
 @dataclass(slots=True)

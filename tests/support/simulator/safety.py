@@ -32,9 +32,9 @@ from ralnode.engine.cluster.node_records import RECORD
 from ralnode.engine.cluster.signed_records import trust
 from ralnode.engine.engine import Engine
 from ralnode.engine.events import Event
-from ralnode.testing.name_rules import NameRules
-from ralnode.testing.simulated_disk import SimulatedDisk
-from ralnode.testing.world import Machine, World
+from simulator.name_rules import NameRules
+from simulator.simulated_disk import SimulatedDisk
+from simulator.world import Machine, World
 
 SWEEP_EVENTS: Final = 500
 """The events between two sweeps in a small cluster. A sweep checks all pairs of nodes, so large ones sweep less

@@ -13,8 +13,8 @@ from ralnode.api import Source
 from ralnode.api.limits import MIB
 from ralnode.namespace.model.rows import DAY_MS
 from ralnode.testing.datagrams import Conditions
-from ralnode.testing.simulated_node import SimulatedNode
-from ralnode.testing.simulation import Cluster, NodeSpec
+from simulator.simulated_node import SimulatedNode
+from simulator.simulation import Cluster, NodeSpec
 
 NODES_MAX: Final = 12
 DOWN_MAX: Final = 2

@@ -32,10 +32,10 @@ from ralnode.api.limits import MIB
 from ralnode.engine.engine import Engine
 from ralnode.engine.events import Event
 from ralnode.testing.clock import VirtualClock
-from ralnode.testing.contents import Contents
 from ralnode.testing.datagrams import DatagramNetwork
-from ralnode.testing.simulated_disk import SimulatedDisk
-from ralnode.testing.work import Work
+from simulator.contents import Contents
+from simulator.simulated_disk import SimulatedDisk
+from simulator.work import Work
 
 
 @dataclass(frozen=True, slots=True)

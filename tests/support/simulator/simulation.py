@@ -15,14 +15,14 @@ from random import Random
 from ralnode.api import Address, Context, Planner, Source
 from ralnode.api.limits import GIB, MIB
 from ralnode.engine.options import EngineOptions
-from ralnode.testing import liveness
 from ralnode.testing.clock import VirtualClock
-from ralnode.testing.contents import Contents
 from ralnode.testing.datagrams import Conditions, DatagramNetwork
-from ralnode.testing.safety import InvariantError, Safety, Unwatched
-from ralnode.testing.simulated_disk import State
-from ralnode.testing.simulated_node import Lie, SimulatedNode
-from ralnode.testing.world import Parts, Timings, World
+from simulator import liveness
+from simulator.contents import Contents
+from simulator.safety import InvariantError, Safety, Unwatched
+from simulator.simulated_disk import State
+from simulator.simulated_node import Lie, SimulatedNode
+from simulator.world import Parts, Timings, World
 
 VIEWS_SECONDS = 60.0
 """The time after the last fault within which all nodes must agree (L1)."""

@@ -47,20 +47,20 @@ from ralnode.namespace.model.rows import Content as Version
 from ralnode.namespace.model.rows import Kind
 from ralnode.namespace.write.add_rules import AddTarget, NewFile, add
 from ralnode.namespace.write.batch import WriteBatch
-from ralnode.testing.contents import Content
 from ralnode.testing.fake_identity import FakeIdentity
-from ralnode.testing.simulated_disk import SimulatedDisk
-from ralnode.testing.simulated_exchanges import SimulatedExchanges
-from ralnode.testing.simulated_fetches import SimulatedFetches
-from ralnode.testing.simulated_names import SimulatedNames
-from ralnode.testing.world import World
+from simulator.contents import Content
+from simulator.simulated_disk import SimulatedDisk
+from simulator.simulated_exchanges import SimulatedExchanges
+from simulator.simulated_fetches import SimulatedFetches
+from simulator.simulated_names import SimulatedNames
+from simulator.world import World
 
 GOSSIP_PORT = 9090
 TRANSPORT_PORT = 10090
 COUNTED_TURNS = 4
 """The work of one in this many events is counted. Counting doubles an event's time, and slow events recur anyway."""
 _STATES = {Held.NO: ABSENT, Held.CACHED: CACHED, Held.LINKED: LINKED, Held.COPY: COPY}
-_LOG = logging.getLogger("ralnode.testing")
+_LOG = logging.getLogger("ralnode.simulator")
 _LOG.setLevel(logging.CRITICAL)
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from ralnode.api import Address
 from ralnode.engine import events as ev
-from ralnode.testing.world import Machine, Shell
+from simulator.world import Machine, Shell
 
 CLIENT_PORT = 50_000
 """The source port of all requests. No node listens there."""

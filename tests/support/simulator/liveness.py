@@ -22,8 +22,8 @@ from ralnode.api import BlockKey, Held, Liveness, Source
 from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.health.replica_reports import DISK_FULL, FULL
 from ralnode.engine.placement.space_offer import SWAP_BYTES_MIN
-from ralnode.testing.simulated_node import Lie, SimulatedNode
-from ralnode.testing.world import World
+from simulator.simulated_node import Lie, SimulatedNode
+from simulator.world import World
 
 SPARE: Final = 1.05
 """The ratio of space to need above which every block must get all its replicas."""
