@@ -1,4 +1,4 @@
-"""Keeps `--out`, `--rounds` and the JSON keys of `ralnode plan simulate` working as they did in release 5bd0c8b."""
+"""Keeps `--out`, `--rounds` and the JSON keys of `ralnode plan simulate` working as they did in the first release."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The commands `ralnode sources list` and `ralnode sources show`, which release 5bd0c8b had.
+"""The commands `ralnode sources list` and `ralnode sources show`, which the first release had.
 
 command.py registers them as hidden commands, so that old scripts keep working. `ralnode ls` and `ralnode show` replace
 them.

@@ -1,4 +1,4 @@
-"""The routes, form fields and JSON keys that the page had in release 5bd0c8b, kept for old scripts and bookmarks.
+"""The routes, form fields and JSON keys that the page had in the first release, kept for old scripts and bookmarks.
 
 That release, the first, called a top-level file or folder a *source*. The guard checks these routes like all others.
 `json_api.py` adds the old status keys, and `actions.py` translates old forms with the functions here.
@@ -111,7 +111,7 @@ class OldStatus:
 
 
 async def translate_form(node: NodeApi, action: str, form: Form) -> tuple[Form, str]:
-    """Translate the old `source` field of a removal into `path`. Return the form, and the name that release 5bd0c8b
+    """Translate the old `source` field of a removal into `path`. Return the form, and the name that the first release
     required as confirmation.
     """
     if action != "remove" or not form.text("source") or form.text("path"):
@@ -121,9 +121,9 @@ async def translate_form(node: NodeApi, action: str, form: Form) -> tuple[Form, 
 
 
 async def dry_run_keys(node: NodeApi, action: str, params: Mapping[str, Any], target: str | None) -> Mapping[str, Any]:
-    """Return the figures of a dry run, for the actions of 5bd0c8b; none when the target node runs 636bb0d."""
+    """Return the figures of a dry run, for the actions of the first release; none when the target node runs 0.1.0."""
     if action not in ("capacity", "drain", "undrain", "stop"):
-        return dict.fromkeys(_FIGURES, 0) if action in ("remove", "scrub") else {}  # as 5bd0c8b answered
+        return dict.fromkeys(_FIGURES, 0) if action in ("remove", "scrub") else {}  # as the first release answered
     arguments = {key: params[key] for key in ("capacity_bytes", "away_minutes") if key in params}
     try:
         found = await node.command("foresee", {"action": action, **arguments}, target)

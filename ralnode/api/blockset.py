@@ -1,4 +1,4 @@
-"""Re-exports `BlockSet` and `Range`, the sets of block numbers that planner plugins of release 5bd0c8b import from
+"""Re-exports `BlockSet` and `Range`, the sets of block numbers that planner plugins of the first release import from
 here.
 
 New planners use the arrays of `View.blocks` instead.

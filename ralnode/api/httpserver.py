@@ -1,5 +1,5 @@
-"""Keeps the uvicorn helpers that gateway and page plugins of release 5bd0c8b import from here: a server without signal
-handlers, and a protocol that limits a request's head. New plugins use `ralnode.api.serve` instead.
+"""Keeps the uvicorn helpers that gateway and page plugins of the first release import from here: a server without
+signal handlers, and a protocol that limits a request's head. New plugins use `ralnode.api.serve` instead.
 """
 
 from __future__ import annotations

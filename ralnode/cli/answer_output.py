@@ -1,4 +1,4 @@
-"""Fetches and prints answers whose `--json` form also has the keys of release 5bd0c8b. The node computes those keys
+"""Fetches and prints answers whose `--json` form also has the keys of the first release. The node computes those keys
 only on request, so output for people does not pay for them.
 """
 

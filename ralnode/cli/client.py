@@ -58,7 +58,7 @@ class NodeClient:
 
     def command(self, name: str, params: Mapping[str, Any] | None = None, *, old_keys: bool = False) -> Any:
         """Send a control command and return its JSON answer, or raise its RalnodeError. `old_keys` adds the keys of
-        release 5bd0c8b.
+        the first release.
         """
         target = _target(f"/v1/command/{quote(name, safe='')}", {"node": self._node or None, "old_keys": old_keys})
         return self._post_json(target, params or {}, COMMAND_SECONDS_MAX)

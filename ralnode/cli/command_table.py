@@ -84,7 +84,7 @@ RESERVED: Final = frozenset({
     "replace", "restore", "rm", "rotate", "run", "share", "show", "sources", "status", "stop", "token", "undelete",
     "uninstall", "verify", "version",
 })  # fmt: skip
-"""The words of release 636bb0d. Any other was free for `register_commands`, so a plugin that took it keeps it."""
+"""The words of release 0.1.0. Any other was free for `register_commands`, so a plugin that took it keeps it."""
 
 
 def import_target(target: str) -> Any:

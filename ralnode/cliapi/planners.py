@@ -30,5 +30,7 @@ def file_groups(keys: Keys, leaf_count: int) -> groups.Groups:
 
 
 def planning_rounds(planner: Planner) -> int:
-    """Return how many rounds a plan takes at most: several only for planners of 5bd0c8b that look at holdings."""
+    """Return how many rounds a plan takes at most: several only for planners of the first release that look at
+    holdings.
+    """
     return ROUNDS_MAX if isinstance(planner, PlannerAdapter) and planner.planner.needs_holdings else 1

@@ -1,5 +1,5 @@
-"""Keeps the methods that `KeyList` and `LeafKeys` of `ralnode.dag.keys` had in release 5bd0c8b. `restore` in compat/api
-attaches these functions to the classes, which is why their first parameter is `self`.
+"""Keeps the methods that `KeyList` and `LeafKeys` of `ralnode.dag.keys` had in the first release. `restore` in
+compat/api attaches these functions to the classes, which is why their first parameter is `self`.
 """
 
 from __future__ import annotations

@@ -48,7 +48,7 @@ class AdminAccess(Protocol):
 
 
 class RequestAdapter(Protocol):
-    """The translation of requests and answers of release 5bd0c8b, which compat/node/adapter.py implements."""
+    """The translation of requests and answers of the first release, which compat/node/adapter.py implements."""
 
     async def translate_request(self, node: Any, name: str, params: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]]:
         """Return the current name and parameters of a request."""

@@ -10,7 +10,7 @@ uploads.py.
     POST /v1/add-room, /v1/add-blocks    tell whether an add fits, and how much space its blocks need
 
 The extensions of bundled plugins add their own routes (see internal/extension.py). Commands and /v1/watch also answer
-with the keys of release 5bd0c8b, unless the query says `old_keys=false`. An error is the JSON object `{error,
+with the keys of the first release, unless the query says `old_keys=false`. An error is the JSON object `{error,
 exit_code, class}`, sent as the whole answer, as a line, or as a FAILURE frame.
 """
 

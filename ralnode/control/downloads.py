@@ -55,7 +55,7 @@ class ListQuery:
 
 @dataclass(frozen=True, slots=True)
 class WatchQuery:
-    """The query parameters of `/v1/watch`. With `old_keys`, the status also has the keys of release 5bd0c8b."""
+    """The query parameters of `/v1/watch`. With `old_keys`, the status also has the keys of the first release."""
 
     old_keys: bool = True
 
@@ -102,7 +102,7 @@ class Downloads:
             return {"unreadable_count": count} if count else {}
 
         await answer.begin(NDJSON)
-        old_keys = {"ticket": ""}  # a key of release 5bd0c8b, always empty
+        old_keys = {"ticket": ""}  # a key of the first release, always empty
         await answer.line(to_jsonable(entry_of(top, top.name)) | old_keys | damage_keys(path, top.cid))
         if top.kind == "directory":
             lines = []

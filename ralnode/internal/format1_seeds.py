@@ -1,6 +1,6 @@
-"""Reads the watched folder's state as releases 5bd0c8b and 636bb0d stored it: one document, `node/seed/NAME`, per
+"""Reads the watched folder's state as the first release and 0.1.0 stored it: one document, `node/seed/NAME`, per
 top-level entry. The documents are used until the folder has a file index, and are kept for an owner who goes back to
-636bb0d. The watch plugin and compat/format1/upgrade.py read them.
+0.1.0. The watch plugin and compat/format1/upgrade.py read them.
 """
 
 from __future__ import annotations

@@ -458,7 +458,7 @@ class Peers:
         return self._node.meters.served(self._blocks(keys, limit))
 
     def _looks_like_copy(self, peer: NodeId, keys: Keys) -> bool:
-        """Guess whether a request from release 636bb0d, which does not state its purpose, is replication and not a
+        """Guess whether a request from release 0.1.0, which does not state its purpose, is replication and not a
         read.
 
         That release replicates in key order and reads in file order. A few keys may be sorted by chance, so a short
@@ -493,6 +493,6 @@ def _cid_forms(root: Root) -> list[Root]:
 
 def _state_scope(owner: str) -> bytes:
     """Return the prefix of a plugin's state keys in the store. The plugin `lists` keeps the prefix of release
-    636bb0d.
+    0.1.0.
     """
     return b"node/lists/" if owner == "lists" else f"plugin/{quote(owner, safe='')}/".encode()

@@ -1,4 +1,4 @@
-"""Re-exports the measures of plans that tests of planner plugins of release 5bd0c8b import from here.
+"""Re-exports the measures of plans that tests of planner plugins of the first release import from here.
 
 For any planner, `ralnode plan simulate --json` gives these figures.
 """

@@ -1,4 +1,4 @@
-"""Restores the names that the Python interface of release 5bd0c8b had and later ones lack. A public module calls
+"""Restores the names that the Python interface of the first release had and later ones lack. A public module calls
 `restore(__name__)` in its last line, and an adapter is imported only when a program uses it. plugins.py adapts the role
 objects that old plugins build.
 """

@@ -1,4 +1,4 @@
-"""Defines `BlockSet`, with which planners of release 5bd0c8b name blocks: an immutable set of leaf indexes of one
+"""Defines `BlockSet`, with which planners of the first release name blocks: an immutable set of leaf indexes of one
 source (a file or folder), kept as the bits of one big integer.
 
 Union, intersection and counting over ten million blocks cost tens of microseconds. The set is exact, because a false

@@ -1,5 +1,5 @@
-"""Runs a gossip plugin of release 5bd0c8b, which spreads two version numbers for each node where the current interface
-has one. plugins.py recognises such a plugin and wraps it in `GossipAdapter`.
+"""Runs a gossip plugin of the first release, which spreads two version numbers for each node where the current
+interface has one. plugins.py recognises such a plugin and wraps it in `GossipAdapter`.
 """
 
 from __future__ import annotations

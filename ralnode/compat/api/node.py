@@ -1,5 +1,5 @@
-"""Gives gateways and pages of release 5bd0c8b the `context.node` that they were written for. plugins.py wraps the node
-in `NodeAdapter` if a plugin's source (see usage.py) mentions a method that has changed.
+"""Gives gateways and pages of the first release the `context.node` that they were written for. plugins.py wraps the
+node in `NodeAdapter` if a plugin's source (see usage.py) mentions a method that has changed.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from ralnode.compat.api.usage import PluginCode
 
 
 class NodeControl(NodeApi, Protocol):
-    """The interface that a node had in release 5bd0c8b, where it differs from `NodeApi`."""
+    """The interface that a node had in the first release, where it differs from `NodeApi`."""
 
     def sources(self) -> Sequence[Source]:
         """List the contents that have a name now."""

@@ -1,4 +1,4 @@
-"""Runs a planner of release 5bd0c8b.
+"""Runs a planner of the first release.
 
 Such a planner says only what one node wants, and nodes no longer tell each other what they hold. So the adapter plans
 for every node and numbers the copies of each block. The status checks those numbers against the nodes' reports, as

@@ -1,4 +1,4 @@
-"""Keeps the helpers that `ralnode.api.planning` and `ralnode.api.mixing` offered to planners in release 5bd0c8b. They
+"""Keeps the helpers that `ralnode.api.planning` and `ralnode.api.mixing` offered to planners in the first release. They
 name a block by its source (a file or folder) and its leaf index. The public modules import them on first use.
 """
 

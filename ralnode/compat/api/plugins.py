@@ -1,4 +1,4 @@
-"""Recognises the objects that plugins written for release 5bd0c8b provide, and adapts or refuses them.
+"""Recognises the objects that plugins written for the first release provide, and adapts or refuses them.
 core/plugins/construction.py calls this module when it builds a provider.
 
 Plugins do not declare a version, so each role is recognised by something that only its old interface required.

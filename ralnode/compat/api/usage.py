@@ -1,7 +1,7 @@
 """Analyses a plugin's source code, without running it, to see how the plugin uses `context.node`. plugins.py and
 node.py choose their adapters by the result.
 
-Two methods kept their names after release 5bd0c8b and changed their results: `holders` became a coroutine, and
+Two methods kept their names after the first release and changed their results: `holders` became a coroutine, and
 `Reading.entries` yields six fields instead of three. Only the calling code shows which form a plugin expects. If the
 code is unclear or its source is missing, the plugin gets the current form.
 """

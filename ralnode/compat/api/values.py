@@ -1,4 +1,4 @@
-"""Keeps the value types and limits that `ralnode.api` had in release 5bd0c8b, so that old plugins can still import
+"""Keeps the value types and limits that `ralnode.api` had in the first release, so that old plugins can still import
 them. `restore` in this package loads them on first use. The node applies none of these limits.
 """
 
@@ -42,7 +42,7 @@ class ListingStorage(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class SourceStatus:
-    """The status of a top-level file or folder in release 5bd0c8b, which `EntryStatus` has replaced."""
+    """The status of a top-level file or folder in the first release, which `EntryStatus` has replaced."""
 
     root: str
     name: str

@@ -1,4 +1,4 @@
-"""Defines the views and plans of release 5bd0c8b, which name a block by its source (a file or folder) and leaf index
+"""Defines the views and plans of the first release, which name a block by its source (a file or folder) and leaf index
 instead of its key. planner.py uses `Layout` to translate between the two forms.
 """
 

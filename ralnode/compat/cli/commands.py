@@ -1,4 +1,4 @@
-"""Implements the hidden command `ralnode leftovers`, which scripts for release 5bd0c8b may still call."""
+"""Implements the hidden command `ralnode leftovers`, which scripts for the first release may still call."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Holds the adapter through which a node serves scripts that were written for release 5bd0c8b.
+"""Holds the adapter through which a node serves scripts that were written for the first release.
 
 node/assembly.py gives every node one as `node.compat`, and control/commands/registry.py calls it to translate requests
 and answers. Importing this module also declares that release's control commands.
@@ -15,7 +15,7 @@ from ralnode.control.access import ControlAccess
 
 class ControlAdapter:
     """One node's translation of old requests and answers, and the caches that the translation keeps between requests.
-    The caches stay empty until a script asks for figures of release 5bd0c8b.
+    The caches stay empty until a script asks for figures of the first release.
     """
 
     translate_request = staticmethod(requests.translate_request)

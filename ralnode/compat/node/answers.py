@@ -1,4 +1,4 @@
-"""Adds the JSON keys of release 5bd0c8b to the answers of the current control commands, for scripts that still read
+"""Adds the JSON keys of the first release to the answers of the current control commands, for scripts that still read
 them. No current key changes its meaning. The registry calls `run_with_old_keys` through adapter.py.
 """
 
@@ -98,7 +98,7 @@ def _view_nodes(node: CompatAccess, view: answers.ViewAnswer) -> list[Json]:
 
 
 async def _sign_in_keys(node: CompatAccess, answer: answers.PageAnswer | answers.TokensAnswer) -> Json:
-    """Return the keys that an answer to `page` or `token` lacks, since release 5bd0c8b had one command for both."""
+    """Return the keys that an answer to `page` or `token` lacks, since the first release had one command for both."""
     page = page_of(node)
     shown = to_jsonable(await page.administer("show", {})) if page else {}
     if isinstance(answer, answers.PageAnswer):

@@ -1,5 +1,5 @@
-"""Counts the replicas of every block by asking the live nodes. In release 5bd0c8b each node knew what all others held,
-so its status and metrics had such figures; the other adapters in this package get them from `CensusTaker`.
+"""Counts the replicas of every block by asking the live nodes. In the first release each node knew what all others
+held, so its status and metrics had such figures; the other adapters in this package get them from `CensusTaker`.
 
 A node that does not answer counts as holding nothing. A block that repeats within one file counts once.
 """

@@ -1,6 +1,6 @@
-"""Handles four control commands that only scripts for release 5bd0c8b send. `help` lists all commands, `events` returns
-the latest lines of the event log, `foresee` is the predecessor of `preview`, and `leftovers` counts the replicas that
-belong to no file. adapter.py imports this module, which declares them.
+"""Handles four control commands that only scripts for the first release send. `help` lists all commands, `events`
+returns the latest lines of the event log, `foresee` is the predecessor of `preview`, and `leftovers` counts the
+replicas that belong to no file. adapter.py imports this module, which declares them.
 """
 
 from __future__ import annotations

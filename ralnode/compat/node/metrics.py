@@ -1,5 +1,5 @@
-"""Handles the control command `metrics`, which returns the current metrics together with those that only release
-5bd0c8b had. The old ones are derived from the current samples and from a count of all replicas (census.py).
+"""Handles the control command `metrics`, which returns the current metrics together with those that only the first
+release had. The old ones are derived from the current samples and from a count of all replicas (census.py).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Translates control requests of release 5bd0c8b into the current form. The registry passes every request through
+"""Translates control requests of the first release into the current form. The registry passes every request through
 `translate_request`, by way of adapter.py.
 
 That release managed keys with the command `page`, named a top-level entry by the parameter `source`, which could be a

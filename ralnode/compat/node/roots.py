@@ -1,4 +1,4 @@
-"""Translates between top-level names and CIDs for the other adapters in this package. In release 5bd0c8b every entry
+"""Translates between top-level names and CIDs for the other adapters in this package. In the first release every entry
 had a CID. A folder's CID is now computed on demand, so this module limits that work and caches the results.
 """
 

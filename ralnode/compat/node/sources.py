@@ -1,4 +1,4 @@
-"""Presents the top-level files and folders as the "sources" of release 5bd0c8b, and handles that release's control
+"""Presents the top-level files and folders as the "sources" of the first release, and handles that release's control
 commands `sources` and `source`. census.py supplies the counts of replicas, and roots.py the CIDs of folders.
 """
 
@@ -32,7 +32,7 @@ class SourceParams:
 
 
 def old_health(health: Health) -> str:
-    """Express a health in the five words of 5bd0c8b, which called every lack of copies "repairing"."""
+    """Express a health in the five words of the first release, which called every lack of copies "repairing"."""
     if health in OLD_HEALTHS:
         return health.value
     return (Health.HEALTHY if health is Health.MOVING else Health.REPAIRING).value
@@ -77,7 +77,9 @@ async def show_source(node: CompatAccess, params: SourceParams) -> Json:
 async def describe_sources(
     node: CompatAccess, entries: Sequence[EntryStatus], files_max: float = math.inf
 ) -> list[Json]:
-    """Describe each entry as 5bd0c8b did. `files_max` bounds the work for the CIDs of folders; see `find_roots`."""
+    """Describe each entry as the first release did. `files_max` bounds the work for the CIDs of folders; see
+    `find_roots`.
+    """
     roots = await find_roots(node, [each.name for each in entries if not each.root], files_max)
     census = await node.compat.census.take(node.engine, node.finder, names=[each.name for each in entries])
     maps = {cid.peer_id(holder): digits for holder, digits in census.stored_maps.items()}

@@ -1,4 +1,4 @@
-"""Computes the keys that the status had in release 5bd0c8b, which answers.py adds to the current status. It also
+"""Computes the keys that the status had in the first release, which answers.py adds to the current status. It also
 handles the control command `sources_page`, which returns those keys with a filtered page of the top-level entries.
 """
 
@@ -34,7 +34,7 @@ class SourcesPageParams:
 
 
 async def status_keys(node: CompatAccess, status: ClusterStatus) -> Json:
-    """Return the keys that only release 5bd0c8b had, and the lists whose items had more keys in that release."""
+    """Return the keys that only the first release had, and the lists whose items had more keys in that release."""
     moves = node.engine.plan_moves  # before anything is awaited, so that they match `status.plan_changes`
     sources = await describe_sources(node, status.entries, LISTING_FILES_MAX)
     census = await node.compat.census.take(node.engine, node.finder)

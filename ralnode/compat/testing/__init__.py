@@ -1,1 +1,1 @@
-"""Keeps the helpers that `ralnode.testing` offered to plugin authors in release 5bd0c8b."""
+"""Keeps the helpers that `ralnode.testing` offered to plugin authors in the first release."""

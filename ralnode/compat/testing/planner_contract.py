@@ -1,5 +1,5 @@
-"""Holds the part of `PlannerContract` (ralnode/testing/planner_contract.py) that applies only to planners of release
-5bd0c8b. It checks their own plans, before the adapter trims them to each node's space.
+"""Holds the part of `PlannerContract` (ralnode/testing/planner_contract.py) that applies only to planners of the first
+release. It checks their own plans, before the adapter trims them to each node's space.
 """
 
 from __future__ import annotations

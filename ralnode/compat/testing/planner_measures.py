@@ -1,4 +1,4 @@
-"""Measures the plans of a whole cluster, for tests of planners of release 5bd0c8b."""
+"""Measures the plans of a whole cluster, for tests of planners of the first release."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Builds views of sources, for tests of planners of release 5bd0c8b."""
+"""Builds views of sources, for tests of planners of the first release."""
 
 from __future__ import annotations
 

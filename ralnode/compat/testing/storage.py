@@ -1,5 +1,5 @@
-"""Keeps the method `MemoryStorage.owned_blocks`, which made that class a `ListingStorage` in release 5bd0c8b. `restore`
-in compat/api attaches the function to the class, which is why its parameter is `self`.
+"""Keeps the method `MemoryStorage.owned_blocks`, which made that class a `ListingStorage` in the first release.
+`restore` in compat/api attaches the function to the class, which is why its parameter is `self`.
 """
 
 from __future__ import annotations

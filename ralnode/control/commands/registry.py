@@ -3,7 +3,7 @@ peers and from the status page all go through `run`.
 
 Each handler declares its command with `@command` (declaration.py), so importing the handlers' modules here is what makes
 the commands known (links.py imports mutations.py, and paths.py imports uploads.py).
-Requests and answers in the form of release 5bd0c8b are translated by `node.compat`.
+Requests and answers in the form of the first release are translated by `node.compat`.
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ def _of_plugin(command: NodeCommand) -> Command:
 async def run(
     node: ControlAccess, name: str, params: Mapping[str, Any], origin: Origin = Origin.SOCKET, *, old_keys: bool = False
 ) -> Mapping[str, Any]:
-    """Run a command on this node and return its answer as JSON values; `old_keys` adds the keys of release 5bd0c8b.
+    """Run a command on this node and return its answer as JSON values; `old_keys` adds the keys of the first release.
     Raise NotFoundError for an unknown command, UsageError for wrong parameters, and RefusedError if `origin` may not
     send it.
     """

@@ -73,7 +73,7 @@ class AddedAnswer:
 
 
 def describe_added(added: AddedAnswer) -> dict[str, Any]:
-    """Return the JSON form of an add's result, with the two further keys that scripts for release 5bd0c8b read."""
+    """Return the JSON form of an add's result, with the two further keys that scripts for the first release read."""
     return {**to_jsonable(added), "name": added.path, "is_directory": added.is_folder}
 
 

@@ -45,8 +45,8 @@ def encode(name: str, params: Mapping[str, Any], *, old_keys: bool = False) -> b
 
 
 def decode(body: bytes) -> tuple[str, Mapping[str, Any], bool]:
-    """Return a request's command, its parameters, and whether it wants the keys of release 5bd0c8b. Raise UsageError if
-    it is malformed.
+    """Return a request's command, its parameters, and whether it wants the keys of the first release. Raise UsageError
+    if it is malformed.
     """
     if len(body) > REQUEST_BYTES_MAX:
         raise UsageError(f"a command of {len(body)} bytes is too long")

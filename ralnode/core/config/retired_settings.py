@@ -1,4 +1,4 @@
-"""Translates the settings that only release 5bd0c8b had, when effective.py loads the configuration. Each
+"""Translates the settings that only the first release had, when effective.py loads the configuration. Each
 translation leaves a warning that names the current setting.
 
 The old settings are in plugins' tables, but are translated here because `public` has become a setting of the whole
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from ralnode.core.config.effective import Config
 
 _SELF_SIGNED_FILE: Final = "gateway-ipfs.pem"
-"""The certificate and key that 5bd0c8b made in the data folder."""
+"""The certificate and key that the first release made in the data folder."""
 
 
 def translate_settings(config: Config) -> Config:

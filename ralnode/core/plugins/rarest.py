@@ -1,5 +1,5 @@
-"""Lets a configuration that names `rarest`, a planner of release 5bd0c8b, start with a warning on the default planner.
-host.py offers the substitute.
+"""Lets a configuration that names `rarest`, a planner of the first release, start with a warning on the default
+planner. host.py offers the substitute.
 
 `rarest` chose blocks by what other nodes held, which nodes no longer tell each other.
 """

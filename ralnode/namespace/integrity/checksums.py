@@ -1,7 +1,7 @@
 """Maintains a checksum for each record of `names.db`, and a digest of each table: the XOR of its checksums.
 
 Both are written in the transaction of the change. They are stored in separate tables and maintained by temporary
-triggers, so that release 636bb0d can still use the file. A write by that release leaves the digest `_FOREIGN` nonzero,
+triggers, so that release 0.1.0 can still use the file. A write by that release leaves the digest `_FOREIGN` nonzero,
 and all checksums are then recomputed at the next start. `Table` installs the triggers, and verification.py does the
 comparisons.
 """
@@ -129,7 +129,7 @@ CREATE TABLE digests(part INTEGER PRIMARY KEY, title TEXT NOT NULL, digest INTEG
 CREATE TRIGGER writer_comes AFTER INSERT ON writers BEGIN UPDATE digests SET digest = digest + 1 WHERE part = {_FOREIGN}; END;
 CREATE TRIGGER writer_goes AFTER DELETE ON writers BEGIN UPDATE digests SET digest = digest + 1 WHERE part = {_FOREIGN}; END;
 """
-"""The tables of checksums and digests. Every run of release 636bb0d that changes anything adds or removes a writer,
+"""The tables of checksums and digests. Every run of release 0.1.0 that changes anything adds or removes a writer,
 which the two triggers count. `install_triggers` cancels the counts that this release causes.
 """
 
@@ -230,4 +230,4 @@ def _read_version(db: sqlite3.Connection) -> int:
 SCHEMA: Final = Schema(
     "the checksums of names", 2, _compute_all, {1: Migration(_compute_all, 0.25)}, _read_version, lambda _db, _to: None
 )
-"""Version 1 has rows without current checksums. `user_version` stays as it is, or 636bb0d would refuse the file."""
+"""Version 1 has rows without current checksums. `user_version` stays as it is, or 0.1.0 would refuse the file."""

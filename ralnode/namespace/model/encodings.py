@@ -1,6 +1,6 @@
 """The state that is encoded in the timestamps, flags and paths of rows, and the only code that decodes it.
 
-Release 636bb0d may run in the same pool. It stores and relays exactly the columns that it knows, and merges `until` by
+Release 0.1.0 may run in the same pool. It stores and relays exactly the columns that it knows, and merges `until` by
 taking the minimum and `beside` by OR. A new column would be lost on the way through such a node, so later state was put
 into the existing columns in ways that survive those merge rules. The values are on disk and on the wire, and must not
 change. `Row` inherits the predicates; the SQL fragments serve queries over `rows r`.

@@ -42,7 +42,7 @@ STALE_MS: Final = 7 * DAY_MS
 it gives its own copy of the file a new stay in the trash.
 """
 AHEAD_MS_MAX: Final = KEEP_MS - STALE_MS
-"""The most by which the trash date may be ahead of the real date. Release 636bb0d advances it to make room."""
+"""The most by which the trash date may be ahead of the real date. Release 0.1.0 advances it to make room."""
 
 FACTS_BYTES_MAX: Final = 2048
 LARGE: Final = "large facts"
@@ -177,7 +177,7 @@ def _facts_of(values: list[Any]) -> Facts:
             for name, value in (fields.array(pair, "a pair", 2) for pair in fields.array(meta, "the pairs"))
             if name != AMENDMENT or type(value) is not str  # every release refuses a value that is no text
         },
-        # 636bb0d accepts anything here, and all releases must accept the same rows.
+        # 0.1.0 accepts anything here, and all releases must accept the same rows.
         values[6] & 0o777 if len(values) > 6 and type(values[6]) is int else None,
     )
 

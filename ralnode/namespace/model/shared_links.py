@@ -2,7 +2,7 @@
 serves them.
 
 Each link is a hidden row, so links and revocations replicate. The rows have their own folder, so no release mistakes
-one for an access key, and release 636bb0d relays them unread. They contain no secret.
+one for an access key, and release 0.1.0 relays them unread. They contain no secret.
 
 A path cannot distinguish a changed file from another file that took its name. A link therefore opens only what existed
 when it was made: for a file, that content; for a folder, the rows that were known by then. Changing or moving a file

@@ -4,7 +4,7 @@ The requester sends its version vector. The responder writes the delta into a sp
 in pieces. The requester collects the pieces in its own spool and merges them. If the row digests then differ at equal
 version vectors, it pulls all rows. A vector in the short form (core/loop/peer_vectors.py) gets a delta in the short form.
 
-A request ends with `True` if the requester can poll, and an answer does if the delta is not ready yet. Release 636bb0d
+A request ends with `True` if the requester can poll, and an answer does if the delta is not ready yet. Release 0.1.0
 sends neither flag, and ignores the first. An answer that is not ready has the delta's length so far; releases up to 0.4.0
 send 0 instead.
 """
