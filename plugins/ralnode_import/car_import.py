@@ -19,7 +19,8 @@ from ralnode.files.ingest import Added, AddOptions, Progress
 from ralnode.files.ingest.model import Report
 from ralnode.files.ingest.publish import added_by_root
 from ralnode.files.write.sizes import car_bound, constant_measure
-from ralnode.files.write.transaction import WriteOptions, WritePath, WriteTransaction
+from ralnode.files.write.transaction import WriteOptions, WriteTransaction
+from ralnode.files.write.write_path import WritePath
 from ralnode.localfs.measurement import Measurement
 
 READ_BYTES: Final = 4 * MIB

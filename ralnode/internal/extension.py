@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from ralnode.files.ingest.model import Added, AddOptions, Report
     from ralnode.files.tree.access import NamespaceAccess
     from ralnode.files.tree.node_tree import NodeTree
-    from ralnode.files.write.transaction import WritePath
+    from ralnode.files.write.write_path import WritePath
     from ralnode.identity.data_dir import DataDir
     from ralnode.identity.identity import NodeIdentity
     from ralnode.namespace.service.database import NamespaceDb

@@ -86,8 +86,8 @@ from ralnode.files.tree.browser import Browser
 from ralnode.files.tree.node_tree import NodeTree
 from ralnode.files.tree.policies import PathPolicies
 from ralnode.files.write.destination import Destinations
-from ralnode.files.write.transaction import WritePath
 from ralnode.files.write.trash import Trash
+from ralnode.files.write.write_path import WritePath
 from ralnode.history.recorder import HistoryRecorder
 from ralnode.identity.data_dir import NODE_FILE, DataDir
 from ralnode.identity.data_dir_record import DataDirRecord

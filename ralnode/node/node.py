@@ -82,8 +82,8 @@ from ralnode.files.push.targets import Targets
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.tree.node_tree import NodeTree
 from ralnode.files.tree.policies import PathPolicies
-from ralnode.files.write.transaction import WritePath
 from ralnode.files.write.trash import Trash
+from ralnode.files.write.write_path import WritePath
 from ralnode.history.recorder import HistoryRecorder
 from ralnode.identity.data_dir import DataDir
 from ralnode.identity.identity import NodeIdentity

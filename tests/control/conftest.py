@@ -79,7 +79,7 @@ from ralnode.files.tree.browser import Browser
 from ralnode.files.tree.node_tree import NodeTree
 from ralnode.files.tree.policies import PathPolicies
 from ralnode.files.write.destination import Destinations
-from ralnode.files.write.transaction import WritePath
+from ralnode.files.write.write_path import WritePath
 from ralnode.history.recorder import HistoryRecorder
 from ralnode.internal.extension_loader import Extensions
 from ralnode.namespace.model.pool_settings import read_settings, write_settings

@@ -7,7 +7,7 @@ from ralnode.blocks.gc_guard import GcGuard
 from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.blockmap.content_set import ContentSet
 from ralnode.files.write.destination import Destination
-from ralnode.files.write.transaction import WritePath
+from ralnode.files.write.write_path import WritePath
 
 
 class NoTrash:

@@ -38,7 +38,8 @@ from ralnode.files.ingest import Added, AddOptions, Progress
 from ralnode.files.ingest.model import Report
 from ralnode.files.ingest.publish import added_by_root
 from ralnode.files.write.sizes import WriteSize
-from ralnode.files.write.transaction import WritePath, WriteTransaction
+from ralnode.files.write.transaction import WriteTransaction
+from ralnode.files.write.write_path import WritePath
 from ralnode.localfs.measurement import MEASURED_BLOCKS_MAX, HashedBlock, Measurement, Tally
 from ralnode_import.pull.carstream import CarStream
 

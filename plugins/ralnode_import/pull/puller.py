@@ -14,7 +14,7 @@ from ralnode.api.httpaddress import GatewayAddress
 from ralnode.dag import cid as cids
 from ralnode.files.ingest import Added, AddOptions
 from ralnode.files.ingest.model import Report
-from ralnode.files.write.transaction import WritePath
+from ralnode.files.write.write_path import WritePath
 from ralnode.internal.http_client import GATEWAY, BlockingClient
 from ralnode_import import SILENT_SECONDS
 from ralnode_import.pull.gateway import KUBO_RPC, GatewayClient

@@ -48,7 +48,8 @@ from ralnode.files.ingest.resume import Checkpoints
 from ralnode.files.ingest.spooled_files import WHOLE_ENTRIES_MAX, SpooledFiles
 from ralnode.files.write.sizes import Measure, WriteSize, constant_measure
 from ralnode.files.write.spool import Spool
-from ralnode.files.write.transaction import WriteOptions, WritePath, WriteTransaction
+from ralnode.files.write.transaction import WriteOptions, WriteTransaction
+from ralnode.files.write.write_path import WritePath
 from ralnode.localfs.dag_assembly import CHECKPOINT_BYTES, AssemblerOutput, DagAssembler, LinkedRun
 from ralnode.localfs.hashing import Hasher, changed_error
 from ralnode.localfs.measurement import Measurement

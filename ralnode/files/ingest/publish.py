@@ -23,7 +23,8 @@ from ralnode.dag.walk import Dag
 from ralnode.files.ingest.model import Added, AddOptions
 from ralnode.files.ingest.spooled_files import SpooledFiles, SpooledPart
 from ralnode.files.write.commit import content_of
-from ralnode.files.write.transaction import WritePath, WriteTransaction
+from ralnode.files.write.transaction import WriteTransaction
+from ralnode.files.write.write_path import WritePath
 from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, IngestedFile, Item, Stamp
 from ralnode.namespace.model.attributes import Write, facts_after, with_folder_mode
 from ralnode.namespace.model.rows import Content, Kind, encode_facts, encode_mtime_facts

@@ -25,7 +25,8 @@ from ralnode.dag.profile import V1_2025
 from ralnode.dag.walk import Dag
 from ralnode.files.write.commit import content_of
 from ralnode.files.write.sizes import WriteSize
-from ralnode.files.write.transaction import WriteOptions, WritePath, WriteTransaction
+from ralnode.files.write.transaction import WriteOptions, WriteTransaction
+from ralnode.files.write.write_path import WritePath
 from ralnode.namespace.model.rows import Content
 from ralnode.namespace.write.add_rules import AddTarget
 from ralnode.namespace.write.batch import WriteBatch

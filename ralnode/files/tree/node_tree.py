@@ -60,7 +60,7 @@ from ralnode.files.tree.replacement_guard import relocated
 from ralnode.files.tree.small_files import OnFile, SmallFiles
 from ralnode.files.tree.sorted_listings import SortedListings
 from ralnode.files.tree.versions import FileVersions
-from ralnode.files.write.transaction import WritePath
+from ralnode.files.write.write_path import WritePath
 from ralnode.namespace.model import folders
 from ralnode.namespace.model.attributes import Write, facts_after
 from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts, joined, split

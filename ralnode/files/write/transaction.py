@@ -1,5 +1,4 @@
-"""Defines `WriteTransaction`, through which all content enters the pool, and `WritePath`, which holds what the
-transactions of a node share. Every entrance uses them like this:
+"""Defines `WriteTransaction`, through which all content enters the pool. Every entrance uses it like this:
 
     async with await writes.begin(place, size) as transaction:  # policy and admission; an exception aborts
         await transaction.put(blocks)                           # finds space: here, on peers, in old trash
@@ -16,60 +15,49 @@ from array import array
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
-from functools import partial
 from itertools import chain, compress
-from typing import Final, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 import numpy as np
 
-from ralnode.api import Block, BlockKey, Keys, RalnodeError, Reservation, Root, Storage, StorageFullError
-from ralnode.api.finding import UnfinishedUpload
+from ralnode.api import Block, BlockKey, Keys, RalnodeError, Reservation, Root, StorageFullError
 from ralnode.api.limits import MIB
-from ralnode.api.roles.storage import OverdraftStorage
 from ralnode.blocks.block_listing import count_blocks, in_thread_if_many, states_of
-from ralnode.blocks.dag_index import DagIndex, untrusted_bounds
-from ralnode.blocks.finder import BlockFinder, WantedBlocks
-from ralnode.blocks.gc_guard import GcGuard
+from ralnode.blocks.finder import WantedBlocks
 from ralnode.blocks.writer import Documents, GroupWriter, MemoryBudget, Put
 from ralnode.core.limits import GROUPS_UNDER_WAY_MAX
 from ralnode.dag import cid as cids
 from ralnode.dag.drive import drive
-from ralnode.dag.walk import Bounds, Dag, enumerate_dag
-from ralnode.engine.blockmap.block_rows import ABSENT, COPY
+from ralnode.dag.walk import Dag, enumerate_dag
+from ralnode.engine.blockmap.block_rows import ABSENT
 from ralnode.engine.blockmap.key_sets import NO_KEYS, Flags, distinct
-from ralnode.engine.pool_view import PoolView
 from ralnode.files.push.preloader import Preloader
-from ralnode.files.push.pusher import Pusher
 from ralnode.files.push.targets import Placement
-from ralnode.files.write.admission import Admission, InterruptedWrite, SpaceRequest
-from ralnode.files.write.commit import Committer, Dags, UncommittedBlocks
-from ralnode.files.write.copy_check import CopyCheck
-from ralnode.files.write.destination import Destination, Destinations
-from ralnode.files.write.group_commit import GroupCommit, NeedsTransactionError
+from ralnode.files.write.admission import InterruptedWrite, SpaceRequest
+from ralnode.files.write.commit import Dags, UncommittedBlocks
+from ralnode.files.write.destination import Destination
 from ralnode.files.write.group_guess import GroupGuess, guessed_groups
 from ralnode.files.write.packed_dags import PackedDags
 from ralnode.files.write.reserved_room import ReservedRoom
 from ralnode.files.write.second_copy import with_second_copy, without_second_copy
 from ralnode.files.write.sizes import WriteSize, most_charged_bytes
-from ralnode.files.write.sound_copies import SoundCopies
-from ralnode.files.write.spill import Spiller, leaves_among
+from ralnode.files.write.spill import leaves_among
 from ralnode.files.write.spool import Record, Spool
-from ralnode.files.write.sync import ReplicaAcks, SyncCommitter
-from ralnode.files.write.trash import Trash
-from ralnode.files.write.unfinished import UnfinishedUploads, UploadEvictor, UploadPart, peers_upload_bytes
-from ralnode.namespace.model.rows import Content, Kind, is_within
-from ralnode.namespace.service.database import NamespaceDb
+from ralnode.files.write.unfinished import UploadPart
+from ralnode.namespace.model.rows import Content
 from ralnode.namespace.write.add_rules import AddTarget
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.quota_reservations import AHEAD_PARTS
 
+if TYPE_CHECKING:
+    from ralnode.files.write.write_path import WritePath
+
 T = TypeVar("T")
 UNCOMMITTED_SECONDS: Final = 86_400.0
 """The time for which stored content waits for its commit before it is discarded."""
-_MAINTENANCE_SECONDS: Final = 10.0
 _RESERVED_GROUP_BYTES: Final = 8 * MIB
 """The size of a group of blocks if the write has a reservation. Groups of half this size took a tenth longer."""
-_GROUP_BYTES: Final = 2 * MIB
+GROUP_BYTES: Final = 2 * MIB
 """The size of a group without a reservation. It is no more than a full node keeps free for exchanging blocks."""
 _BUFFER_BYTES: Final = 32 * MIB
 _SPOOLED_KEYS: Final = 1 << 17
@@ -100,9 +88,6 @@ class WriteOptions:
     alongside: Callable[[], Awaitable[None]] | None = None
     budget: MemoryBudget | None = None
     under_way_max: int = GROUPS_UNDER_WAY_MAX
-
-
-_PLAIN: Final = WriteOptions()
 
 
 class WriteTransaction:
@@ -394,7 +379,7 @@ class WriteTransaction:
             self._reservation,
             documents=options.documents,
             alongside=options.alongside,
-            group_bytes=_RESERVED_GROUP_BYTES if is_reserved else _GROUP_BYTES,
+            group_bytes=_RESERVED_GROUP_BYTES if is_reserved else GROUP_BYTES,
             budget=options.budget or MemoryBudget(_BUFFER_BYTES),
             staged=True,
             with_room=None if is_reserved else self._with_room,
@@ -534,211 +519,3 @@ class WriteTransaction:
 
         keys, sizes = await in_thread_if_many(count_blocks([dag for _, dag in dags]), distinct_leaves)
         return int(self._writes.admission.new_sizes(keys, sizes, self.destination.policy.copies).sum())
-
-
-class WritePath:
-    """Builds and holds the parts that all writes of one node share, and begins transactions.
-
-    The node must keep `run`, `spiller.run` and `group_commit.run` running. `log_event` writes a line to the event log.
-    """
-
-    def __init__(
-        self,
-        *,
-        storage: Storage,
-        index: DagIndex,
-        engine: PoolView,
-        namespace_db: NamespaceDb,
-        finder: BlockFinder,
-        guard: GcGuard,
-        trash: Trash,
-        destinations: Destinations,
-        pusher: Pusher,
-        log_event: Callable[[str], None],
-        overdraft: OverdraftStorage | None = None,
-    ) -> None:
-        self.overdraft = overdraft
-        self.storage = storage
-        self.namespace_db = namespace_db
-        self.index = index
-        self.engine = engine
-        self.finder = finder
-        self.guard = guard
-        self.trash = trash
-        self.destinations = destinations
-        self.pusher = pusher
-        self.copies = CopyCheck(engine, finder, index)
-        self.committer = Committer(storage, guard, namespace_db, engine, self.copies)
-        self.spiller = Spiller(storage, index, engine, namespace_db, self.committer)
-        self.uploads = UnfinishedUploads()
-        upload_evictor = UploadEvictor(self.uploads, destinations, self.spiller, engine, log_event)
-        self.admission = Admission(storage, engine, self.spiller, trash, self.committer, upload_evictor)
-        acks = ReplicaAcks(self.copies, engine.version_vector)
-        self.sound_copies = SoundCopies(engine, finder, index, pusher)
-        self.sync = SyncCommitter(
-            acks, namespace_db, self.copies, self.committer, self.spiller, self.admission, pusher, self.sound_copies
-        )
-        self.group_commit = GroupCommit(storage, guard, namespace_db, destinations, pusher)
-        self.open: dict[str, WriteTransaction] = {}
-        """The open transactions, by id."""
-        self._waiting_since = time.monotonic()
-        """On a laptop, the start of the oldest write whose blocks may still wait to be handed over."""
-
-    async def begin(
-        self, target: AddTarget, size: WriteSize | None = None, options: WriteOptions = _PLAIN
-    ) -> WriteTransaction:
-        """Open a transaction. If the size is not known yet, pass it to the transaction's `admit` later.
-
-        Raise RefusedError for settings that the pool cannot honour, UnavailableError under `sync` with too few
-        machines, and any error of `admit`.
-        """
-        transaction = self.begin_unchecked(await self.resolve(target), options)
-        try:
-            if size is not None:
-                await transaction.admit(size)
-        except BaseException as error:
-            await transaction.__aexit__(None, error, None)
-            raise
-        return transaction
-
-    def begin_unchecked(self, destination: Destination, options: WriteOptions) -> WriteTransaction:
-        """Open a transaction, whether or not the policy of its destination can be met now."""
-        self._note_write()
-        transaction = WriteTransaction(self, destination, options)
-        self.open[transaction.id] = transaction
-        return transaction
-
-    async def resolve(self, target: AddTarget) -> Destination:
-        """Return the destination of a write. Raise RefusedError or UnavailableError if its policy cannot be met now."""
-        destination = await self.destinations.resolve(target)
-        if destination.policy.sync:
-            self.sync.check_machines(target.path, destination.policy.copies)
-        return destination
-
-    async def fits_unmeasured(self, destination: Destination, size: WriteSize) -> bool:
-        """Tell whether `admit` would take a write by its upper bound, so that its source need not be hashed first."""
-        fits_policy = await self.admission.fits_policy(destination, size.content_bytes)
-        return fits_policy and (size.is_linked or await self.admission.fits_here(size.stored_bytes))
-
-    async def write_block(
-        self,
-        path: str,
-        block: Block,
-        name: Callable[[Content, WriteBatch], T],
-        begin: Callable[[], Awaitable[WriteTransaction]] | None = None,
-    ) -> T:
-        """Write a file that consists of one raw block. `name` writes its row, and must raise any refusal before it
-        changes anything.
-
-        The file is committed in a group with others, unless space must be freed for it or `sync` cannot push it. It
-        then needs a transaction, which `begin` may provide.
-        """
-        self._note_write()
-        size_bytes, began_at = len(block.data), time.monotonic()
-        content = Content(Kind.FILE, block.key, size_bytes, size_bytes, 1, size_bytes)
-        try:
-            result, unconfirmed_copies = await self.group_commit.put(path, block, partial(name, content))
-        except RalnodeError as error:
-            with suppress(RalnodeError):
-                await self.committer.discard(cids.short_keys([block.key]))
-            if not isinstance(error, NeedsTransactionError | StorageFullError):
-                raise
-        else:
-            if unconfirmed_copies:
-                await self.sync.confirm(path, {content: unconfirmed_copies}, began_at)
-            return result
-        begin = begin or partial(self.begin, AddTarget(path), WriteSize(size_bytes, size_bytes))
-        async with await begin() as transaction:
-            await transaction.put([block])
-        dag = Dag(content_bytes=size_bytes)
-        dag.leaves.append(block.key, size_bytes)
-        return await transaction.commit([(block.key, dag)], [(path, content)], partial(name, content))
-
-    def _note_write(self) -> None:
-        """On a laptop that has handed everything over, record that the oldest waiting write begins now."""
-        if self.engine.me.laptop and not self.open and not self.engine.table.count(COPY):
-            self._waiting_since = time.monotonic()
-
-    async def find_blocks_to_keep(self, keys: Sequence[BlockKey]) -> list[BlockKey]:
-        """Return those of these surplus replicas that a laptop must keep, because the peers' copies are not sound."""
-        return await self.sound_copies.find_blocks_to_keep(keys, self._waiting_since) if self.engine.me.laptop else []
-
-    @asynccontextmanager
-    async def syncing(self, path: str, moved_from: str | None = None) -> AsyncIterator[None]:
-        """Apply the `sync` policy around a change, such as a copy or move, that puts existing content at a path.
-
-        The copies are read back from disk. A move skips that check if its source already had `sync` with at least as
-        many copies.
-        """
-        destination = await self.resolve(AddTarget(path))
-        write_began_at: float | None = time.monotonic()
-        if moved_from is not None and destination.has_sync:
-            before, after = (await self.destinations.resolve(AddTarget(moved_from))).policy, destination.policy
-            if before.sync and before.copies >= after.copies:
-                write_began_at = None
-        yield
-        if destination.has_sync:
-            files = await self.namespace_db.read(lambda txn: [(row.path, row.content) for _, row in txn.below(path)])
-            destination = await self.destinations.resolve(AddTarget(path))  # a move brings settings along
-            await self.sync.confirm(
-                path, await self.destinations.copies_of(destination, files, only_sync=True), write_began_at
-            )
-
-    def untrusted_bounds(self) -> Bounds:
-        """Return the limits for walking a DAG from outside the pool, which may be as large as the pool."""
-        rooms = [node.room_bytes for node in self.engine.active_plan.view.nodes] if self.engine.active_plan else []
-        return untrusted_bounds(max(self.storage.usage().capacity_bytes, sum(rooms)))
-
-    def unfinished(self, folder: str = "") -> list[UnfinishedUpload]:
-        """List the uploads and the interrupted adds at or below a path that hold room on this machine."""
-        found = [(each.path, each.size_bytes, each.idle_seconds) for each in self.uploads.all()]
-        found += [
-            (path, each.size_bytes, time.monotonic() - each.since) for path, each in self.admission.interrupted.items()
-        ]
-        return [
-            UnfinishedUpload(path, size_bytes, int(idle_seconds), self.engine.me.name)
-            for path, size_bytes, idle_seconds in found
-            if size_bytes and is_within(path, folder)
-        ]
-
-    def unfinished_bytes(self) -> int:
-        """Return the size of the unfinished uploads here and on the peers that are online."""
-        return sum(each.size_bytes for each in self.unfinished()) + peers_upload_bytes(self.engine)
-
-    async def end_unfinished(self, folder: str = "") -> list[UnfinishedUpload]:
-        """End what `unfinished` lists, except the uploads that are being completed, and return what was ended."""
-        ending = [each for each in self.uploads.all() if is_within(each.path, folder) and not each.is_joining]
-        staying = {each.path for each in self.uploads.all() if each.is_joining}
-        ended = [each for each in self.unfinished(folder) if each.idle_seconds or each.path not in staying]
-        await self.uploads.end(ending)
-        await self.admission.drop_interrupted(folder=folder)
-        return ended
-
-    async def run(self, announce: Callable[[int], Awaitable[None]]) -> None:
-        """Clean up after abandoned writes until cancelled. They give up their space to the replicas that the plan
-        assigns to this node.
-
-        `announce` tells the peers how many bytes are held by uploads that have paused.
-        """
-        while True:
-            await asyncio.sleep(_MAINTENANCE_SECONDS)
-            self.admission.note_offers()
-            for transaction in [each for each in self.open.values() if each.expires_at < time.monotonic()]:
-                await transaction.abort()
-            await self.uploads.expire()
-            with suppress(RalnodeError):  # the disk: it is tried again
-                await self.namespace_db.compact()
-            with suppress(RalnodeError):  # the disk: the daily scan frees these blocks
-                await self.committer.discard_postponed()
-            paused_bytes = sum(
-                each.size_bytes for each in self.unfinished() if each.idle_seconds >= _MAINTENANCE_SECONDS // 2
-            )
-            if paused_bytes != self.engine.me.upload_bytes:
-                await announce(paused_bytes)
-            if self.admission.interrupted:
-                with suppress(RalnodeError):  # the disk: it is tried again
-                    has_room = await self.admission.fits_here(self.engine.table.figures().missing_bytes + _GROUP_BYTES)
-                    await self.admission.drop_interrupted(UNCOMMITTED_SECONDS if has_room else 0)
-            if self.uploads.idle() and (missing_bytes := self.engine.table.figures().missing_bytes):
-                with suppress(RalnodeError):  # the disk: it is tried again
-                    await self.admission.make_room_for_planned(missing_bytes)

@@ -35,7 +35,7 @@ async def test_a_spilled_block_is_freed_although_its_part_is_erased_while_the_ab
 
 
 async def test_a_write_that_fails_at_its_commit_frees_its_replicas_once_all_files_are_listed(tmp_path, monkeypatch):
-    monkeypatch.setattr("ralnode.files.write.transaction._MAINTENANCE_SECONDS", 0.1)
+    monkeypatch.setattr("ralnode.files.write.write_path._MAINTENANCE_SECONDS", 0.1)
     async with Home(tmp_path).node("lone") as node:
         await add(node, tmp_path / "letter", 1000)
         (letter,), block = await node.storage.copies(), make_leaf(V1_2025, os.urandom(5000))[1]

@@ -66,7 +66,7 @@ async def test_the_room_of_a_flood_without_a_quota_comes_back_at_once(tmp_path):
 
 
 async def test_the_list_of_files_shrinks_on_a_peer_too(tmp_path, monkeypatch):
-    monkeypatch.setattr("ralnode.files.write.transaction._MAINTENANCE_SECONDS", 0.1)
+    monkeypatch.setattr("ralnode.files.write.write_path._MAINTENANCE_SECONDS", 0.1)
     home = Home(tmp_path)
     async with home.node("ann") as ann, home.node("bob") as bob:
         await until(lambda: know_each_other(ann, bob))
