@@ -20,8 +20,8 @@ from ralnode.dag import cid as cids
 from ralnode.dag.build import Leaf
 from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.blockmap.key_sets import distinct
+from ralnode.files.write.draft_transaction import DraftTransaction
 from ralnode.files.write.spill import Spill
-from ralnode.files.write.transaction import WriteTransaction
 from ralnode.internal.extension import NodeAccess
 from ralnode.namespace.query import by_content
 from ralnode.namespace.write.batch import WriteBatch
@@ -41,7 +41,7 @@ class BorrowedLeaves:
         self._on_peers: set[bytes] = set()
 
     async def borrow(
-        self, node: NodeAccess, transaction: WriteTransaction, request: messages.Borrow
+        self, node: NodeAccess, transaction: DraftTransaction, request: messages.Borrow
     ) -> list[tuple[str, int]]:
         """Answer a request."""
         if request.root not in self._sources:
@@ -62,7 +62,7 @@ class BorrowedLeaves:
         return list(compress(keys, node.engine.table.has(cids.short_keys(keys))))
 
 
-async def _hold(node: NodeAccess, transaction: WriteTransaction, root: Root) -> list[Leaf]:
+async def _hold(node: NodeAccess, transaction: DraftTransaction, root: Root) -> list[Leaf]:
     """Keep a content for as long as a transaction lasts, and return its leaves. Return none if it cannot be borrowed."""
     source, destination = node.engine.content_set.get(root), transaction.destination
     spill = node.writes.spiller.spills[transaction.id]

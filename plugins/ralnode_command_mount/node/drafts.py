@@ -1,4 +1,4 @@
-"""Stores what programs write through a mount. A draft is the open `WriteTransaction` of one file, and a commit makes a
+"""Stores what programs write through a mount. A draft is the open `DraftTransaction` of one file, and a commit makes a
 new version of it.
 
 The mount remembers which leaves it has staged. A restart of the node turns them into cache after a short grace, so the
@@ -27,7 +27,8 @@ from ralnode.dag import cid as cids
 from ralnode.dag.build import Built, FileBuilder, Leaf, make_leaf
 from ralnode.dag.profile import V1_2025
 from ralnode.files.write.commit import content_of
-from ralnode.files.write.transaction import WriteOptions, WriteTransaction
+from ralnode.files.write.destination import Destination
+from ralnode.files.write.draft_transaction import DraftTransaction, RetryableDraftTransaction
 from ralnode.internal.extension import NodeAccess
 from ralnode.internal.posix_facts import facts_with, xattr_room
 from ralnode.namespace.model.rows import Kind, joined, split
@@ -51,8 +52,9 @@ _QUICK_BYTES: Final = 65_536
 
 @dataclass(eq=False)
 class _Draft:
-    options: WriteOptions
-    transaction: WriteTransaction | None = None
+    owner: str
+    """The name under which the draft outlasts a restart of the node. It is empty if the mount reserves nothing."""
+    transaction: DraftTransaction | None = None
     """The transaction, from the first request that needs one until the draft ends."""
     reservation_key: str = field(default_factory=secrets.token_hex)
     uses: Counter[bytes] = field(default_factory=Counter)
@@ -93,9 +95,17 @@ class Drafts:
         return self._drafts[number]
 
     def _new_draft(self, number: int) -> _Draft:
-        return _Draft(
-            WriteOptions(reserves_in_steps=True, owner=f"{number:x}") if self._is_reserving else WriteOptions()
-        )
+        return _Draft(owner=f"{number:x}" if self._is_reserving else "")
+
+    def _begin(self, draft: _Draft, destination: Destination) -> DraftTransaction:
+        """Open a transaction for a draft, whether or not the policy of its destination can be met now."""
+        transaction: DraftTransaction
+        if draft.owner:
+            transaction = RetryableDraftTransaction(self._writes, destination, draft.owner)
+        else:
+            transaction = DraftTransaction(self._writes, destination)
+        self._writes.register(transaction)
+        return transaction
 
     async def followed(self, request: T) -> T:
         """Return a request with the present names of its folders, if this mount follows renames."""
@@ -116,7 +126,7 @@ class Drafts:
             with self._node.staging_grace.reclaiming():
                 for each, draft in drafts:
                     destination = await self._writes.destinations.resolve(AddTarget(each.path))
-                    draft.transaction = draft.transaction or self._writes.begin_unchecked(destination, draft.options)
+                    draft.transaction = draft.transaction or self._begin(draft, destination)
                     draft.uses.update(await draft.transaction.reclaim(each.staged))
             for each, draft in drafts:
                 if draft.transaction is not None:
@@ -166,7 +176,7 @@ class Drafts:
             transaction = draft.transaction or await self._transaction_at(draft, request.path)
             return await draft.borrowed.borrow(self._node, transaction, request)
 
-    async def _free_superseded(self, draft: _Draft, transaction: WriteTransaction, keys: Sequence[bytes]) -> None:
+    async def _free_superseded(self, draft: _Draft, transaction: DraftTransaction, keys: Sequence[bytes]) -> None:
         draft.uses.subtract(keys)
         if unused := [key for key in set(keys) if draft.uses[key] <= 0]:
             for key in unused:
@@ -190,21 +200,23 @@ class Drafts:
                 except Exception as error:
                     draft.error = error
                     if draft.transaction is not None:
-                        await draft.transaction.__aexit__(None, error, None)
-                        draft.transaction = draft.transaction if self._is_reserving else None
+                        await draft.transaction.fail(error)
+                        if not self._is_reserving:  # the failure has ended the transaction
+                            draft.transaction = None
                     raise
         finally:
             draft.request_count -= 1
             if not draft.request_count:
                 draft.error = None  # its traceback would also keep the refused leaves in memory
 
-    async def _transaction_at(self, draft: _Draft, path: str) -> WriteTransaction:
+    async def _transaction_at(self, draft: _Draft, path: str) -> DraftTransaction:
         """Return a draft's transaction with the present policy of a path, and begin it if necessary."""
         await self._check_path(path)
         if draft.transaction is not None:
             await draft.transaction.retarget(path)
             return draft.transaction
-        draft.transaction = await self._writes.begin(AddTarget(path), None, draft.options)
+        destination = await self._writes.resolve(AddTarget(path))
+        draft.transaction = self._begin(draft, destination)
         if not self._is_reserving:
             draft.transaction.expect_unsized_file(0)
         return draft.transaction
@@ -340,7 +352,7 @@ class Drafts:
         await self._discard_unused(draft, [*(leaf.cid for leaf in assembly.leaves), *(block.key for block in interior)])
         return written
 
-    async def _check_earlier_leaves(self, transaction: WriteTransaction, keys: Sequence[bytes]) -> None:
+    async def _check_earlier_leaves(self, transaction: DraftTransaction, keys: Sequence[bytes]) -> None:
         """Raise LostContentError if leaves that were staged before the connection began are neither here nor in the pool."""
         engine = self._node.engine
         if (
@@ -371,7 +383,7 @@ class Drafts:
             self._node.namespace_db.store.table.reserved_quota.pop(draft.reservation_key, None)
             if transaction is not None:
                 with suppress(RalnodeError):
-                    await transaction.__aexit__(None, None, None)
+                    await transaction.finish_storing()
                 if not keeps_leaves:
                     await transaction.abort()
 

@@ -99,7 +99,7 @@ class Committer:
         """Turn the stored blocks of these DAGs into replicas, then apply the change that writes their rows.
 
         Raise any error of `change`, and UnavailableError if a block is neither here nor on a peer. The `inherited`
-        leaves are exempt; see `WriteTransaction.inherit`.
+        leaves are exempt; see `DraftTransaction.inherit`.
         """
         each = [dag for _, dag in dags]
         async with self.keeping(await in_thread_if_many(count_blocks(each), lambda: all_keys(each))) as not_kept:

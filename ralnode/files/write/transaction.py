@@ -4,7 +4,8 @@
         await transaction.put(blocks)                           # finds space: here, on peers, in old trash
     await transaction.commit(dags, files, change)               # GC guard, quotas, sync
 
-Nothing is visible before the commit, which may come with a later request.
+Nothing is visible before the commit, which may come with a later request. An error ends the transaction. The
+mount needs more for its open files, and uses the subclasses in draft_transaction.py.
 """
 
 from __future__ import annotations
@@ -13,9 +14,9 @@ import asyncio
 import time
 from array import array
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
-from contextlib import ExitStack, asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
-from itertools import chain, compress
+from itertools import chain
 from typing import TYPE_CHECKING, Final, TypeVar
 
 import numpy as np
@@ -30,7 +31,7 @@ from ralnode.dag import cid as cids
 from ralnode.dag.drive import drive
 from ralnode.dag.walk import Dag, enumerate_dag
 from ralnode.engine.blockmap.block_rows import ABSENT
-from ralnode.engine.blockmap.key_sets import NO_KEYS, Flags, distinct
+from ralnode.engine.blockmap.key_sets import NO_KEYS, Flags
 from ralnode.files.push.preloader import Preloader
 from ralnode.files.push.targets import Placement
 from ralnode.files.write.admission import InterruptedWrite, SpaceRequest
@@ -38,16 +39,13 @@ from ralnode.files.write.commit import Dags, UncommittedBlocks
 from ralnode.files.write.destination import Destination
 from ralnode.files.write.group_guess import GroupGuess, guessed_groups
 from ralnode.files.write.packed_dags import PackedDags
-from ralnode.files.write.reserved_room import ReservedRoom
 from ralnode.files.write.second_copy import with_second_copy, without_second_copy
 from ralnode.files.write.sizes import WriteSize, most_charged_bytes
 from ralnode.files.write.spill import leaves_among
 from ralnode.files.write.spool import Record, Spool
 from ralnode.files.write.unfinished import UploadPart
 from ralnode.namespace.model.rows import Content
-from ralnode.namespace.write.add_rules import AddTarget
 from ralnode.namespace.write.batch import WriteBatch
-from ralnode.namespace.write.quota_reservations import AHEAD_PARTS
 
 if TYPE_CHECKING:
     from ralnode.files.write.write_path import WritePath
@@ -72,12 +70,6 @@ class WriteOptions:
     """Whether to reserve the whole size at once. Do not set this for a size that a remote program announces and may
     never send.
     """
-    reserves_in_steps: bool = False
-    """Whether the writer reserves quota and room before it accepts bytes; see `WriteTransaction.reserve`. Such a
-    transaction keeps its blocks after an error, so that the writer can try again. Only `abort` discards them.
-    """
-    owner: str = ""
-    """The name under which the writer can `reclaim` its blocks after a restart of the node; see `Spiller.open`."""
     is_resumable: bool = False
     """Whether to keep the blocks after an interruption, for another attempt, until their space is needed."""
     can_link: bool = False
@@ -91,9 +83,12 @@ class WriteOptions:
 
 
 class WriteTransaction:
-    """One write to one destination. `WritePath.begin` creates it, and `commit`, `abort` or `close` ends it."""
+    """One write to one destination. `WritePath.begin` creates it, and `commit`, `abort` or `close` ends it.
 
-    def __init__(self, writes: WritePath, destination: Destination, options: WriteOptions) -> None:
+    `owner` names a write whose spilled parts outlast a restart of the node; see `Spiller.open`.
+    """
+
+    def __init__(self, writes: WritePath, destination: Destination, options: WriteOptions, owner: str = "") -> None:
         self.destination = destination
         self.expires_at = float("inf")
         self.began_at = time.monotonic()
@@ -102,13 +97,11 @@ class WriteTransaction:
         """The guess of the blocks' placement groups. For a part of an upload, replace it with the upload's before `put`."""
         self._writes = writes
         self._options = options
-        self._spill = writes.spiller.open(destination.policy.copies, destination.policy.priority, options.owner)
-        self._request = SpaceRequest(
-            destination, self._spill, can_link=options.can_link, has_reserved_quota=options.reserves_in_steps
-        )
-        self.reserved_room = ReservedRoom(writes.admission, self._request, writes.overdraft)
+        self._spill = writes.spiller.open(destination.policy.copies, destination.policy.priority, owner)
+        self._request = SpaceRequest(destination, self._spill, can_link=options.can_link)
         self._reservation: Reservation | None = None
         self._writer: GroupWriter | None = None
+        self._writer_scope = AsyncExitStack()
         self._keys = array("Q")
         self._spooled: list[Record] = []
         self._spooled_counts: UncommittedBlocks | None = None
@@ -117,8 +110,7 @@ class WriteTransaction:
         self._limit_bytes = 0
         self._staged_bytes = 0
         self._inherited = NO_KEYS
-        self._protection = ExitStack()
-        """Keeps garbage collection from the replicas that `put_last` has stored, until they have their row."""
+        """The leaves that the commit neither checks nor pushes; see `DraftTransaction.inherit`."""
         self._placement = Placement(destination.policy.copies, destination.policy.priority)
         self._preloader = Preloader(writes.pusher, self._placement, is_sync=destination.policy.sync)
         if options.is_resumable and (earlier := writes.admission.interrupted.pop(destination.path, None)):
@@ -140,16 +132,26 @@ class WriteTransaction:
         return self
 
     async def __aexit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
-        """Make all blocks durable and leave the transaction open for its commit; after an exception, abort it."""
+        if error is None:
+            await self.finish_storing()
+        else:
+            await self.fail(error)
+
+    async def finish_storing(self) -> None:
+        """Make all blocks durable, and leave the transaction open for its commit. An error goes to `fail` and is raised."""
         try:
-            if error is None:
-                await self.flush()
-                await self._preloader.finish()
-        except BaseException as failure:
-            error = failure
+            await self.flush()
+            await self._preloader.finish()
+        except BaseException as error:
+            await self.fail(error)
             raise
-        finally:
-            await asyncio.shield(self._end_storing(error))
+        await asyncio.shield(self._end_storing(None))
+
+    async def fail(self, error: BaseException) -> None:
+        """Stop storing after an error or a cancellation, and end the transaction. Its blocks are discarded unless
+        another attempt can resume from them. The cleanup continues if the caller is cancelled.
+        """
+        await asyncio.shield(self._end_storing(error))
 
     async def admit(self, size: WriteSize) -> None:
         """Raise StorageFullError or QuotaError if the write is sure not to fit. Otherwise prepare the space for it.
@@ -205,45 +207,6 @@ class WriteTransaction:
         if not await (self._take_room(size_bytes) if may_reserve else admission.fits_here(size_bytes)):
             await admission.admit_oversize(self._request, size_bytes)
 
-    async def retarget(self, path: str) -> None:
-        """Read the policy again, for a file that may have been renamed while it is open. Raise the errors of `begin`."""
-        self.destination = self._request.destination = await self._writes.resolve(AddTarget(path))
-
-    async def reserve(self, size_bytes: int, ahead_bytes: int, *, may_wait: bool) -> int | None:
-        """Hold room for bytes that will be put later, as `ReservedRoom.reserve` describes."""
-        admission, new_bytes = self._writes.admission, self._spill.new_bytes + size_bytes
-        await admission.check_copies(self.destination, new_bytes)
-        while ahead_bytes and not await admission.can_fit_copies(self.destination, new_bytes + ahead_bytes):
-            ahead_bytes //= AHEAD_PARTS
-        return await self.reserved_room.reserve(size_bytes, ahead_bytes, may_wait=may_wait)
-
-    async def reclaim(self, keys: Sequence[BlockKey]) -> list[BlockKey]:
-        """Stage leaves again that an earlier transaction of the same owner has left as cache. Return those that are
-        still here; the others may be in that transaction's parts.
-        """
-        storage, found, step = self._writes.storage, list[BlockKey](), _RESERVED_GROUP_BYTES // MIB
-        self._spill.part_count += bool(keys)  # this stands for the earlier parts
-        for some in (keys[start : start + step] for start in range(0, len(keys), step)):
-            some = list(compress(some, ~self._writes.engine.table.has(cids.short_keys(some))))
-            stored = zip(some, await storage.get_many(some), strict=True)
-            if blocks := [Block(key, data) for key, data in stored if data is not None]:
-                self._track(cids.short_keys([block.key for block in blocks]))
-                await storage.put(blocks, staged=True)
-                self._writes.admission.count_blocks(self._request, blocks)
-                self._spill.add(leaves_among(blocks))
-                found += [block.key for block in blocks]
-        return found
-
-    async def discard(self, keys: Keys) -> None:
-        """Free durable blocks of this transaction that its content will not have after all."""
-        own = np.array(self._keys, np.uint64)
-        are_discarded = np.isin(own, keys)
-        self._keys = array("Q", own[~are_discarded].tobytes())
-        self._writes.committer.uncommitted.remove(own[are_discarded])
-        self._preloader.stop()  # a writer that replaces its blocks will probably replace the next ones too
-        self._spill.remove(set(keys.tolist()))
-        await self._writes.committer.discard(keys)
-
     def as_part(self, size_bytes: int) -> UploadPart:
         """Describe this transaction as a part of an upload. From now on it expires with that upload, not by itself."""
         self.expires_at = float("inf")
@@ -260,12 +223,6 @@ class WriteTransaction:
     def expect_whole_file(self, size_bytes: int) -> None:
         """Record the size of the file that this transaction joins from stored parts."""
         self._request.most_charged_bytes, self._is_sized = most_charged_bytes(size_bytes), True
-
-    def inherit(self, keys: Keys) -> None:
-        """Name the leaves that the new content takes over from an earlier version, so that the commit succeeds while
-        their machines are offline. The change must check that a row of that version still exists.
-        """
-        self._inherited = keys
 
     async def put(
         self, blocks: Sequence[Block], then: Callable[[], None] | None = None, file_ends: Sequence[int] = ()
@@ -293,39 +250,17 @@ class WriteTransaction:
             if then is not None:
                 then()
 
-        self._writer = self._writer or self._open_writer()
-        await self._writer.add(blocks, stored)
+        await self._ensure_writer().add(blocks, stored)
         if not self.is_spilling:
             groups = guessed_groups(keys, files, self._writes.pusher.targets.grouped_bytes_max)
             if self.destination.policy.sync:
                 self.group_guess.note_preloaded(keys, groups)
             await self._preloader.add(blocks, groups)
 
-    async def put_last(self, blocks: Sequence[Block]) -> None:
-        """Store the blocks that directly precede `commit`, and return when all blocks are durable.
-
-        If their room is reserved, they become replicas at once, which takes one fsync instead of three. Other blocks are
-        staged, since they may have to spill, or to wait for their copies under `sync`.
-        """
-        await self.flush()
-        if self.reserved_room.covers(blocks) and not (self.is_spilling or self.destination.has_sync):
-            keys = distinct(cids.short_keys([block.key for block in blocks]))
-            self._protection.enter_context(self._writes.guard.relying_on(keys))
-            await self._writes.guard.wait_for_removals(keys)
-            self._writer = self._writer or self._open_writer()
-            self._writer.staged = False
-        async with self:
-            await self.put(blocks)
-
     async def flush(self, *, waits: bool = True) -> None:
         """Hand all blocks that were put to the store. With `waits`, return only once they are durable."""
         if self._writer is not None:
             await (self._writer.finish() if waits else self._writer.begin())
-
-    async def wait_for_flush(self) -> None:
-        """Directly after a `flush` that did not wait, wait for its blocks while another task may put more."""
-        if self._writer is not None:
-            await self._writer.wait_for_begun()
 
     async def has(self, keys: Sequence[BlockKey]) -> Flags:
         """Tell for each block whether it is in the store, or was put here and has spilled to peers."""
@@ -372,9 +307,13 @@ class WriteTransaction:
             assert spool is not None
             yield np.frombuffer(await asyncio.to_thread(spool.read, record), np.uint64)
 
-    def _open_writer(self) -> GroupWriter:
-        options, is_reserved = self._options, self._reservation is not None
-        return GroupWriter(
+    def _ensure_writer(self) -> GroupWriter:
+        """Return the open writer, or open one. It stays open until `_stop_writer`."""
+        if self._writer is not None:
+            return self._writer
+        options = self._options
+        is_reserved = self._reservation is not None
+        self._writer = GroupWriter(
             self._writes.storage,
             self._reservation,
             documents=options.documents,
@@ -385,38 +324,43 @@ class WriteTransaction:
             with_room=None if is_reserved else self._with_room,
             under_way_max=options.under_way_max,
         )
+        self._writer_scope.push_async_exit(self._writer)
+        return self._writer
 
     async def _with_room(self, blocks: Sequence[Block], put: Put) -> None:
-        if self._options.reserves_in_steps:
-            await self.reserved_room.with_room(blocks, put)
-        else:
-            await self._writes.admission.with_room(self._request, blocks, put)
+        await self._writes.admission.with_room(self._request, blocks, put)
 
     async def _end_storing(self, error: BaseException | None) -> None:
-        if error is not None:
+        """Stop the writer, and after an error end the transaction."""
+        was_spilling = self.is_spilling  # `_stop_writer` deactivates the spill
+        await self._stop_writer(has_failed=error is not None)
+        if error is None:
+            return
+        if self._options.is_resumable and not was_spilling and not isinstance(error, StorageFullError):
+            await self._close_as_interrupted()
+        else:
+            await self.abort()
+
+    async def _stop_writer(self, *, has_failed: bool) -> None:
+        """Wait for the groups that are being stored, and release the unused room that `admit` has reserved."""
+        if has_failed:
             self._writes.admission.withdraw(self._request)
             self._preloader.cancel()
-            self._protection.close()
         self.expires_at = time.monotonic() + UNCOMMITTED_SECONDS
-        may_resume = self._options.is_resumable and not self.is_spilling and not isinstance(error, StorageFullError)
-        writer, self._writer = self._writer, None
-        if writer is not None:
-            await writer.__aexit__()
+        self._writer = None
+        await self._writer_scope.pop_all().aclose()  # a writer that is opened meanwhile must stay open
         if self._reservation is not None:
             await self._reservation.release()
         await self._writes.spiller.deactivate(self._spill)
-        if self._options.reserves_in_steps:
-            self.expires_at = float("inf")
-            self._writes.admission.resume(self._request)
-        elif error is not None and may_resume:
-            keys = array("Q")
-            with suppress(RalnodeError):  # staged blocks go by themselves after a day
-                async for some in self._close_and_list():
-                    keys.frombytes(some.tobytes())
-            left = InterruptedWrite(time.monotonic(), np.frombuffer(keys, np.uint64), self._staged_bytes)
-            self._writes.admission.interrupted[self.destination.path] = left
-        elif error is not None:
-            await self.abort()
+
+    async def _close_as_interrupted(self) -> None:
+        """End the transaction, and leave its blocks for the next write to the same path."""
+        keys = array("Q")
+        with suppress(RalnodeError):  # staged blocks go by themselves after a day
+            async for some in self._close_and_list():
+                keys.frombytes(some.tobytes())
+        interrupted = InterruptedWrite(time.monotonic(), np.frombuffer(keys, np.uint64), self._staged_bytes)
+        self._writes.admission.interrupted[self.destination.path] = interrupted
 
     # --- commit and abort ---------------------------------------------------------------------------------------------
 
@@ -424,10 +368,8 @@ class WriteTransaction:
         """Turn the blocks of `dags` into replicas and apply `change`, which writes the rows of `files`. The result is
         durable on return.
 
-        Raise any error of `change`, StorageFullError or UnavailableError. The transaction is then aborted, unless
-        it `reserves_in_steps`.
+        Raise any error of `change`, StorageFullError or UnavailableError. The transaction is then aborted.
         """
-        await self.reserved_room.release()
         async with self.committing():
             return await self._commit(dags, files, change)
 
@@ -439,15 +381,18 @@ class WriteTransaction:
         self.expires_at = float("inf")
         try:
             yield
-        except BaseException as error:
-            if not isinstance(error, Exception):  # after a cancellation, the change may still be applied
-                self.close()
-            elif not self._options.reserves_in_steps:
-                await self.abort()
+        except Exception:
+            await self._after_failed_commit()
+            raise
+        except BaseException:
+            self.close()  # after a cancellation, the change may still be applied
             raise
         self.close()
         with suppress(RalnodeError):  # the write is done, and repair will ask for the room again
             await self._writes.admission.make_room_for_copies(self.destination.path)
+
+    async def _after_failed_commit(self) -> None:
+        await self.abort()
 
     async def commit_part(
         self,
@@ -466,8 +411,7 @@ class WriteTransaction:
 
     async def _commit(self, dags: Dags, files: Iterable[tuple[str, Content]], change: Callable[[WriteBatch], T]) -> T:
         writes, destination = self._writes, self.destination
-        if destination.needs_all_copies and (destination.policy.sync or not self._options.reserves_in_steps):
-            await writes.admission.check_copies(destination, await self._unpooled_bytes(dags))
+        await self._check_room_for_copies(dags)
         if destination.has_sync:
             wanted = await writes.destinations.copies_of(destination, files, only_sync=True)
             charged_bytes = most_charged_bytes(sum(dag.content_bytes for _, dag in dags), len(dags))
@@ -480,23 +424,32 @@ class WriteTransaction:
             pushed = [(root, dag) for root, dag in dags if root in roots]
             placement = placement._replace(copies=max(2, placement.copies))
         async with with_second_copy(writes.pusher, pushed, self._inherited, placement):
-            with self._protection:
-                return await writes.committer.commit(destination.path, dags, change, self._inherited)
+            return await self._publish(dags, change)
+
+    async def _check_room_for_copies(self, dags: Dags) -> None:
+        """Raise StorageFullError if the policy demands all copies and the pool has no room for them."""
+        if self.destination.needs_all_copies:
+            await self._writes.admission.check_copies(self.destination, await self._unpooled_bytes(dags))
+
+    async def _publish(self, dags: Dags, change: Callable[[WriteBatch], T]) -> T:
+        """Make the local replicas and apply the change, for a destination without `sync`."""
+        return await self._writes.committer.commit(self.destination.path, dags, change, self._inherited)
 
     async def abort(self) -> None:
         """End the transaction, and free at once the blocks that nothing else needs. Idempotent."""
+        await self._close_and_free()
+        self._writes.admission.note_aborted(self._request)
+
+    async def _close_and_free(self) -> None:
         with suppress(RalnodeError):  # staged blocks go by themselves after a day
             async for keys in self._close_and_list():
                 await self._writes.committer.discard(keys)
-        await self.reserved_room.release()
-        self._writes.admission.note_aborted(self._request)
 
     def close(self) -> Keys:
         """End the transaction without discarding its blocks, as when a file refers to them, and return their short
         keys. Idempotent.
         """
         keys, self._keys = np.array(self._keys, np.uint64), array("Q")
-        self._protection.close()
         self._writes.committer.uncommitted.remove(keys)
         if self._spooled_counts is not None:
             self._writes.committer.uncommitted.remove_all(self._spooled_counts)

@@ -100,21 +100,21 @@ class WritePath:
         Raise RefusedError for settings that the pool cannot honour, UnavailableError under `sync` with too few
         machines, and any error of `admit`.
         """
-        transaction = self.begin_unchecked(await self.resolve(target), options)
+        destination = await self.resolve(target)
+        transaction = WriteTransaction(self, destination, options)
+        self.register(transaction)
         try:
             if size is not None:
                 await transaction.admit(size)
         except BaseException as error:
-            await transaction.__aexit__(None, error, None)
+            await transaction.fail(error)
             raise
         return transaction
 
-    def begin_unchecked(self, destination: Destination, options: WriteOptions) -> WriteTransaction:
-        """Open a transaction, whether or not the policy of its destination can be met now."""
+    def register(self, transaction: WriteTransaction) -> None:
+        """List a new transaction as open until it ends. Unlike `begin`, this checks neither its policy nor its size."""
         self._note_write()
-        transaction = WriteTransaction(self, destination, options)
         self.open[transaction.id] = transaction
-        return transaction
 
     async def resolve(self, target: AddTarget) -> Destination:
         """Return the destination of a write. Raise RefusedError or UnavailableError if its policy cannot be met now."""

@@ -7,7 +7,7 @@ import pytest
 from home_nodes import Home, add
 from waits import until
 
-from ralnode.files.write.transaction import WriteOptions
+from ralnode.files.write.draft_transaction import RetryableDraftTransaction
 from ralnode.namespace.model.encodings import HIDDEN_ROW
 from ralnode.namespace.write.add_rules import AddTarget
 from ralnode_command_mount import messages
@@ -25,7 +25,8 @@ async def add_film(node, folder):
 
 
 async def borrow_leaf(node, film):
-    transaction = await node.writes.begin(AddTarget("clip"), None, WriteOptions(reserves_in_steps=True, owner="1"))
+    transaction = RetryableDraftTransaction(node.writes, await node.writes.resolve(AddTarget("clip")), owner="1")
+    node.writes.register(transaction)
     assert await BorrowedLeaves().borrow(node, transaction, messages.Borrow(1, "clip", film.root, 0, 1))
     return transaction
 
