@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import hashlib
 import secrets
 import stat
 from collections import Counter
@@ -24,11 +23,12 @@ from ralnode.api import Block, Facts, NotFoundError, RalnodeError, Root, Unavail
 from ralnode.api.policy import QuotaError
 from ralnode.blocks.finder import WantedBlocks
 from ralnode.dag import cid as cids
-from ralnode.dag.build import Built, FileBuilder, Leaf, make_leaf
+from ralnode.dag.build import Leaf, make_leaf
 from ralnode.dag.profile import V1_2025
 from ralnode.files.write.commit import content_of
 from ralnode.files.write.destination import Destination
 from ralnode.files.write.draft_transaction import DraftTransaction, RetryableDraftTransaction
+from ralnode.files.write.file_dags import build_tree, hash_small_file
 from ralnode.internal.extension import NodeAccess
 from ralnode.internal.posix_facts import facts_with, xattr_room
 from ralnode.namespace.model.rows import Kind, joined, split
@@ -46,8 +46,6 @@ from ralnode_command_mount.node.versions import VersionWriter, reserve_quota
 T = TypeVar("T")
 _LOST: Final = "a part of the file was lost before it could be stored. Write it again"
 _DRAFTS_MAX: Final = 16_384
-_QUICK_BYTES: Final = 65_536
-"""Content up to this size is hashed on the event loop, without a thread."""
 
 
 @dataclass(eq=False)
@@ -303,7 +301,7 @@ class Drafts:
         if len(data) != version.request.size_bytes:
             raise OSError(errno.EINVAL, "the size of the file does not match its data")
         await self._check_path(path)
-        block, md5 = _hash(data) if len(data) <= _QUICK_BYTES else await asyncio.to_thread(_hash, data)
+        block, md5 = await hash_small_file(data)
         begin = partial(self._transaction_at, draft, path) if self._is_reserving else None
         write = partial(self._writes.write_block, path, block, partial(version.write, md5, None), begin)
         written = await self._within_quota(path, write)
@@ -337,7 +335,7 @@ class Drafts:
             if base == "kept":
                 raise
             raise LostContentError(f"the version of {request.path} that was open has been {base}") from None
-        built, interior = await asyncio.to_thread(_build, assembly.leaves)
+        built, interior = await asyncio.to_thread(build_tree, assembly.leaves)
         last_blocks += interior
         note_unused(last_blocks)
         await transaction.put_last(last_blocks)
@@ -424,16 +422,3 @@ def _cut(data: memoryview, sizes: Sequence[int]) -> list[Block]:
         blocks.append(make_leaf(V1_2025, bytes(data[:size_bytes]))[1])
         data = data[size_bytes:]
     return blocks
-
-
-def _hash(data: bytes) -> tuple[Block, str]:
-    """Return the block of a small file, and the MD5 sum that S3 shows as its ETag."""
-    return make_leaf(V1_2025, data)[1], hashlib.md5(data, usedforsecurity=False).hexdigest()
-
-
-def _build(leaves: Sequence[Leaf]) -> tuple[Built, list[Block]]:
-    """Build the DAG above these leaves, and return its root and its distinct interior nodes."""
-    builder = FileBuilder(V1_2025)
-    blocks = {block.key: block for leaf in leaves for block in builder.add(leaf)}
-    built, last = builder.finish()
-    return built, [*blocks.values(), *last]

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import secrets
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from functools import partial
 from typing import Final, TypeVar
 
@@ -20,10 +20,11 @@ from ralnode.api.workers import Workers
 from ralnode.blocks.reader import Reader
 from ralnode.blocks.writer import MemoryBudget
 from ralnode.dag import cid as cids
-from ralnode.dag.build import Built, FileBuilder, Leaf, leaf_cid, make_leaf
+from ralnode.dag.build import Built, FileBuilder, Leaf, make_leaf
 from ralnode.dag.profile import V1_2025
 from ralnode.dag.walk import Dag
 from ralnode.files.write.commit import content_of
+from ralnode.files.write.file_dags import build_tree, hash_small_file, single_leaf_dag
 from ralnode.files.write.sizes import WriteSize
 from ralnode.files.write.transaction import WriteOptions, WriteTransaction
 from ralnode.files.write.write_path import WritePath
@@ -36,8 +37,6 @@ _CHUNKS_AT_ONCE_MAX: Final = 4
 """The most chunks that are hashed and written at once. Other uploads wait with one chunk in memory, and read no more
 from their clients.
 """
-_QUICK_BYTES: Final = 65_536
-"""Content up to this size is hashed on the event loop, without a thread."""
 _PIECES_MAX: Final = 2048
 """The most pieces of a chunk that are kept before they are joined. A client may send byte by byte."""
 _GROUPS_MAX: Final = 3
@@ -81,7 +80,8 @@ class StagingArea:
         chunks = _Chunker(source)
         may_be_small = not is_part and (size_bytes or 0) < V1_2025.chunk_bytes
         if may_be_small and (content := await chunks.all_if_small()) is not None:
-            return _in_memory(content) if len(content) <= _QUICK_BYTES else await asyncio.to_thread(_in_memory, content)
+            block, md5 = await hash_small_file(content)
+            return Staged(block.key, len(content), md5, content=content)
         uploads = self._writes.uploads
         with uploads.receiving(upload_id or (f"/{path}" if is_part else secrets.token_hex(8)), path) as upload:
             async with await self._writes.begin(AddTarget(path), _size(size_bytes), self._options) as transaction:
@@ -167,7 +167,7 @@ class StagingArea:
         dags = [await self._walk(part.cid, part.size_bytes) for part in parts]
         if len(dags) == 1:
             return _built(parts[0].cid, dags[0]), dags[0]
-        built, blocks = await asyncio.to_thread(_join, dags)
+        built, blocks = await asyncio.to_thread(build_tree, _leaves_of(dags))
         await transaction.put(blocks)
         await transaction.flush()
         return built, await self._walk(built.cid, built.content_bytes)
@@ -183,9 +183,7 @@ class StagingArea:
     async def _walk(self, root: Root, size_bytes: int) -> Dag:
         if cids.codec_of(root) != cids.RAW:
             return await self._writes.index.walk(root)
-        dag = Dag(content_bytes=size_bytes)
-        dag.leaves.append(root, size_bytes)
-        return dag
+        return single_leaf_dag(root, size_bytes)
 
 
 class _Chunker:
@@ -228,23 +226,15 @@ def _size(size_bytes: int | None) -> WriteSize | None:
     return WriteSize(size_bytes, V1_2025.stored_bytes(size_bytes)) if size_bytes else None
 
 
-def _in_memory(content: bytes) -> Staged:
-    md5 = hashlib.md5(content, usedforsecurity=False).hexdigest()
-    return Staged(leaf_cid(V1_2025, content), len(content), md5, content=content)
-
-
 def _add_chunk(builder: FileBuilder, chunk: bytes) -> list[Block]:
     leaf, block = make_leaf(V1_2025, chunk)
     return [block, *builder.add(leaf)]
 
 
-def _join(dags: Sequence[Dag]) -> tuple[Built, list[Block]]:
-    builder, blocks = FileBuilder(V1_2025), list[Block]()
+def _leaves_of(dags: Sequence[Dag]) -> Iterator[Leaf]:
     for dag in dags:
-        for key, size in zip(dag.leaves, dag.leaves.sizes().tolist(), strict=True):
-            blocks += builder.add(Leaf(key, size, size))
-    built, last = builder.finish()
-    return built, blocks + last
+        for key, size_bytes in zip(dag.leaves, dag.leaves.sizes().tolist(), strict=True):
+            yield Leaf(key, size_bytes, size_bytes)
 
 
 def _built(root: Root, dag: Dag) -> Built:

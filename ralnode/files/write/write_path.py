@@ -18,7 +18,7 @@ from ralnode.blocks.dag_index import DagIndex, untrusted_bounds
 from ralnode.blocks.finder import BlockFinder
 from ralnode.blocks.gc_guard import GcGuard
 from ralnode.dag import cid as cids
-from ralnode.dag.walk import Bounds, Dag
+from ralnode.dag.walk import Bounds
 from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.push.pusher import Pusher
@@ -26,6 +26,7 @@ from ralnode.files.write.admission import Admission
 from ralnode.files.write.commit import Committer
 from ralnode.files.write.copy_check import CopyCheck
 from ralnode.files.write.destination import Destination, Destinations
+from ralnode.files.write.file_dags import single_leaf_dag
 from ralnode.files.write.group_commit import GroupCommit, NeedsTransactionError
 from ralnode.files.write.sizes import WriteSize
 from ralnode.files.write.sound_copies import SoundCopies
@@ -158,8 +159,7 @@ class WritePath:
         begin = begin or partial(self.begin, AddTarget(path), WriteSize(size_bytes, size_bytes))
         async with await begin() as transaction:
             await transaction.put([block])
-        dag = Dag(content_bytes=size_bytes)
-        dag.leaves.append(block.key, size_bytes)
+        dag = single_leaf_dag(block.key, size_bytes)
         return await transaction.commit([(block.key, dag)], [(path, content)], partial(name, content))
 
     def _note_write(self) -> None:
