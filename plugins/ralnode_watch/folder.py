@@ -117,7 +117,7 @@ class FolderWatcher:
         index, key, after = self._node.file_index, self.folder.index_key, b""
         while page := await asyncio.to_thread(index.page, key, after, _PAGE_ENTRIES):
             small = [each for each in page if each.kind == FILE and each.stamp.size_bytes <= _KEY_BYTES_MAX]
-            stale = [each._replace(stamp=each.stamp._replace(ctime_ns=-1)) for each in small]
+            stale = [each.marked_for_rereading() for each in small]
             await asyncio.to_thread(index.update, key, stale)
             after = page[-1].path
 

@@ -278,7 +278,7 @@ def _displaced(local: LocalFile) -> Iterator[IndexEntry]:
         return
     if old.presence is Presence.GONE_UNCONFIRMED or (old.presence is Presence.HERE and local.move):
         path = old.path + DISPLACED + old.digest.hex().encode()
-        yield old._replace(path=path, birth_ns=-1, presence=Presence.GONE_UNCONFIRMED)  # so it is no source of a move
+        yield old.marked_as_displaced()._replace(path=path, presence=Presence.GONE_UNCONFIRMED)
 
 
 def _identity(entry: IndexEntry) -> tuple[int, int]:

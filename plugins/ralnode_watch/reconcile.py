@@ -59,8 +59,7 @@ class LocalFile(NamedTuple):
         old, new = self.before.stamp, self.now.stamp
         if old.mtime_ns != new.mtime_ns:
             return True
-        has_old_ctime = old.ctime_ns >= 0  # the watcher sets it to -1 to have a file read again
-        return has_old_ctime and old.ctime_ns != new.ctime_ns
+        return not self.before.is_marked_for_rereading and old.ctime_ns != new.ctime_ns
 
 
 class Reconciler:

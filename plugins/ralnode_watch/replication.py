@@ -70,9 +70,7 @@ class ReplicationChecker:
         while page := await self.disk.run(partial(index.page, key, after, _PAGE_ENTRIES)):
             suspects = self._with_blocks(page, ABSENT) | self._dropped.intersection(each.digest for each in page)
             after, roots = page[-1].path, await self._incomplete(suspects)
-            if stale := [
-                each._replace(stamp=each.stamp._replace(ctime_ns=-1)) for each in page if each.digest in roots
-            ]:
+            if stale := [each.marked_for_rereading() for each in page if each.digest in roots]:
                 await self.disk.run(partial(index.update, key, stale))
                 found += [each.path for each in stale]
         self._dropped.clear()

@@ -38,6 +38,10 @@ class Stamp(NamedTuple):
     ctime_ns: int = 0
     """The inode's change time. It is 0 if a client has not sent it."""
 
+    @property
+    def has_ctime(self) -> bool:
+        return self.ctime_ns != 0
+
 
 @dataclass(slots=True, unsafe_hash=True)
 class Item:

@@ -69,6 +69,10 @@ _INDEX_ENTRY_OVERHEAD_BYTES: Final = 48
 _COPIES_WHILE_RENEWING: Final = 3
 """The new index is in a file for sorting, in the WAL, and at last in the database."""
 _BULK_ENTRIES: Final = 4096
+_REREAD_CTIME_NS: Final = -1
+"""The stored change time of a file that must be read again. It differs from the file's real one."""
+_DISPLACED_BIRTH_NS: Final = -1
+"""The stored birth time of an entry that must match no file on the disk."""
 NO_VERSION: Final = Dot(b"", 0)
 
 
@@ -82,18 +86,52 @@ class Presence(IntEnum):
 
 
 class IndexEntry(NamedTuple):
-    """A local file, link or folder as it was when it was last read."""
+    """A local file, link or folder as it was when it was last read.
+
+    Three marks are stored as negative numbers in `stamp.ctime_ns` and `birth_ns`, as earlier releases expect. Set and
+    test them only with the methods below.
+    """
 
     path: bytes
     """The path relative to the indexed folder."""
     kind: str
     stamp: Stamp
     birth_ns: int = 0
+    """In a watched folder, the time at which the file was created. The entry of an add stores its `lineage` here."""
     digest: bytes = b""
     """The root of a file, or the target of a link."""
     version: Dot = NO_VERSION
     """The row that has this content in the pool."""
     presence: Presence = Presence.HERE
+
+    # --- entries of watched folders -----------------------------------------------------------------------------------
+
+    def marked_for_rereading(self) -> IndexEntry:
+        """Return this entry without its change time, so that the next scan reads the file again."""
+        return self._replace(stamp=self.stamp._replace(ctime_ns=_REREAD_CTIME_NS))
+
+    @property
+    def is_marked_for_rereading(self) -> bool:
+        return self.stamp.ctime_ns < 0
+
+    def marked_as_displaced(self) -> IndexEntry:
+        """Return this entry without its birth time, so that it is never taken for the source of a move."""
+        return self._replace(birth_ns=_DISPLACED_BIRTH_NS)
+
+    # --- entries of adds ----------------------------------------------------------------------------------------------
+
+    @property
+    def lineage(self) -> int:
+        """Return the `Item.lineage` of the added file, even if that lineage has been ended."""
+        return abs(self.birth_ns)
+
+    def with_ended_lineage(self) -> IndexEntry:
+        """Return this entry marked so that no later file counts as an edit of it. The unchanged file is still skipped."""
+        return self._replace(birth_ns=-self.lineage)
+
+    def is_continued_by(self, lineage: int) -> bool:
+        """Tell whether a file with this lineage is a version of the added file. An ended lineage matches no file."""
+        return self.birth_ns == lineage
 
 
 class FileIndex:

@@ -1,11 +1,18 @@
 """Remembers what this machine has added from the same source to the same destination, using the file index
 (file_index.py).
 
-`Ingest` asks which files are unchanged and need not be read again. publish.py asks which files are *newcomers*:
-different files that only share their name with an older one, and so must not replace it. Afterwards it records the add.
+The index answers two questions:
 
-A *refilled* directory is one whose files have all been replaced by others, as on a camera's card. Every file in it is a
-newcomer.
+1. Which files are unchanged, and need not be read again? `Ingest` asks `content` before it reads a file, and `release`
+   before `add --move` deletes an original.
+2. Which files are *newcomers*? A newcomer only shares its name with an older file, and so must not replace it.
+   publish.py calls `compare` and `newcomers` before the commit, and `record` after it.
+
+A file with the lineage of its entry (localfs/file_identity.py) is normally an edit. It is a newcomer in three cases:
+
+- The lineage has been *ended*, because the earlier file was released for deletion or stored under another name.
+- Its directory is *refilled*: all of its files have been replaced by others, as on a camera's card.
+- It is on a FAT disk, and has the stamp of its entry but other content.
 """
 
 from __future__ import annotations
@@ -20,7 +27,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import islice
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 
@@ -37,7 +44,6 @@ from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
 
 _log = logging.getLogger(__name__)
-_Stored: TypeAlias = dict[bytes, tuple[IndexEntry, Content]]
 KEY_PREFIX: Final = "add:"
 _UNUSED_SECONDS_MAX: Final = 400 * 86_400
 """The time after which an unused source is forgotten. A yearly add still finds its entries."""
@@ -51,8 +57,15 @@ _LOOKUP_ENTRIES: Final = 900
 _PAGE_ENTRIES: Final = 5000
 
 
+class _StoredFile(NamedTuple):
+    """An indexed file whose content is live and complete in the pool."""
+
+    entry: IndexEntry
+    content: Content
+
+
 class PreviousAdds:
-    """The index of one source and destination. Its entries store `Item.lineage` in the field `birth_ns`."""
+    """The index of one source and destination."""
 
     def __init__(
         self,
@@ -68,27 +81,18 @@ class PreviousAdds:
         self._namespace_db = namespace_db
         self._whole = whole
         self._profile = options.profile.tag
-        self._key = KEY_PREFIX + json.dumps([options.origin.partition(":/")[2], options.target.path])
-        self._folders: dict[bytes, _Stored] = {}
+        source_path = options.origin.partition(":/")[2]
+        self._key = KEY_PREFIX + json.dumps([source_path, options.target.path])
+        self._cached_folders: dict[bytes, dict[bytes, _StoredFile]] = {}
+        """The stored files of the folders that `content` was asked about, oldest folder first."""
         self._refilled: set[bytes] = set()
-        self._state: dict[str, Any] = {}
-        """The state that the index had for this source before this add."""
-        self._paths = array("q")
-        """The hashes of the paths that this add has recorded."""
+        """The refilled directories that `compare` has found."""
+        self._earlier_state: dict[str, Any] = {}
+        """The state that `compare` has found in the index. It is empty if this source was not added before."""
+        self._recorded_hashes = array("q")
+        """The hashes of the paths that this add has recorded. The paths themselves would take too much memory."""
 
-    async def content(self, item: Item) -> Content | None:
-        """Return a file's content in the pool if the file is unchanged, and the content is live and complete. Return
-        None if the file must be read.
-        """
-        if item.kind != FILE or not item.stamp.ctime_ns or not item.lineage:
-            return None
-        parent = b"/".join(item.path[:-1])
-        files = self._folders.get(parent)
-        if files is None:
-            files = await self._stored(await asyncio.to_thread(self._children, parent))
-            self._make_room(parent)
-            self._folders[parent] = files
-        return _unchanged(item, files)
+    # --- which files are unchanged ------------------------------------------------------------------------------------
 
     def has_record(self) -> bool:
         """Tell whether this source was added to this destination before. This blocks."""
@@ -97,60 +101,99 @@ class PreviousAdds:
         except LocalError:  # `record` reports it
             return False
 
-    def _make_room(self, parent: bytes) -> None:
-        """Evict the oldest folders from the cache. Keep those above `parent` and the most recent one, which the client
-        may still be sending.
+    async def content(self, item: Item) -> Content | None:
+        """Return a file's content in the pool if the file is unchanged, and the content is live and complete. Return
+        None if the file must be read.
         """
-        others = [each for each in self._folders if each and not parent.startswith(each + b"/")][:-1]
-        count = sum(_FOLDER_WEIGHT + len(self._folders[each]) for each in others)
-        for each in others:
-            if count <= _CACHED_ENTRIES_MAX:
-                return
-            count -= _FOLDER_WEIGHT + len(self._folders.pop(each))
+        if item.kind != FILE or not item.stamp.has_ctime or not item.lineage:
+            return None
+        parent = b"/".join(item.path[:-1])
+        files = self._cached_folders.get(parent)
+        if files is None:
+            entries = await asyncio.to_thread(self._usable_entries_in, parent)
+            files = await self._find_stored(entries)
+            self._trim_cache(parent)
+            self._cached_folders[parent] = files
+        return _content_if_unchanged(item, files)
 
     async def contents(self, items: Sequence[Item]) -> list[Content | None]:
         """Return each file's content in the pool, or None if the file has changed or its content is not live and
         complete. This bypasses the cache of folders. Raise LocalError if the index fails.
         """
-        entries = await asyncio.to_thread(self._index.with_paths, self._key, [b"/".join(item.path) for item in items])
-        files = await self._stored(list(entries.values()))
-        return [_unchanged(item, files) for item in items]
+        entries = await self._look_up(items)
+        files = await self._find_stored(entries)
+        return [_content_if_unchanged(item, files) for item in items]
 
     async def release(self, items: Sequence[Item]) -> list[bool]:
         """Tell for each file whether its original may be deleted, and record that a later file of that name is a
         newcomer.
 
-        The test is that of `contents`. Raise LocalError if the index fails.
+        An original may be deleted if `contents` finds its content. Raise LocalError if the index fails.
         """
         contents = await self.contents(items)
-        entries = await asyncio.to_thread(self._index.with_paths, self._key, [b"/".join(item.path) for item in items])
-        released = [entry._replace(birth_ns=-abs(entry.birth_ns)) for entry in entries.values()]
+        entries = await self._look_up(items)
+        released = [entry.with_ended_lineage() for entry in entries]
         await asyncio.to_thread(self._index.update, self._key, released)
         return [content is not None for content in contents]
 
-    async def _stored(self, entries: Sequence[IndexEntry]) -> _Stored:
-        if not entries:
-            return {}
-        live = await self._namespace_db.read(partial(_live_contents, roots={entry.digest for entry in entries}))
-        whole = await self._whole(live) if live else set()
-        return {entry.path: (entry, live[entry.digest]) for entry in entries if entry.digest in whole}
+    async def _look_up(self, items: Sequence[Item]) -> list[IndexEntry]:
+        paths = [_index_path(item) for item in items]
+        entries = await asyncio.to_thread(self._index.with_paths, self._key, paths)
+        return list(entries.values())
 
-    def _children(self, parent: bytes) -> list[IndexEntry]:
+    def _usable_entries_in(self, folder: bytes) -> list[IndexEntry]:
+        """Return the entries of a folder, or none if they were hashed with another profile. This blocks."""
         try:
-            is_same_profile = self._index.state(self._key).get("profile") == self._profile
-            return list(self._index.children(self._key, parent).values()) if is_same_profile else []
+            if self._index.state(self._key).get("profile") != self._profile:
+                return []
+            return list(self._index.children(self._key, folder).values())
         except LocalError:  # `record` reports it
             return []
 
+    async def _find_stored(self, entries: Sequence[IndexEntry]) -> dict[bytes, _StoredFile]:
+        """Return the entries whose content is live and complete in the pool, by path."""
+        if not entries:
+            return {}
+        roots = {entry.digest for entry in entries}
+        live = await self._namespace_db.read(partial(_live_contents, roots=roots))
+        if not live:
+            return {}
+        whole = await self._whole(live)
+        return {entry.path: _StoredFile(entry, live[entry.digest]) for entry in entries if entry.digest in whole}
+
+    def _trim_cache(self, parent: bytes) -> None:
+        """Evict the oldest folders from the cache. Keep the folders above `parent` and the most recent other folder,
+        which the client may still be sending.
+        """
+        others = [each for each in self._cached_folders if each and not parent.startswith(each + b"/")]
+        evictable = others[:-1]
+        weight = sum(_FOLDER_WEIGHT + len(self._cached_folders[folder]) for folder in evictable)
+        for folder in evictable:
+            if weight <= _CACHED_ENTRIES_MAX:
+                return
+            evicted = self._cached_folders.pop(folder)
+            weight -= _FOLDER_WEIGHT + len(evicted)
+
+    # --- which files are newcomers ------------------------------------------------------------------------------------
+
     def compare(self, added: Added) -> None:
         """Compare the whole add with the index, in preparation for `newcomers` and `record`. This blocks."""
-        self._refilled, self._paths = set(), array("q")
+        self._refilled = set()
+        self._recorded_hashes = array("q")
         try:
-            self._state = self._index.state(self._key)
-            if self._state:
-                self._refilled = self._refilled_folders(added)
+            self._earlier_state = self._index.state(self._key)
+            if self._was_added_before:
+                self._refilled = self._find_refilled(added)
         except LocalError:
-            self._state = {}
+            self._earlier_state = {}
+
+    @property
+    def _was_added_before(self) -> bool:
+        return bool(self._earlier_state)
+
+    @property
+    def _is_same_profile(self) -> bool:
+        return self._earlier_state.get("profile") == self._profile
 
     def forget_refilled(self) -> None:
         """Drop the entries of refilled directories. Call this after `compare` and before publishing in parts. It
@@ -160,25 +203,38 @@ class PreviousAdds:
         edits of the old ones.
         """
         if self._refilled:
-            refilled = [entry.path for entry in self._entries() if self._is_refilled(entry.path)]
+            refilled = [entry.path for entry in self._all_entries() if self._is_in_refilled(entry.path)]
             self._index.update(self._key, removed=refilled)
 
     def newcomers(self, files: Sequence[IngestedFile]) -> dict[str, int]:
-        """Return the value of `AddTarget.newcomers` for some files. Call this after `compare`. It blocks."""
-        is_indexed = bool(self._state)
+        """Return the newcomers among some files, as `AddTarget.newcomers` lists them. Call this after `compare`. It
+        blocks.
+
+        A newcomer replaces no row. Without an index, edits cannot be recognised, so every file is listed, and may
+        replace only a row that was written since its lineage began.
+        """
+        has_index = self._was_added_before
         try:
-            lineages = {
-                entry.path: entry.birth_ns
-                for file, entry in self._indexed(files)
-                if not (self._is_refilled(entry.path) or self._is_from_another_card(file, entry))
-            }
+            edits = {entry.path for file, entry in self._with_entries(files) if self._is_version_of(file, entry)}
         except LocalError:
-            is_indexed, lineages = False, {}
-        return {
-            item.pool_path: NEVER if is_indexed else item.since_ms or NEVER
-            for item in (file.item for file in files)
-            if item.lineage and lineages.get(b"/".join(item.path)) != item.lineage
-        }
+            has_index = False
+            edits = set()
+        newcomers = {}
+        for file in files:
+            item = file.item
+            if not item.lineage or _index_path(item) in edits:
+                continue
+            if has_index or not item.since_ms:
+                newcomers[item.pool_path] = NEVER
+            else:
+                newcomers[item.pool_path] = item.since_ms
+        return newcomers
+
+    def _is_version_of(self, file: IngestedFile, entry: IndexEntry) -> bool:
+        """Tell whether a file is the one that its entry describes, edited or not."""
+        if self._is_in_refilled(entry.path) or self._is_from_another_card(file, entry):
+            return False
+        return entry.is_continued_by(file.item.lineage)
 
     def _is_from_another_card(self, file: IngestedFile, entry: IndexEntry) -> bool:
         """Tell whether a file on a FAT disk has the stamp of its index entry, but other content.
@@ -188,7 +244,34 @@ class PreviousAdds:
         stamp = file.item.stamp
         if file.item.kind != FILE or stamp != entry.stamp or not is_coarse(stamp.ctime_ns):
             return False
-        return self._state.get("profile") == self._profile and _root_of(file) != entry.digest
+        return self._is_same_profile and _root_of(file) != entry.digest
+
+    def _find_refilled(self, added: Added) -> set[bytes]:
+        """Return the directories that had several files and have none of them left, as after `rm camera/*`.
+
+        An editor's save also creates a new file, but seldom for every file in a directory.
+        """
+        with_survivor = set()
+        for file, entry in self._with_entries(added.files):
+            is_same_inode = file.item.stamp.inode == entry.stamp.inode
+            is_born_later = file.item.birth_ns > entry.stamp.ctime_ns  # a new file may reuse an inode
+            if entry.kind == FILE and is_same_inode and not is_born_later:
+                parent, _name = split_local(entry.path)
+                with_survivor.add(parent)
+        lost_counts: Counter[bytes] = Counter()
+        for entry in self._all_entries():
+            parent, _name = split_local(entry.path)
+            if entry.kind != FILE or parent in with_survivor:
+                continue
+            if not added.target.leaves_out(escape_path(entry.path)):
+                lost_counts[parent] += 1
+        return {parent for parent, count in lost_counts.items() if count > 1}
+
+    def _is_in_refilled(self, path: bytes) -> bool:
+        parent, _name = split_local(path)
+        return parent in self._refilled
+
+    # --- recording an add ---------------------------------------------------------------------------------------------
 
     def record(
         self, pages: Iterable[tuple[Sequence[IngestedFile], AddOutcome]], target: AddTarget, *, is_last: bool = True
@@ -196,71 +279,66 @@ class PreviousAdds:
         """Index the files that were published. With `is_last`, also drop the entries of files that are gone. Forget
         long-unused sources too. This blocks, and only logs a failure.
         """
-        now, is_same_profile = int(time.time()), self._state.get("profile") == self._profile
+        now = int(time.time())
+        state = {"profile": self._profile, "used": now}
+        if self._was_added_before and not self._is_same_profile and not is_last:
+            state["profile"] = ""  # while entries of two profiles are mixed, none may be used
         try:
-            new: list[IndexEntry] = []
+            changed: list[IndexEntry] = []
             for files, outcome in pages:
-                old = {entry.path: entry for _, entry in self._indexed(files)}
                 entries = list(_entries_of(files, target, outcome))
-                if self._state:
-                    self._paths.extend(hash(entry.path) for entry in entries)
-                new += (entry for entry in entries if old.get(entry.path) != entry)
-            # While entries of two profiles are mixed, none may be used.
-            state = {"profile": self._profile if is_last or is_same_profile or not self._state else "", "used": now}
-            gone = self._gone(target, is_same_profile=is_same_profile) if is_last and self._state else []
-            self._index.update(self._key, new, gone, state)
+                changed += self._changed_among(entries, files)
+                if self._was_added_before:
+                    self._recorded_hashes.extend(hash(entry.path) for entry in entries)
+            gone = []
+            if is_last and self._was_added_before:
+                gone = self._find_gone(target)
+            self._index.update(self._key, changed, gone, state)
             self._index.forget_unused(KEY_PREFIX, now - _UNUSED_SECONDS_MAX)
         except LocalError as error:
             _log.warning("the next add of %s will read every file again: %s", target.path, error)
 
-    def _gone(self, target: AddTarget, *, is_same_profile: bool) -> list[bytes]:
-        np.frombuffer(self._paths, np.int64).sort()
+    def _changed_among(self, entries: Sequence[IndexEntry], files: Sequence[IngestedFile]) -> list[IndexEntry]:
+        """Return the new entries of these files that differ from what the index has."""
+        indexed = {entry.path: entry for _, entry in self._with_entries(files)}
+        return [entry for entry in entries if indexed.get(entry.path) != entry]
 
-        def is_added(path: bytes) -> bool:
-            at = bisect_left(self._paths, hash(path))
-            return at < len(self._paths) and self._paths[at] == hash(path)
-
-        return [
-            path
-            for path in (entry.path for entry in self._entries() if not is_added(entry.path))
-            if self._is_refilled(path) or not (is_same_profile and target.leaves_out(escape_path(path)))
-        ]
-
-    def _indexed(self, files: Iterable[IngestedFile]) -> Iterator[tuple[IngestedFile, IndexEntry]]:
-        """Yield the files that the index had before this add, each with its entry."""
-        left = iter(files)
-        while self._state:
-            page = {b"/".join(file.item.path): file for file in islice(left, _LOOKUP_ENTRIES)}
-            if not page:
-                return
-            yield from ((page[path], entry) for path, entry in self._index.with_paths(self._key, page).items())
-
-    def _refilled_folders(self, added: Added) -> set[bytes]:
-        """Return the directories that had several files and have none of them left, as after `rm camera/*`.
-
-        An editor's save also creates a new file, but seldom for every file in a directory.
+    def _find_gone(self, target: AddTarget) -> list[bytes]:
+        """Return the indexed paths that this add has not recorded. A file that the add has only left out keeps its
+        entry, if that entry is still usable.
         """
-        with_survivor = {
-            split_local(entry.path)[0]
-            for file, entry in self._indexed(added.files)
-            if entry.kind == FILE
-            and file.item.stamp.inode == entry.stamp.inode
-            and file.item.birth_ns <= entry.stamp.ctime_ns
-        }
-        lost = Counter(
-            parent
-            for entry in self._entries()
-            if entry.kind == FILE
-            and (parent := split_local(entry.path)[0]) not in with_survivor
-            and not added.target.leaves_out(escape_path(entry.path))
-        )
-        return {parent for parent, count in lost.items() if count > 1}
+        hashes = self._recorded_hashes
+        np.frombuffer(hashes, np.int64).sort()  # this sorts `hashes` in place
 
-    def _is_refilled(self, path: bytes) -> bool:
-        return split_local(path)[0] in self._refilled
+        def is_recorded(path: bytes) -> bool:
+            at = bisect_left(hashes, hash(path))
+            return at < len(hashes) and hashes[at] == hash(path)
 
-    def _entries(self) -> Iterator[IndexEntry]:
-        if single := self._index.get(self._key, b""):
+        gone = []
+        for entry in self._all_entries():
+            if is_recorded(entry.path):
+                continue
+            is_usable = self._is_same_profile and not self._is_in_refilled(entry.path)
+            is_kept = is_usable and target.leaves_out(escape_path(entry.path))
+            if not is_kept:
+                gone.append(entry.path)
+        return gone
+
+    # --- reading the index in pages -----------------------------------------------------------------------------------
+
+    def _with_entries(self, files: Iterable[IngestedFile]) -> Iterator[tuple[IngestedFile, IndexEntry]]:
+        """Yield the files that the index had before this add, each with its entry."""
+        if not self._was_added_before:
+            return
+        remaining = iter(files)
+        while page := list(islice(remaining, _LOOKUP_ENTRIES)):
+            by_path = {_index_path(file.item): file for file in page}
+            for path, entry in self._index.with_paths(self._key, by_path).items():
+                yield by_path[path], entry
+
+    def _all_entries(self) -> Iterator[IndexEntry]:
+        single = self._index.get(self._key, b"")  # a file that was added alone has the empty path, which no page has
+        if single is not None:
             yield single
         after = b""
         while page := self._index.page(self._key, after, _PAGE_ENTRIES):
@@ -277,23 +355,31 @@ def destination_of(key: str) -> str | None:
     return str(destination)
 
 
-def _unchanged(item: Item, files: _Stored) -> Content | None:
-    found = files.get(b"/".join(item.path))
-    return found[1] if found and (found[0].stamp, abs(found[0].birth_ns)) == (item.stamp, item.lineage) else None
+def _index_path(item: Item) -> bytes:
+    return b"/".join(item.path)
+
+
+def _content_if_unchanged(item: Item, files: dict[bytes, _StoredFile]) -> Content | None:
+    stored = files.get(_index_path(item))
+    if stored is None or stored.entry.stamp != item.stamp or stored.entry.lineage != item.lineage:
+        return None
+    return stored.content
 
 
 def _entries_of(files: Sequence[IngestedFile], target: AddTarget, outcome: AddOutcome) -> Iterator[IndexEntry]:
-    """Yield the index entries for the files of an add. A file that was stored under another name gets a negated
-    lineage, so that it stays a newcomer.
+    """Yield the index entries for the files of an add. The lineage of a file that was stored under another name is
+    ended, so that the file stays a newcomer.
     """
-    for ingested in files:
-        item = ingested.item
-        if item.kind != DIRECTORY:
-            is_renamed = outcome.path != target.path or (
-                outcome.stored_as and f"{outcome.path}/{item.pool_path}" in outcome.stored_as
-            )
-            lineage = -item.lineage if is_renamed else item.lineage
-            yield IndexEntry(b"/".join(item.path), item.kind, item.stamp, lineage, _root_of(ingested))
+    is_top_renamed = outcome.path != target.path
+    for file in files:
+        item = file.item
+        if item.kind == DIRECTORY:
+            continue
+        entry = IndexEntry(_index_path(item), item.kind, item.stamp, item.lineage, _root_of(file))
+        is_renamed = bool(outcome.stored_as) and f"{outcome.path}/{item.pool_path}" in outcome.stored_as
+        if is_top_renamed or is_renamed:
+            entry = entry.with_ended_lineage()
+        yield entry
 
 
 def _root_of(file: IngestedFile) -> Root:
