@@ -39,7 +39,7 @@ from ralnode.namespace.write.add_rules import AddTarget
 from ralnode_command_mount import messages
 from ralnode_command_mount.messages import FILE_BYTES_MAX, LEAF_BYTES, StagedLeaf, Written
 from ralnode_command_mount.node.borrowing import BorrowedLeaves
-from ralnode_command_mount.node.leaves import LostContentError, assemble, find_holes
+from ralnode_command_mount.node.leaves import Assembly, LostContentError, assemble, find_holes
 from ralnode_command_mount.node.renames import RenameFollower
 from ralnode_command_mount.node.versions import VersionWriter, reserve_quota
 
@@ -62,6 +62,11 @@ class _Draft:
     """The error of a failed request, for as long as other requests of the draft wait behind it."""
     request_count: int = 0
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+    def note_stored(self, blocks: Sequence[Block]) -> None:
+        """Remember blocks that a commit stores, so that they are discarded if a later attempt does not need them."""
+        for block in blocks:
+            self.uses.setdefault(block.key, 0)
 
 
 class Drafts:
@@ -309,55 +314,67 @@ class Drafts:
         return written
 
     async def _commit_large(self, version: VersionWriter, draft: _Draft, attached_data: memoryview) -> Written:
+        """Commit a file of several leaves: list its leaves, store the tree above them, and write its row."""
         request = version.request
-        attached, last_blocks = await _cut_attached(request, attached_data)
+        attached_leaves, attached_blocks = await _cut_attached(request, attached_data)
         transaction = await self._transaction_at(draft, request.path)
-        await self._check_earlier_leaves(
-            transaction, [leaf.cid for leaf in request.leaves if leaf.cid not in draft.uses]
-        )
+        earlier_keys = [leaf.cid for leaf in request.leaves if leaf.cid not in draft.uses]
+        await self._check_earlier_leaves(transaction, earlier_keys)
+        request = replace(request, leaves=(*request.leaves, *attached_leaves))
+        assembly = await self._assemble(request, draft, transaction)
 
-        async def store(data: bytes) -> Leaf:
-            leaf, block = await asyncio.to_thread(make_leaf, V1_2025, data)
-            note_unused([block])
-            await transaction.put([block])
-            return leaf
-
-        def note_unused(blocks: Sequence[Block]) -> None:
-            draft.uses.update(dict.fromkeys((block.key for block in blocks), 0))  # a later attempt may not need them
-
-        request = replace(request, leaves=(*request.leaves, *attached))
-        # No row keeps the blocks of an evicted base, so they are read from the caches and stored again.
-        base = await self._node.namespace.read(partial(_state_of_base, request)) if request.kept_bytes else "kept"
-        get, read_staged = None if base == "evicted" else self._get_blocks, partial(self._read_staged, draft)
-        try:
-            assembly = await assemble(request, get, self._read_base, read_staged, store)
-        except (NotFoundError, UnavailableError):
-            if base == "kept":
-                raise
-            raise LostContentError(f"the version of {request.path} that was open has been {base}") from None
-        built, interior = await asyncio.to_thread(build_tree, assembly.leaves)
-        last_blocks += interior
-        note_unused(last_blocks)
+        built, interior_blocks = await asyncio.to_thread(build_tree, assembly.leaves)
+        last_blocks = attached_blocks + interior_blocks
+        draft.note_stored(last_blocks)
         await transaction.put_last(last_blocks)
+
         dag = await self._writes.index.walk(built.cid)
         content = content_of(built, dag)
         if not self._is_reserving:
             with suppress(QuotaError):  # this waits for holds that fill the quota; the commit makes the exact check
                 await self._writes.admission.check_quotas(transaction.destination, assembly.new_bytes)
-        transaction.inherit(cids.short_keys([*assembly.inherited, *draft.borrowed.on_peers(self._node)]))
+        inherited_keys = assembly.inherited + draft.borrowed.on_peers(self._node)
+        transaction.inherit(cids.short_keys(inherited_keys))
         change = partial(version.write, "", assembly, content)
         written = await transaction.commit([(built.cid, dag)], [(request.path, content)], change)
-        await self._discard_unused(draft, [*(leaf.cid for leaf in assembly.leaves), *(block.key for block in interior)])
+
+        committed_keys = [leaf.cid for leaf in assembly.leaves]
+        committed_keys += [block.key for block in interior_blocks]
+        await self._discard_unused(draft, committed_keys)
         return written
+
+    async def _assemble(self, request: messages.Commit, draft: _Draft, transaction: DraftTransaction) -> Assembly:
+        """List the leaves of a commit, and store the leaves that must be cut here. Raise LostContentError if they need
+        a base version that has gone for good.
+        """
+
+        async def store(data: bytes) -> Leaf:
+            leaf, block = await asyncio.to_thread(make_leaf, V1_2025, data)
+            draft.note_stored([block])
+            await transaction.put([block])
+            return leaf
+
+        base_state = "kept"
+        if request.kept_bytes:
+            base_state = await self._node.namespace.read(partial(_state_of_base, request))
+        # No row keeps the blocks of an evicted base, so they are read from the caches and stored again.
+        get_base_nodes = None if base_state == "evicted" else self._get_blocks
+        read_staged = partial(self._read_staged, draft)
+        try:
+            return await assemble(request, get_base_nodes, self._read_base, read_staged, store)
+        except (NotFoundError, UnavailableError):
+            if base_state == "kept":
+                raise
+            raise LostContentError(f"the version of {request.path} that was open has been {base_state}") from None
 
     async def _check_earlier_leaves(self, transaction: DraftTransaction, keys: Sequence[bytes]) -> None:
         """Raise LostContentError if leaves that were staged before the connection began are neither here nor in the pool."""
         engine = self._node.engine
-        if (
-            keys
-            and engine.is_listed()
-            and not (await transaction.has(keys) | engine.table.has(cids.short_keys(keys))).all()
-        ):
+        if not keys or not engine.is_listed():
+            return
+        are_here = await transaction.has(keys)
+        are_pooled = engine.table.has(cids.short_keys(keys))
+        if not (are_here | are_pooled).all():
             raise LostContentError(_LOST)
 
     async def _discard_unused(self, draft: _Draft, committed: Sequence[bytes]) -> None:

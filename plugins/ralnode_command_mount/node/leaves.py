@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
 from functools import lru_cache
 from itertools import groupby
 from typing import NamedTuple
@@ -18,7 +19,7 @@ from ralnode.dag.build import Leaf, make_leaf
 from ralnode.dag.drive import Get
 from ralnode.dag.node import open_node
 from ralnode.dag.profile import V1_2025
-from ralnode_command_mount.messages import LEAF_BYTES, Commit
+from ralnode_command_mount.messages import LEAF_BYTES, Commit, StagedLeaf
 
 ReadRange = Callable[[Root, int, int], Awaitable[bytes]]
 """A function that reads a content, given its root, an offset and a length."""
@@ -51,42 +52,78 @@ async def assemble(
     """List the leaves that a commit describes. `store` stages each leaf that has to be cut here. Without `get`, which
     reads the base's interior nodes, no leaf is inherited.
     """
-    base = await aligned_leaves(commit.base, get) if get is not None and commit.kept_bytes else None
+    base = None
+    if get is not None and commit.kept_bytes:
+        base = await aligned_leaves(commit.base, get)
+    base_leaves = iter(base or ())
     staged = {leaf.index: leaf for leaf in commit.leaves}
-    leaves, inherited, holes = list[Leaf](), list[bytes](), dict[int, Leaf]()
-    punched, new_bytes = set(commit.holes), 0
+    punched = set(commit.holes)
+    cutter = _LeafCutter(commit, read_base, read_staged, store)
+    leaves: list[Leaf] = []
+    inherited: list[bytes] = []
+    new_bytes = 0
     for index, start in enumerate(range(0, commit.size_bytes, LEAF_BYTES)):
         size_bytes = min(LEAF_BYTES, commit.size_bytes - start)
         kept_bytes = min(size_bytes, commit.kept_bytes - start)
-        if (own := staged.get(index)) is not None:
-            leaf = Leaf(own.cid, own.size_bytes, own.size_bytes)
-            if own.size_bytes != size_bytes:
-                data = await read_staged(own.cid, 0, min(own.size_bytes, size_bytes))
-                leaf = await store(data.ljust(size_bytes, b"\0"))
+        base_leaf = next(base_leaves, None)
+        if index in staged:
+            leaf = await cutter.from_staged(staged[index], size_bytes)
         elif kept_bytes <= 0 or index in punched:
-            leaf = holes[size_bytes] = holes.get(size_bytes) or await store(bytes(size_bytes))
-        elif base is not None and index < len(base) and base[index].content_bytes == kept_bytes == size_bytes:
-            leaves.append(base[index])
-            inherited.append(base[index].cid)
+            leaf = await cutter.from_zeros(size_bytes)
+        elif base_leaf is not None and base_leaf.content_bytes == kept_bytes == size_bytes:
+            leaves.append(base_leaf)
+            inherited.append(base_leaf.cid)
             continue
         else:
-            data = await read_base(commit.base, start, kept_bytes)
-            if len(data) != kept_bytes:
-                raise OSError(errno.EIO, f"the earlier version of {commit.path} is shorter than its row says")
-            leaf = await store(data.ljust(size_bytes, b"\0"))
+            leaf = await cutter.from_base(start, kept_bytes, size_bytes)
         leaves.append(leaf)
-        fills_hole = base is not None and kept_bytes > 0 and index < len(base) and _is_hole(base[index])
-        new_bytes += size_bytes - kept_bytes if fills_hole else size_bytes
+        new_bytes += size_bytes
+        fills_hole = base_leaf is not None and kept_bytes > 0 and _is_hole(base_leaf)
+        if fills_hole:
+            new_bytes -= kept_bytes
     hole_bytes = sum(leaf.content_bytes for leaf in leaves if leaf.content_bytes == LEAF_BYTES and _is_hole(leaf))
     return Assembly(leaves, inherited, new_bytes, hole_bytes, is_patch=base is not None)
 
 
+@dataclass(slots=True)
+class _LeafCutter:
+    """Makes the leaves of a commit that are not inherited. Content that is too short for its leaf is padded with zeros."""
+
+    commit: Commit
+    read_base: ReadRange
+    read_staged: ReadRange
+    store: Callable[[bytes], Awaitable[Leaf]]
+    _holes: dict[int, Leaf] = field(default_factory=dict)
+    """The leaves of zeros that are stored already, by size."""
+
+    async def from_staged(self, staged: StagedLeaf, size_bytes: int) -> Leaf:
+        """Return a staged leaf, cut again if the file has grown or shrunk since."""
+        if staged.size_bytes == size_bytes:
+            return Leaf(staged.cid, size_bytes, size_bytes)
+        data = await self.read_staged(staged.cid, 0, min(staged.size_bytes, size_bytes))
+        return await self.store(data.ljust(size_bytes, b"\0"))
+
+    async def from_zeros(self, size_bytes: int) -> Leaf:
+        if size_bytes not in self._holes:
+            self._holes[size_bytes] = await self.store(bytes(size_bytes))
+        return self._holes[size_bytes]
+
+    async def from_base(self, start: int, kept_bytes: int, size_bytes: int) -> Leaf:
+        data = await self.read_base(self.commit.base, start, kept_bytes)
+        if len(data) != kept_bytes:
+            raise OSError(errno.EIO, f"the earlier version of {self.commit.path} is shorter than its row says")
+        return await self.store(data.ljust(size_bytes, b"\0"))
+
+
 async def find_holes(root: Root, get: Get) -> list[tuple[int, int]]:
     """Return the start and the end of each run of leaves that have only zeros. A file that is cut otherwise has none."""
-    runs, start = [], 0
-    for is_hole, equal in groupby(await aligned_leaves(root, get) or (), _is_hole):
-        end = start + sum(1 for _ in equal)
-        runs += [(start, end)] if is_hole else []
+    leaves = await aligned_leaves(root, get) or []
+    runs = []
+    start = 0
+    for is_hole, run in groupby(leaves, _is_hole):
+        end = start + len(list(run))
+        if is_hole:
+            runs.append((start, end))
         start = end
     return runs
 

@@ -236,16 +236,25 @@ class Ingest:
         previous_adds = self.previous_adds(options)
         if previous_adds is None:
             return [None] * len(files)
-        items, since = list(map(_item_of_upload, files)), time.monotonic() - age_seconds
-        contents, top = await previous_adds.contents(items), options.target.path
-        paths = [f"{top}/{item.pool_path}" if item.path else top for item in items]
-        stored = [(path, content) for path, content in zip(paths, contents, strict=True) if content is not None]
-        sound = await self._with_sound_copies(stored, options, since)
+        items = [_item_of_upload(file) for file in files]
+        add_began_at = time.monotonic() - age_seconds
+        contents = await previous_adds.contents(items)
+        top = options.target.path
+        stored = []
+        for item, content in zip(items, contents, strict=True):
+            if content is not None:
+                path = f"{top}/{item.pool_path}" if item.path else top
+                stored.append((path, content))
+        sound_roots = await self._with_sound_copies(stored, options, add_began_at)
         # The check may take long, so `release` makes sure that the files are still in the pool.
-        return [
-            content.root if is_stored and content is not None and content.root in sound else None
-            for content, is_stored in zip(contents, await previous_adds.release(items), strict=True)
-        ]
+        are_still_stored = await previous_adds.release(items)
+        roots: list[Root | None] = []
+        for content, is_still_stored in zip(contents, are_still_stored, strict=True):
+            if content is not None and is_still_stored and content.root in sound_roots:
+                roots.append(content.root)
+            else:
+                roots.append(None)
+        return roots
 
     async def _with_sound_copies(
         self, files: Sequence[tuple[str, Content]], options: AddOptions, since: float

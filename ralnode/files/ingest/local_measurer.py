@@ -46,18 +46,23 @@ class LocalMeasurer:
         add itself will.
         """
         if time.monotonic() > self._cached_since + _CACHE_SECONDS:
-            self._cache, self._cache_bytes, self._cached_since = {}, 0, time.monotonic()
-        tally, waiting, number = Tally(), list[HashedBlock](), 0
+            self._cache = {}
+            self._cache_bytes = 0
+            self._cached_since = time.monotonic()
+        tally = Tally()
+        waiting: list[HashedBlock] = []
+        file_number = 0
 
         async def count_waiting() -> None:
-            keys, sizes = [each.short_key for each in waiting], [each.size_bytes for each in waiting]
+            keys = [each.short_key for each in waiting]
+            sizes = [each.size_bytes for each in waiting]
             tally.add(waiting, await self._admission.measure_blocks(keys, sizes, copies))
             waiting.clear()
 
         async for item, leaves in self._leaves(items, profile, jobs_for):
-            number += 1
+            file_number += 1
             for key, size_bytes in zip(leaves[::2], leaves[1::2], strict=True):
-                waiting.append(HashedBlock(key, size_bytes, number, item.stamp.size_bytes))
+                waiting.append(HashedBlock(key, size_bytes, file_number, item.stamp.size_bytes))
                 if len(waiting) >= MEASURED_BLOCKS_MAX:
                     await count_waiting()
         await count_waiting()

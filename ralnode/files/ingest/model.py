@@ -151,14 +151,16 @@ class EntryTotals(NamedTuple):
     leaf_count: int = 0
 
     def plus(self, files: Sequence[IngestedFile]) -> EntryTotals:
-        leaves = (
-            file.unchanged.leaf_count if file.unchanged else len(file.dag.leaves) if file.dag else 0 for file in files
-        )
-        return EntryTotals(
-            self.file_count + sum(file.item.kind != DIRECTORY for file in files),
-            self.size_bytes + sum(file.item.stamp.size_bytes for file in files),
-            self.leaf_count + sum(leaves),
-        )
+        file_count, size_bytes, leaf_count = self
+        for file in files:
+            if file.item.kind != DIRECTORY:
+                file_count += 1
+            size_bytes += file.item.stamp.size_bytes
+            if file.unchanged:
+                leaf_count += file.unchanged.leaf_count
+            elif file.dag:
+                leaf_count += len(file.dag.leaves)
+        return EntryTotals(file_count, size_bytes, leaf_count)
 
 
 @dataclass(frozen=True, slots=True)

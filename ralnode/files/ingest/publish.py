@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import Final, cast
+from itertools import chain
+from typing import Final, NamedTuple, cast
 
 from ralnode.api import Keys, RalnodeError, RefusedError, Root, StorageError
 from ralnode.dag import cid as cids
@@ -34,6 +35,14 @@ from ralnode.namespace.write.large_add import LargeAdd
 
 _RECORDED_PAGES: Final = 16
 """The pages that are written to the file index at a time, which is about 5 MiB of entries."""
+
+
+class _PlannedAdd(NamedTuple):
+    """An add with the rows that it will write. Unlike the add's own target, `target` lists the newcomers."""
+
+    added: Added
+    files: list[NewFile]
+    target: AddTarget
 
 
 def added_by_root(root: Root, dag: Dag, options: AddOptions, top: FsNode | None = None) -> Added:
@@ -95,39 +104,54 @@ async def publish(
 
     Raise RefusedError if a name is taken by something else, and any error of `WriteTransaction.commit`.
     """
-    async with adds[0].transaction or await writes.begin(adds[0].target) as transaction:
+    first = adds[0]
+    transaction = first.transaction or await writes.begin(first.target)
+    spooled = None
+    async with transaction:
         for added in adds:
             await prepare(added)
-        if isinstance(files := adds[0].files, SpooledFiles) and len(files) > 1:
-            large = _SpooledPublisher(writes, adds[0], files, transaction)
+        if isinstance(first.files, SpooledFiles) and len(first.files) > 1:
+            spooled = _SpooledPublisher(writes, first, first.files, transaction)
         else:
-            large, named = None, [await asyncio.to_thread(_named, added) for added in adds]
-    if large is not None:
-        return [await large.publish()]
-    dags = [(file.built.cid, file.dag) for added in adds for file in added.files if file.built and file.dag]
-    contents = ((f"{target.path}/{file.path}".rstrip("/"), file.content) for files, target in named for file in files)
-
-    def write(batch: WriteBatch) -> list[AddOutcome]:
-        outcomes = [
-            add(batch, _inherit_attributes(batch, added, files), target)
-            for added, (files, target) in zip(adds, named, strict=True)
-        ]
-        for added, outcome in zip(adds, outcomes, strict=True):
-            _set_folder_modes(batch, outcome.path, added.files)
-        return outcomes
-
-    outcomes = await transaction.commit(dags, contents, write)
+            plans = [await asyncio.to_thread(_plan, added) for added in adds]
+    if spooled is not None:
+        return [await spooled.publish()]
+    contents = chain.from_iterable(_contents_below(plan.target.path, plan.files) for plan in plans)
+    outcomes = await transaction.commit(_dags_of(adds), contents, partial(_write_rows, plans))
     for added, outcome in zip(adds, outcomes, strict=True):
         if added.previous_adds is not None:
             await asyncio.to_thread(added.previous_adds.record, [(added.files, outcome)], added.target)
     return outcomes
 
 
-def _named(added: Added) -> tuple[list[NewFile], AddTarget]:
-    if added.previous_adds is None:
-        return new_files(added.files), added.target
-    added.previous_adds.compare(added)
-    return new_files(added.files), replace(added.target, newcomers=added.previous_adds.newcomers(added.files))
+def _plan(added: Added) -> _PlannedAdd:
+    """Describe the rows of an add, and find its newcomers. This blocks."""
+    target = added.target
+    if added.previous_adds is not None:
+        added.previous_adds.compare(added)
+        target = replace(target, newcomers=added.previous_adds.newcomers(added.files))
+    return _PlannedAdd(added, new_files(added.files), target)
+
+
+def _dags_of(adds: Sequence[Added]) -> list[tuple[Root, Dag]]:
+    files = chain.from_iterable(added.files for added in adds)
+    return [(file.built.cid, file.dag) for file in files if file.built and file.dag]
+
+
+def _contents_below(top: str, files: Iterable[NewFile]) -> Iterator[tuple[str, Content]]:
+    """Yield the full path and the content of each file of an add to `top`."""
+    for file in files:
+        yield f"{top}/{file.path}".rstrip("/"), file.content
+
+
+def _write_rows(plans: Sequence[_PlannedAdd], batch: WriteBatch) -> list[AddOutcome]:
+    outcomes = []
+    for plan in plans:
+        files = _inherit_attributes(batch, plan.added, plan.files)
+        outcomes.append(add(batch, files, plan.target))
+    for plan, outcome in zip(plans, outcomes, strict=True):
+        _set_folder_modes(batch, outcome.path, plan.added.files)
+    return outcomes
 
 
 class _SpooledPublisher:
@@ -173,13 +197,18 @@ class _SpooledPublisher:
 
     async def _write(self, part: SpooledPart, not_kept: Keys) -> None:
         """Publish a part in one change, with one of its pages in memory at a time."""
-        files, top = self._files, self._added.target.path
-        dags = (files.dags_of(page) for page in part.pages)
-        named = (file for page in part.pages for file in new_files(files.contents_of(page)))
-        contents = ((f"{top}/{file.path}".rstrip("/"), file.content) for file in named)
+        dags = map(self._files.dags_of, part.pages)
+        contents = self._contents_of(part)
         written = await self._transaction.commit_part(dags, contents, partial(self._write_pages, part), not_kept)
-        self._published_count += sum(file_count for _, file_count in written)
-        await self._record(part, [outcome for outcome, _ in written])
+        outcomes = []
+        for outcome, file_count in written:
+            outcomes.append(outcome)
+            self._published_count += file_count
+        await self._record(part, outcomes)
+
+    def _contents_of(self, part: SpooledPart) -> Iterator[tuple[str, Content]]:
+        for page in part.pages:
+            yield from _contents_below(self._added.target.path, new_files(self._files.contents_of(page)))
 
     def _write_pages(self, part: SpooledPart, batch: WriteBatch) -> list[tuple[AddOutcome, int]]:
         """Write the rows of a part. Return the outcome and the number of files for each page."""

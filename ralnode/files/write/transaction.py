@@ -222,7 +222,8 @@ class WriteTransaction:
 
     def expect_whole_file(self, size_bytes: int) -> None:
         """Record the size of the file that this transaction joins from stored parts."""
-        self._request.most_charged_bytes, self._is_sized = most_charged_bytes(size_bytes), True
+        self._request.most_charged_bytes = most_charged_bytes(size_bytes)
+        self._is_sized = True
 
     async def put(
         self, blocks: Sequence[Block], then: Callable[[], None] | None = None, file_ends: Sequence[int] = ()
@@ -230,19 +231,14 @@ class WriteTransaction:
         """Store verified blocks. Calls must not overlap. `then` is called once these and all earlier blocks are
         durable. A write of several files names their ends, as `GroupGuess.add` describes.
         """
-        self._track(keys := cids.short_keys([block.key for block in blocks]))
+        keys = cids.short_keys([block.key for block in blocks])
+        self._track(keys)
         files = self.group_guess.add(blocks, file_ends)
         if self._reservation is None and self._writes.pusher.targets.has_groups:
             self._spill.files.update((key, file) for key, file in zip(keys.tolist(), files, strict=True) if file)
         if self._options.spool is not None and len(self._keys) >= _SPOOLED_KEYS:
             await self._spool_keys(self._options.spool)
-        if self._reservation is None:
-            self._put_bytes += sum(leaf.stored_bytes for leaf in leaves_among(blocks))
-        if not self._is_sized:
-            self._request.most_charged_bytes = most_charged_bytes(self._put_bytes)
-        if 0 < self._limit_bytes < self._put_bytes:
-            await self._writes.admission.check_quotas(self.destination, self._put_bytes)
-
+        await self._count_against_quota(blocks)
         size_bytes = sum(len(block.data) for block in blocks)
 
         def stored() -> None:
@@ -256,6 +252,15 @@ class WriteTransaction:
             if self.destination.policy.sync:
                 self.group_guess.note_preloaded(keys, groups)
             await self._preloader.add(blocks, groups)
+
+    async def _count_against_quota(self, blocks: Sequence[Block]) -> None:
+        """Count arriving blocks, and raise QuotaError once a file of unknown size has outgrown its quota."""
+        if self._reservation is None:
+            self._put_bytes += sum(leaf.stored_bytes for leaf in leaves_among(blocks))
+        if not self._is_sized:
+            self._request.most_charged_bytes = most_charged_bytes(self._put_bytes)
+        if 0 < self._limit_bytes < self._put_bytes:
+            await self._writes.admission.check_quotas(self.destination, self._put_bytes)
 
     async def flush(self, *, waits: bool = True) -> None:
         """Hand all blocks that were put to the store. With `waits`, return only once they are durable."""
@@ -292,7 +297,8 @@ class WriteTransaction:
         self._keys.frombytes(keys.tobytes())
 
     async def _spool_keys(self, spool: Spool) -> None:
-        keys, counts = np.array(self._keys, np.uint64), self._spooled_counts or UncommittedBlocks()
+        keys = np.array(self._keys, np.uint64)
+        counts = self._spooled_counts or UncommittedBlocks()
         record = await asyncio.to_thread(lambda: spool.append(np.sort(keys).tobytes()))
         if len(self._keys):  # else it was closed meanwhile
             counts.add(keys)
@@ -410,18 +416,21 @@ class WriteTransaction:
             return await self._writes.committer.commit_kept(self.destination.path, pages, change, not_kept)
 
     async def _commit(self, dags: Dags, files: Iterable[tuple[str, Content]], change: Callable[[WriteBatch], T]) -> T:
-        writes, destination = self._writes, self.destination
+        writes = self._writes
+        destination = self.destination
         await self._check_room_for_copies(dags)
         if destination.has_sync:
             wanted = await writes.destinations.copies_of(destination, files, only_sync=True)
-            charged_bytes = most_charged_bytes(sum(dag.content_bytes for _, dag in dags), len(dags))
+            content_bytes = sum(dag.content_bytes for _, dag in dags)
+            charged_bytes = most_charged_bytes(content_bytes, len(dags))
             await writes.admission.check_early_copies(destination, await self._unpooled_bytes(dags), charged_bytes)
             return await writes.sync.commit(destination, dags, wanted, change, self.began_at, self.group_guess)
-        pushed, placement = dags, self._placement
+        pushed = dags
+        placement = self._placement
         if destination.has_copies_below:
             wanted = await writes.destinations.copies_of(destination, files, only_sync=False)
-            roots = {content.root for content, copies in wanted.items() if copies > 1}
-            pushed = [(root, dag) for root, dag in dags if root in roots]
+            replicated_roots = {content.root for content, copies in wanted.items() if copies > 1}
+            pushed = [(root, dag) for root, dag in dags if root in replicated_roots]
             placement = placement._replace(copies=max(2, placement.copies))
         async with with_second_copy(writes.pusher, pushed, self._inherited, placement):
             return await self._publish(dags, change)
@@ -449,7 +458,8 @@ class WriteTransaction:
         """End the transaction without discarding its blocks, as when a file refers to them, and return their short
         keys. Idempotent.
         """
-        keys, self._keys = np.array(self._keys, np.uint64), array("Q")
+        keys = np.array(self._keys, np.uint64)
+        self._keys = array("Q")
         self._writes.committer.uncommitted.remove(keys)
         if self._spooled_counts is not None:
             self._writes.committer.uncommitted.remove_all(self._spooled_counts)
