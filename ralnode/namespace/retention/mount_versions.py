@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import groupby, pairwise, takewhile, tee
 from typing import Final
 
 from ralnode.namespace.model.mount_marks import is_same_save, mark_of
 from ralnode.namespace.model.policy import Policies
-from ralnode.namespace.model.rows import DAY_MS, HOUR_MS, Row
+from ralnode.namespace.model.rows import DAY_MS, HOUR_MS, Dot, Row
 from ralnode.namespace.model.state_index import HELD, INTERMEDIATE, MARKED, PLAIN, WITH_CONTENT, States
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.retention.path_versions import ended_versions, has_version, newest_first, with_live_versions
@@ -57,12 +57,25 @@ def find_superfluous(table: Table, policies: Policies, path: str, now_ms: int) -
     intermediate = [row for row in marked if row.is_intermediate and mark_of(row)]
     open_ids = {row.id for row in _open_among(table, path, marked, since_ms)}
     closed = [row for row in intermediate if row.id not in open_ids]
+    kept_ids = _latest_and_hourly(closed)
+    return [row for row in intermediate if row.id not in kept_ids and not row.is_held]
+
+
+def _latest_and_hourly(closed: list[Row]) -> set[Dot]:
+    """Return the ids of the versions that keep their content by rule 4c: the latest ten, and each hour's first that is
+    not empty. `closed` lists the oldest version first.
+    """
     # Rows that differ only in their attributes count once, so that `touch` cannot push other versions out.
-    distinct = [next(equal) for _, equal in groupby(closed, key=lambda row: row.content.root)]
-    with_content = (row for row in distinct if row.content.size_bytes)
-    hourly = [next(rows) for _, rows in groupby(with_content, key=lambda row: row.born // HOUR_MS)]
-    staying = {row.id for row in (*distinct[-_LATEST_COUNT:], *hourly)}
-    return [row for row in intermediate if row.id not in staying and not row.is_held]
+    distinct = _first_of_each_run(closed, key=lambda row: row.content.root)
+    latest = distinct[-_LATEST_COUNT:]
+    nonempty = [row for row in distinct if row.content.size_bytes]
+    hourly = _first_of_each_run(nonempty, key=lambda row: row.born // HOUR_MS)
+    return {row.id for row in latest + hourly}
+
+
+def _first_of_each_run(rows: list[Row], key: Callable[[Row], object]) -> list[Row]:
+    """Return the first row of each run of consecutive rows that have the same key."""
+    return [next(run) for _, run in groupby(rows, key)]
 
 
 def kept_only_by_hold(table: Table, policies: Policies, path: str) -> list[Row]:

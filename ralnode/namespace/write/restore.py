@@ -96,42 +96,73 @@ def restore_as_of(
         return Restored(())
     past = _Past(batch, path, time_ms)
     remnants = past.remnants()
-    folders = {above for each in wanted for above in folders_above(each)}
-    folders |= {each for each, row in wanted.items() if row.content.kind is Kind.FOLDER}
-    trashed, taken = list[str](), set[str]()
-    for place in sorted(each for each in folders | wanted.keys() if is_within(each, path)):
-        if not _has_other_kind(batch, place, is_folder=place in folders):
+    wanted_folders = _folders_of(wanted)
+
+    # Clear each path that has a file where a folder was, or the reverse.
+    trashed: list[str] = []
+    taken: set[str] = set()
+    for place in sorted(wanted_folders | wanted.keys()):
+        if not is_within(place, path) or not _has_other_kind(batch, place, is_folder=place in wanted_folders):
             continue
-        files = _files(txn, place)
-        if place in wanted and wanted[place].content.kind is Kind.DAG:  # it was expanded, and can only come back whole
-            files = {name: row for name, row in files.items() if past.lives[row.path][0].born > wanted[place].ended}
-        elif files and (not trash_later or any(row.path in remnants for row in files.values())):
-            taken.add(place)
-            continue
-        _check_trash_keeps(batch, files)
+        in_the_way = _files(txn, place)
+        if place in wanted and wanted[place].content.kind is Kind.DAG:
+            # This imported folder was expanded into rows, and comes back whole. Only the files added since then go.
+            in_the_way = past.created_after(in_the_way, wanted[place].ended)
+        elif in_the_way:
+            may_trash = trash_later and remnants.isdisjoint(row.path for row in in_the_way.values())
+            if not may_trash:
+                taken.add(place)
+                continue
+        _check_trash_keeps(batch, in_the_way)
         batch.delete(place)
-        trashed += files
-    if taken:
-        wanted = {name: row for name, row in wanted.items() if taken.isdisjoint((name, *folders_above(name)))}
+        trashed.extend(in_the_way)
+
+    # Restore the versions whose paths are clear.
+    wanted = _outside(wanted, taken)
     if not wanted:
         return Restored((), taken=sorted(taken))
-    _bring_back(batch, list(wanted.values()))
+    restored = list(wanted.values())
+    _bring_back(batch, restored)
     _note_unchanged(batch, path, wanted)
-    present = _files(txn, path).items()
-    later = {
-        name: row for name, row in present if name not in wanted and skipped.isdisjoint((name, *folders_above(name)))
-    }
+
+    # Report the files that were created later, or move them to the trash.
+    not_restored = {name: row for name, row in _files(txn, path).items() if name not in wanted}
+    later = _outside(not_restored, skipped)
     if trash_later:
-        going = {name: row for name, row in later.items() if row.path not in remnants}
-        _check_trash_keeps(batch, going)
-        batch.rows.clock += 1  # or a renamed file would count as moved back, and the trash would not list it
-        for name in going:
+        to_trash = {name: row for name, row in later.items() if row.path not in remnants}
+        _check_trash_keeps(batch, to_trash)
+        batch.rows.clock += 1  # otherwise a renamed file would count as moved back, and the trash would not list it
+        for name in to_trash:
             batch.delete(name)
-        trashed += going
-        _delete_empty_folders(batch, path, folders)
-    staying = sorted(later.keys() - set(trashed))
-    may_be_incomplete = any(past.may_have_expired(each, time_ms) for each in (path, *batch.policies.within(path)))
-    return Restored(list(wanted.values()), staying, sorted(trashed), past.lost, may_be_incomplete, sorted(taken))
+        trashed.extend(to_trash)
+        _delete_empty_folders(batch, path, wanted_folders)
+
+    policy_paths = (path, *batch.policies.within(path))
+    return Restored(
+        restored,
+        later=sorted(later.keys() - set(trashed)),
+        trashed=sorted(trashed),
+        lost=past.lost,
+        may_be_incomplete=any(past.may_have_expired(each, time_ms) for each in policy_paths),
+        taken=sorted(taken),
+    )
+
+
+def _folders_of(rows: dict[str, Row]) -> set[str]:
+    """Return the paths of the folders among these rows, and of all folders above the rows."""
+    folders: set[str] = set()
+    for path, row in rows.items():
+        folders.update(folders_above(path))
+        if row.content.kind is Kind.FOLDER:
+            folders.add(path)
+    return folders
+
+
+def _outside(rows: dict[str, Row], excluded: Set[str]) -> dict[str, Row]:
+    """Return the rows that are neither at nor below an excluded path."""
+    if not excluded:
+        return rows
+    return {path: row for path, row in rows.items() if excluded.isdisjoint((path, *folders_above(path)))}
 
 
 class _Past:
@@ -152,6 +183,10 @@ class _Past:
             latest = [row for row in then if row.born == then[-1].born]  # a copy of a row may have taken its place
             return not any(row.content.root or row.content.kind is Kind.LINK for row in latest)
         return bool(earlier) and earlier[-1].was_rewritten  # its successor has expired
+
+    def created_after(self, files: dict[str, Row], time_ms: int) -> dict[str, Row]:
+        """Return the files whose first known version was written after a time."""
+        return {name: row for name, row in files.items() if self.lives[row.path][0].born > time_ms}
 
     def may_have_expired(self, path: str, ended_ms: int) -> bool:
         """Tell whether a row that ended then would be gone by now."""

@@ -8,7 +8,7 @@ choose from.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from ralnode.api.policy import QuotaError
@@ -27,6 +27,7 @@ from ralnode.namespace.model.hide_markers import (
 )
 from ralnode.namespace.model.quota import admit_blank_deletion
 from ralnode.namespace.model.rows import NEVER, Content, Dot, Kind, Row
+from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.query.timeline import Step, deletion, timeline
 from ralnode.namespace.write.batch import WriteBatch
@@ -75,34 +76,59 @@ def delete_versions(batch: WriteBatch, path: str, is_chosen: Callable[[Step], bo
     Raises OccupiedError, and QuotaError if that would bring back a deleted file in a folder whose names far exceed its
     quota.
     """
-    table, steps = batch.table, timeline(batch.table, path)
-    chosen, shown = list(filter(is_chosen, steps)), table.shown_at(path)
-    rows = ReadTransaction(table).versions_at(path)
-    hidden = {row.id: VERSION for row in rows if is_chosen(Step(row, False))}
-    hidden |= {row.id: VERSION for row in rows if row.ended != NEVER and VERSION in hidden_parts(table, row)}
-    for step in chosen:
-        if step.is_deletion:
-            hidden[step.row.id] = hidden.get(step.row.id, "" if step.row.content.root else VERSION) + END
-    staying = {step.row.id for step in steps if step.is_deletion and not is_chosen(step)}
-    if earlier := successor(steps, is_chosen):
+    table = batch.table
+    steps = timeline(table, path)
+    chosen = [step for step in steps if is_chosen(step)]
+    shown = table.shown_at(path)
+    versions = ReadTransaction(table).versions_at(path)
+    to_hide = _parts_to_hide(table, versions, chosen, is_chosen)
+    remaining_deletions = {step.row.id for step in steps if step.is_deletion and not is_chosen(step)}
+
+    # Make the newest remaining step current.
+    new_current = successor(steps, is_chosen)
+    if new_current is not None:
         if shown is None and names_exceed_quota(table, batch.policies, path, _UNDOING_FACTOR):
             raise QuotaError(
                 f"{path} cannot be brought back, because the names in its folder are far beyond the quota. Nothing was "
                 "changed. The pool's owner can free the former ones with `ralnode rm --trash`"
             )
-        _make_current(batch, path, earlier)
-    elif shown and shown.id in hidden:
+        _make_current(batch, path, new_current)
+    elif shown is not None and shown.id in to_hide:
         batch.delete(path)
-    for before in rows:
-        if before.ended == NEVER and (row := table.by_id(before.id)):
-            if row.ended != NEVER:
-                hidden[row.id] = hidden.get(row.id, END)  # a twin has ended with it, which is no deletion
-            elif row.id in hidden:
-                batch.end([row])
-                batch.touched.add_roots(resolve_one(table, row.path))
-    for row_id, parts in hidden.items():
-        _write_marker(batch, row_id, BOTH if VERSION in parts and row_id not in staying else parts)
+
+    # Read the live versions again, since that change may have ended them.
+    formerly_live = [row.id for row in versions if row.ended == NEVER]
+    for row_id in formerly_live:
+        row = table.by_id(row_id)
+        if row is None:
+            continue
+        if row.ended != NEVER:
+            to_hide.setdefault(row_id, END)  # a twin ends with the current version, which must not show as a deletion
+        elif row_id in to_hide:
+            batch.end([row])
+            batch.touched.add_roots(resolve_one(table, row.path))
+
+    # The end of a hidden version is hidden too, unless it is a deletion that remains in the timeline.
+    for row_id, parts in to_hide.items():
+        if VERSION in parts and row_id not in remaining_deletions:
+            parts = BOTH
+        _write_marker(batch, row_id, parts)
     return chosen
+
+
+def _parts_to_hide(
+    table: Table, versions: Sequence[Row], chosen: Sequence[Step], is_chosen: Callable[[Step], bool]
+) -> dict[Dot, str]:
+    """Return `VERSION`, `END` or `BOTH` for each row that has a chosen step, or whose version is hidden already."""
+    parts = {row.id: VERSION for row in versions if is_chosen(Step(row, is_deletion=False))}
+    for row in versions:
+        if row.ended != NEVER and VERSION in hidden_parts(table, row):
+            parts[row.id] = VERSION
+    for row, is_deletion in chosen:
+        if is_deletion:
+            keeps_version = bool(row.content.root) and row.id not in parts
+            parts[row.id] = END if keeps_version else BOTH
+    return parts
 
 
 def _make_current(batch: WriteBatch, path: str, row: Row) -> None:
