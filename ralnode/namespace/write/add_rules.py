@@ -126,20 +126,43 @@ class _Add:
     """
 
     def __init__(self, batch: WriteBatch, files: Sequence[NewFile], target: AddTarget) -> None:
-        self._batch, self._table, self._files, self._target = batch, batch.table, files, target
-        self._is_single = len(files) == 1 and not files[0].path and files[0].content.kind is not Kind.FOLDER
-        self._path = self._free_path() if target.keeps_both else target.path
-        self._named = [(joined(self._path, file.path) if file.path else self._path, file) for file in files]
-        self._rows = dict(batch.shown_below(self._path))
-        if (top := self._table.shown_at(self._path)) is not None:
-            self._rows[self._path] = top
+        self._batch = batch
+        self._table = batch.table
+        self._files = files
+        self._target = target
+        self._is_single = self._is_single_file()
+        self._path = self._choose_path()
+        self._named = [(self._full_path(file), file) for file in files]
+        self._rows = self._read_existing_rows()
         self._before = {name: row for name, row in self._rows.items() if not folders.is_implied(row)}
         """The existing rows by shown path, minus those that an added file has been matched with."""
         self._newcomers = {} if target.replaces or target.mirrors else target.newcomers
         self._counts = Counter[str]()
         self._unchanged: set[Dot] = set()
         self._moved_aside: dict[str, str] = {}
-        self._stored_as = {} if self._path == target.path else {target.path: self._path}
+        self._stored_as: dict[str, str] = {}
+        if self._path != target.path:
+            self._stored_as[target.path] = self._path
+
+    def _is_single_file(self) -> bool:
+        """Tell whether the add puts one file at the target itself, instead of a folder."""
+        files = self._files
+        return len(files) == 1 and not files[0].path and files[0].content.kind is not Kind.FOLDER
+
+    def _choose_path(self) -> str:
+        """Return the path at which the add is stored."""
+        return self._free_path() if self._target.keeps_both else self._target.path
+
+    def _full_path(self, file: NewFile) -> str:
+        return joined(self._path, file.path) if file.path else self._path
+
+    def _read_existing_rows(self) -> dict[str, Row]:
+        """Return the rows at and below the add's path, by shown path."""
+        rows = dict(self._batch.shown_below(self._path))
+        top = self._table.shown_at(self._path)
+        if top is not None:
+            rows[self._path] = top
+        return rows
 
     def run(self) -> AddOutcome:
         batch, target, path, counts = self._batch, self._target, self._path, self._counts

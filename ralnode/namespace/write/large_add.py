@@ -20,7 +20,7 @@ import numpy as np
 from ralnode.api import numbered_paths
 from ralnode.namespace.model import folders
 from ralnode.namespace.model.add_target import AddOutcome, AddTarget
-from ralnode.namespace.model.rows import Kind, entry_of, folders_above, joined, split
+from ralnode.namespace.model.rows import Kind, Row, entry_of, folders_above, split
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.write.add_rules import (
@@ -192,19 +192,33 @@ class _Part(_Add):
 
     _UNRELATED_FILES_MIN = 1  # the others may be in other parts; in doubt both are kept
 
-    def __init__(self, batch: WriteBatch, files: Sequence[NewFile], target: AddTarget) -> None:
-        self._batch, self._table, self._files, self._target = batch, batch.table, files, target
-        self._is_single, self._path = False, target.path
-        self._named = [(joined(self._path, file.path) if file.path else self._path, file) for file in files]
+    paths: set[str]
+    """The paths of the part's files and folders."""
+    _folders: set[str]
+    _unused: set[str]
+    """The paths of files that certainly have no row yet, and so need no query of their own."""
+
+    @property
+    def counts(self) -> Counter[str]:
+        return self._counts
+
+    def _is_single_file(self) -> bool:
+        return False
+
+    def _choose_path(self) -> str:
+        return self._target.path  # `LargeAdd` chooses one path for all parts
+
+    def _read_existing_rows(self) -> dict[str, Row]:
+        """Set `paths`, `_folders` and `_unused`, and return only the rows at `paths`."""
         self._folders = self._wanted_folders()
         self.paths = self._folders.union(name for name, _ in self._named)
         self._unused = _unused_among(self._table, self.paths - self._folders)
-        rows = ((name, self._table.shown_at(name)) for name in self.paths - self._unused)
-        self._rows = {name: row for name, row in rows if row is not None}
-        self._before = {name: row for name, row in self._rows.items() if not folders.is_implied(row)}
-        self._newcomers = {} if target.replaces or target.mirrors else target.newcomers
-        self.counts = self._counts = Counter[str]()
-        self._unchanged, self._moved_aside, self._stored_as = set(), {}, {}
+        rows = {}
+        for path in self.paths - self._unused:
+            row = self._table.shown_at(path)
+            if row is not None:
+                rows[path] = row
+        return rows
 
     def check(self, *, has_others: bool) -> None:
         """Raise RefusedError if the part would replace other files. `has_others` says that the target has more files
