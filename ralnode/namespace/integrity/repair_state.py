@@ -80,24 +80,44 @@ def close_gaps(batch: WriteBatch, filled_by: Sequence[tuple[Writer, str, int, in
     the rest in an ordinary delta.
     """
     table = batch.table
-    if (gaps := DotSet.load(table, GAPS)) is None:
+    gaps = DotSet.load(table, GAPS)
+    if gaps is None:
         return
-    paths = _restore_machine_names(table, filled_by)
+    paths_to_resolve = _restore_machine_names(table, filled_by)
     peer_vector = {writer: counter for writer, _, counter, _ in filled_by}
-    suspect = (DotSet.load(table, OPTIONS_DOTS) if _has_lost_options(table) else None) or gaps
-    ended = dict((DotSet.load(table, ENDED) or DotSet({})).runs)
-    for writer, runs in suspect.runs.items():
-        filled, before = peer_vector.get(writer, 0), table.version_vector().get(writer, 0)
-        if (counter := next((max(first - 1, filled) for first, last in runs if last > filled), None)) is not None:
-            live = _lower_counter(batch, writer, counter)
-            paths.update(row.path for row in live)
-            may_live = [*gaps.runs.get(writer, ()), *((row.id.number, row.id.number) for row in live)]
-            ended[writer] = [*missing_runs(may_live, counter + 1, before), *ended.get(writer, ())]
-    batch.touched.add_roots(resolve(table, paths))
-    if ended:
-        DotSet(ended).store(table, ENDED)
+    possibly_lost = gaps
+    if _has_lost_options(table):
+        possibly_lost = DotSet.load(table, OPTIONS_DOTS) or gaps
+    stored_ended = DotSet.load(table, ENDED) or DotSet({})
+    ended_runs = dict(stored_ended.runs)
+
+    for writer, runs in possibly_lost.runs.items():
+        old_counter = table.version_vector().get(writer, 0)
+        new_counter = _counter_before_unfilled(runs, peer_vector.get(writer, 0))
+        if new_counter is None:
+            continue
+        # A dot above the new counter has ended, unless its row is live or lies in a gap.
+        possibly_live = list(gaps.runs.get(writer, ()))
+        live_rows = _lower_counter(batch, writer, new_counter)
+        for row in live_rows:
+            paths_to_resolve.add(row.path)
+            possibly_live.append((row.id.number, row.id.number))
+        known_ended = missing_runs(possibly_live, new_counter + 1, old_counter)
+        ended_runs[writer] = [*known_ended, *ended_runs.get(writer, ())]
+
+    batch.touched.add_roots(resolve(table, paths_to_resolve))
+    if ended_runs:
+        DotSet(ended_runs).store(table, ENDED)
     for key in (GAPS, OPTIONS_DOTS):
         table.set_value(key, 0)
+
+
+def _counter_before_unfilled(gaps: Sequence[tuple[int, int]], peer_counter: int) -> int | None:
+    """Return the number before the first dot in one writer's gaps that a peer has not seen, or None if it has seen all."""
+    for first, last in gaps:
+        if last > peer_counter:
+            return max(first - 1, peer_counter)
+    return None
 
 
 def _restore_machine_names(table: Table, writers: Sequence[tuple[Writer, str, int, int]]) -> set[str]:

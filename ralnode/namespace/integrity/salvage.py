@@ -15,7 +15,7 @@ from functools import reduce
 from itertools import groupby
 from operator import xor
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from ralnode.api import LocalError
 from ralnode.api.database import database_error, database_uri
@@ -41,7 +41,7 @@ from ralnode.namespace.integrity.repair_state import DotSet, missing_runs
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import NEVER, WRITER_BYTES, Dot, Row, Runs, Writer, entry_of, join, joined, node_of
 from ralnode.namespace.model.table import FILE, Table
-from ralnode.namespace.sync.delta import Delta, WriterRecord, read_entry, read_row, vector_with
+from ralnode.namespace.sync.delta import ChangedRow, Delta, WriterRecord, read_entry, read_row, vector_with
 from ralnode.namespace.sync.merge import is_same_version, merge_salvaged
 from ralnode.namespace.write.batch import WriteBatch
 
@@ -60,6 +60,10 @@ _NUMBERS: Final = ("clock", "expired", "lost", loss_wait.REMAINING, repair_state
 _ROW, _SUM, _PAIR = (False, 19), (False, 5), (False, 2)
 _WRITER, _ENTRY, _DIGEST = (True, 5), (True, 10), (True, 3)
 """The shapes of records, as page_reader.py names them. Pairs are those of `meta`, and of two indexes."""
+_EARLIER_RELEASE_WRITES: Final = 0
+"""The part of the table `digests` that counts the writes of releases which keep no checksums."""
+_Entries: TypeAlias = list[tuple[tuple[str, int, int, str, int, int, int], Writer | None]]
+"""Top-level names with their options, as `read_entry` returns them, each with the writer of those options."""
 
 
 def open_table(
@@ -186,30 +190,61 @@ class _IntactRecords:
     """
 
     def __init__(self, pages: Pages, high_water_mark: HighWaterMark) -> None:
-        self._found: dict[tuple[bool, int], list[list[Any]]] = {each: [] for each in (_PAIR, _WRITER, _ENTRY, _DIGEST)}
-        self._sums = {number: _Checksums() for number in (ROWS, META.number, WRITERS.number, ENTRIES.number)}
-        for has_rowid, values in pages.records({_SUM, *self._found}):
-            if (shape := (has_rowid, len(values))) != _SUM:
-                self._found[shape].append(values)
-            elif values[0] in self._sums:
-                self._sums[values[0]].found[values[1], values[2]] = values[3]
-        digests = {part: digest for part, _, digest in self._found[_DIGEST]}
-        for number, sums in self._sums.items():
-            sums.digest = digests.get(number)
-        has_sums = high_water_mark.digest is not None or any(each.found or each.digest for each in self._sums.values())
-        self._is_checked = has_sums and not digests.get(0)
+        self._high_water_mark = high_water_mark
+        self._found: dict[tuple[bool, int], list[list[Any]]] = {_PAIR: [], _WRITER: [], _ENTRY: [], _DIGEST: []}
+        """The records of the small tables by shape, whether they are intact or not."""
+        self._sums = {part: _Checksums() for part in (ROWS, META.number, WRITERS.number, ENTRIES.number)}
+        self._read_small_tables(pages)
+
+        digests = {part: digest for part, _title, digest in self._found[_DIGEST]}
+        for part, sums in self._sums.items():
+            sums.digest = digests.get(part)
+        has_sums = high_water_mark.digest is not None or any(sums.found or sums.digest for sums in self._sums.values())
+        self._is_checked = has_sums and not digests.get(_EARLIER_RELEASE_WRITES)
         """Whether the file has current checksums. In a file of an earlier release, only malformed records can be
         recognised as damaged.
         """
-        self._meta: dict[str, Any] = {}
-        for key, value in self._intact(META, [each for each in self._found[_PAIR] if _is_meta(*each)]):
-            self._meta.setdefault(key, value)  # `meta` begins earlier in the file
-        self._counted = {each[0]: each[1:] for each in self._intact(WRITERS, self._found[_WRITER]) if _is_writer(each)}
-        self._writers = {number: name for name, number in self._found[_PAIR] if _is_name(name) and type(number) is int}
-        self._writers |= {number: each[0] for number, each in self._counted.items()}
+
+        self._meta = self._intact_meta()
+        self._writer_records = self._intact_writer_records()
+        self._writers = self._writer_names()
         self.rows: dict[Dot, Row] = {}
-        self._read_rows(pages, high_water_mark)
-        self._high_water_mark = high_water_mark
+        self._read_rows(pages)
+
+    def _read_small_tables(self, pages: Pages) -> None:
+        """Collect the checksums in `_sums`, and the records of the small tables in `_found`."""
+        for has_rowid, values in pages.records({_SUM, *self._found}):
+            shape = (has_rowid, len(values))
+            if shape == _SUM:
+                part, record_id, number, stored_sum, _local = values
+                if part in self._sums:
+                    self._sums[part].found[record_id, number] = stored_sum
+            else:
+                self._found[shape].append(values)
+
+    def _intact_meta(self) -> dict[str, Any]:
+        candidates = [pair for pair in self._found[_PAIR] if _is_meta(*pair)]
+        meta: dict[str, Any] = {}
+        for key, value in self._intact(META, candidates):
+            meta.setdefault(key, value)  # a record of an index may have the same key, but `meta` begins earlier
+        return meta
+
+    def _intact_writer_records(self) -> dict[int, WriterRecord]:
+        """Return the intact records of the table `writers`, by local id."""
+        records = {}
+        for record in self._intact(WRITERS, self._found[_WRITER]):
+            if _is_writer(record):
+                local_id, *values = record
+                records[local_id] = WriterRecord(*values)
+        return records
+
+    def _writer_names(self) -> dict[int, Writer]:
+        """Return the writers by local id. The index of `writers` supplies the names whose records are damaged."""
+        from_index = {
+            local_id: name for name, local_id in self._found[_PAIR] if _is_name(name) and type(local_id) is int
+        }
+        from_table = {local_id: record.writer for local_id, record in self._writer_records.items()}
+        return from_index | from_table
 
     def _intact(self, part: SmallTable, records: list[list[Any]]) -> list[list[Any]]:
         sums, records = self._sums[part.number], [each[: len(part.columns)] for each in records]
@@ -219,69 +254,116 @@ class _IntactRecords:
             return [each for each in records if sums.found.get((each[0], 0)) == checksum(*each)]
         return [each for each in records if sums.allows((each[0], 0), checksum(*each))]
 
-    def _read_rows(self, pages: Pages, high_water_mark: HighWaterMark) -> None:
+    def _read_rows(self, pages: Pages) -> None:
         """Recover the rows, and set `is_complete` if a stored digest proves that none is missing."""
-        sums, computed, mismatched = self._sums[ROWS], dict[Dot, int](), dict[Dot, Row]()
-        are_sums_complete = self._is_checked and _xor(sums.found.values()) in (sums.digest, high_water_mark.digest)
-        for _, (number_of_writer, number, _entry, *values, _shown) in pages.records({_ROW}):
-            writer = self._writers.get(number_of_writer)
-            if writer is None or (row := _row(writer, number, values)) is None:
+        stored_sums = self._sums[ROWS].found
+        are_sums_complete = self._is_digest_of_all_rows(_xor(stored_sums.values()))
+        computed_sums: dict[Dot, int] = {}
+        mismatched: dict[Dot, Row] = {}
+        for _, record in pages.records({_ROW}):
+            local_id, number, _entry, *values, _shown = record
+            writer = self._writers.get(local_id)
+            if writer is None:
                 continue
-            found, key = row_checksum(writer, (number, *values)), (number_of_writer, number)
-            if self._is_checked and sums.found.get(key) == found:
-                self.rows[row.id], computed[row.id] = row, found
-            elif self._is_checked and (are_sums_complete or key in sums.found):
+            row = _row(writer, number, values)
+            if row is None:
+                continue
+            key = (local_id, number)
+            computed_sum = row_checksum(writer, (number, *values))
+            if self._is_checked and stored_sums.get(key) == computed_sum:
+                self.rows[row.id] = row
+                computed_sums[row.id] = computed_sum
+            elif self._is_checked and (are_sums_complete or key in stored_sums):
                 mismatched[row.id] = row
-                computed.setdefault(row.id, found)
-            elif (other := self.rows.setdefault(row.id, row)) is row:
-                computed[row.id] = found
-            elif is_same_version(row, other):
-                self.rows[row.id] = join(row, other)
-        for rows in (self.rows, mismatched | self.rows):
-            self._digest = _xor(computed[each] for each in rows)
-            self.is_complete = self._is_checked and self._digest in (sums.digest, high_water_mark.digest)
+                computed_sums.setdefault(row.id, computed_sum)
+            elif row.id not in self.rows:  # no checksum speaks for or against this row
+                self.rows[row.id] = row
+                computed_sums[row.id] = computed_sum
+            elif is_same_version(row, self.rows[row.id]):  # the file has two records of this row
+                self.rows[row.id] = join(row, self.rows[row.id])
+
+        # If the digest needs the mismatched rows, then they are intact, and their checksums were damaged.
+        for candidates in (self.rows, mismatched | self.rows):
+            self._digest = _xor(computed_sums[row_id] for row_id in candidates)
+            self.is_complete = self._is_digest_of_all_rows(self._digest)
             if self.is_complete:
-                self.rows = rows
+                self.rows = candidates
                 break
-        self._expected = [key for key in sums.found if type(key[1]) is int] if are_sums_complete else None
+
+        self._expected: list[tuple[Any, int]] | None = None
         """The keys of all rows that the table had, or None if they are unknown."""
+        if are_sums_complete:
+            self._expected = [key for key in stored_sums if type(key[1]) is int]
+
+    def _is_digest_of_all_rows(self, digest: int) -> bool:
+        """Tell whether the file's checksums are current, and the file or the high-water mark has this digest of the rows."""
+        return self._is_checked and digest in (self._sums[ROWS].digest, self._high_water_mark.digest)
 
     def write(self, table: Table, own_writer: Writer, machine: str) -> None:
-        """Fill an empty table. Each row that has ended counts as changed by `own_writer`, which replaces the lost `changes`."""
+        """Fill an empty table with the intact records, and record what it lacks."""
         entries = self._entries()
         writers = self._counters(entries, {node_of(own_writer): machine})
-        indexes = {each[0]: index for index, each in enumerate(writers)}
-        changed = [(own_writer, 1)]
-        records = [*map(WriterRecord._make, writers), WriterRecord(own_writer, machine, 1, 0)]
-        times = (time for row in self.rows.values() for time in (row.born, row.ended) if time != NEVER)
-        delta = Delta(
-            expired=self._meta.get("expired", 0),
-            latest=max(self._meta.get("clock", 0), max(times, default=0)),
-            vector=vector_with(EMPTY_VECTOR, records),
-            writers=records,
-            entries=[(*each[:5], indexes[writer], each[6]) for each, writer in entries if writer],
-            remaining=None,
-            rows=lambda _text="": (
-                (row, changed if row.ended != NEVER or row.is_conflict_copy else []) for row in self.rows.values()
-            ),
-        )
+        delta = self._as_delta(entries, writers, WriterRecord(own_writer, machine, seen=1, gone=0))
         table.local_id_of(own_writer, machine)
         merge_salvaged(WriteBatch(table, own_writer, 0), delta)
+
         for key in ("lost", repair_state.ENDED, *repair_state.FLAGS):
             table.set_value(key, self._meta.get(key, 0))
-        if remaining_ms := self._meta.get(loss_wait.REMAINING):
+        remaining_ms = self._meta.get(loss_wait.REMAINING)
+        if remaining_ms:
             table.set_value(loss_wait.REMAINING, remaining_ms)
         if self._has_forgotten(repair_state.WANTED):
             loss_wait.begin(table, delta.latest)
-        table.set_value("is_used", int(bool(self.rows) or self.is_complete))  # else it is lost altogether
-        self._record_gaps(table, {each[0]: each[2] for each in writers if each[2]}, {each[0] for each, _ in entries})
+        is_wholly_lost = not self.rows and not self.is_complete
+        table.set_value("is_used", int(not is_wholly_lost))
+
+        vector = {record.writer: record.seen for record in writers if record.seen}
+        entry_names = {entry[0] for entry, _ in entries}
+        self._record_gaps(table, vector, entry_names)
+
+    def _as_delta(self, entries: _Entries, writers: list[WriterRecord], own: WriterRecord) -> Delta:
+        """Return the intact records in the form in which a peer would send them.
+
+        The table `changes` is not recovered, so each ended row and each conflict copy counts as changed by `own`.
+        """
+        writer_indexes = {record.writer: index for index, record in enumerate(writers)}
+        options = []
+        for (name, copies, priority, origin, set_ms, _local_id, number), writer in entries:
+            if writer:
+                options.append((name, copies, priority, origin, set_ms, writer_indexes[writer], number))
+        own_change = [(own.writer, own.seen)]
+
+        def rows_with_changes(_text: str = "") -> Iterator[ChangedRow]:
+            for row in self.rows.values():
+                is_changed = row.ended != NEVER or row.is_conflict_copy
+                yield row, (own_change if is_changed else [])
+
+        all_writers = [*writers, own]
+        return Delta(
+            expired=self._meta.get("expired", 0),
+            latest=self._latest_ms(),
+            vector=vector_with(EMPTY_VECTOR, all_writers),
+            writers=all_writers,
+            entries=options,
+            remaining=None,
+            rows=rows_with_changes,
+        )
+
+    def _latest_ms(self) -> int:
+        """Return the latest time that the table's clock or any recovered row has."""
+        latest_ms: int = self._meta.get("clock", 0)
+        for row in self.rows.values():
+            for time_ms in (row.born, row.ended):
+                if time_ms != NEVER and time_ms > latest_ms:
+                    latest_ms = time_ms
+        return latest_ms
 
     def _has_forgotten(self, key: str) -> bool:
         """Tell whether a `meta` value was lost, and its checksum shows that it was not 0."""
         unset = checksum(key, 0)
         return key not in self._meta and self._sums[META.number].found.get((key, 0), unset) != unset
 
-    def _entries(self) -> list[tuple[tuple[str, int, int, str, int, int, int], Writer | None]]:
+    def _entries(self) -> _Entries:
         """Return the good entries, each with the writer of its options if it has any."""
         found = []
         for _, *values in self._intact(ENTRIES, self._found[_ENTRY]):
@@ -291,9 +373,7 @@ class _IntactRecords:
                     found.append((entry, self._writers.get(entry[5])))
         return found
 
-    def _counters(
-        self, entries: Iterable[tuple[tuple[Any, ...], Writer | None]], machines: dict[bytes, str]
-    ) -> list[tuple[Writer, str, int, int]]:
+    def _counters(self, entries: _Entries, machines: dict[bytes, str]) -> list[WriterRecord]:
         """Return the writers as in `Delta.writers`. A writer whose record is damaged gets the highest number that it is
         known to have reached.
         """
@@ -301,11 +381,11 @@ class _IntactRecords:
         reached = [*self.rows, *((writer, each[6]) for each, writer in entries if writer), *self._expected_dots()]
         for writer, number in reached:
             vector[writer] = max(number, vector.get(writer, 0))
-        machines |= {node_of(writer): machine for writer, machine, _, _ in self._counted.values()}
+        machines |= {node_of(writer): machine for writer, machine, _, _ in self._writer_records.values()}
         found = {writer: (writer, machines.get(node_of(writer), ""), last, last) for writer, last in vector.items()}
-        for writer, machine, number, gone in self._counted.values():
+        for writer, machine, number, gone in self._writer_records.values():
             found[writer] = (writer, machine, max(number, 0 if self._is_checked else vector.get(writer, 0)), gone)
-        return list(found.values())
+        return [WriterRecord(*values) for values in found.values()]
 
     def _expected_dots(self) -> Iterator[Dot]:
         return (
@@ -323,7 +403,7 @@ class _IntactRecords:
             runs = {writer: missing_runs(taken.get(writer, ()), 1, number) for writer, number in vector.items()}
         elif not self.is_complete:
             runs = _runs_of(set(self._expected_dots()) - self.rows.keys())
-        has_lost_machines = not vector.keys() <= {each[0] for each in self._counted.values()}
+        has_lost_machines = not vector.keys() <= {record.writer for record in self._writer_records.values()}
         if had_gaps or not self.is_complete or has_lost_machines or table.value(repair_state.OPTIONS_LOST):
             DotSet(runs).store(table, repair_state.GAPS)
         if not self.is_complete:
