@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property, lru_cache
 from heapq import merge
 from itertools import islice, zip_longest
+from operator import itemgetter
 from typing import TypeVar
 
 from ralnode.namespace.model.encodings import HIDDEN, HIDDEN_ROW
@@ -157,14 +158,24 @@ class ReadTransaction:
         """Yield the nonempty subfolders in the order of their names, some of them twice. Each costs one index
         lookup.
         """
-        prefix = f"{folder}/" if folder else ""
-        at, end = prefix + start, f"{folder}0" if folder else None
-        condition = "parent >= ?" + (" AND parent < ?" if end else " AND parent != ''")
+        upper_bound: list[str] = []
+        if folder:
+            condition = "parent >= ? AND parent < ?"
+            upper_bound.append(f"{folder}0")  # "0" comes after "/"
+        else:
+            condition = "parent >= ? AND parent != ''"
         query = f"SELECT parent FROM rows WHERE shown IS NOT NULL AND {condition} ORDER BY parent LIMIT 1"
-        while found := self.table.db.execute(query, (at, end) if end else (at,)).fetchone():
-            path = prefix + found[0][len(prefix) :].partition("/")[0]
-            yield DirEntry(path, None)
-            at = path + "\x01" if found[0] == path else path + "0"  # `a-b` comes between `a` and `a/c`
+        prefix = joined(folder, "")
+        lower_bound = prefix + start
+        while found := self.table.db.execute(query, (lower_bound, *upper_bound)).fetchone():
+            (parent,) = found
+            name = parent[len(prefix) :].partition("/")[0]
+            subfolder = prefix + name
+            yield DirEntry(subfolder, None)
+            if parent == subfolder:
+                lower_bound = subfolder + "\x01"  # skip only this parent, since `a-b` comes between `a` and `a/c`
+            else:
+                lower_bound = subfolder + "0"  # skip everything below the subfolder
 
     # --- time -------------------------------------------------------------------------------------------------------
 
@@ -272,25 +283,18 @@ class ReadTransaction:
     def history(self, path: str, limit: int, until_ms: int | None = None) -> list[Version]:
         """List up to `limit` changes at and below a path, newest first, leaving out those after `until_ms`."""
         rows = [row for row in self.versions_below(path) if not row.path.startswith(HIDDEN)]
-        lives: dict[str, list[Row]] = {}
+        versions_by_path: dict[str, list[Row]] = {}
         for row in sorted(rows, key=lambda row: row.born):
-            lives.setdefault(row.path, []).append(row)
-        found: list[tuple[int, Version]] = []
+            versions_by_path.setdefault(row.path, []).append(row)
         all_births = {row.born for row in rows}
-        for versions in lives.values():
-            ends = {row.ended for row in versions}
-            births = {row.born for row in versions}
-            for earlier, row in zip([None, *versions], versions, strict=False):
-                is_change = row.born in ends or bool(earlier and earlier.was_rewritten and earlier.ended < row.born)
-                is_mode_change = earlier is not None and _is_mode_change(earlier, row)
-                found.append((row.born, Version(row, "changed" if is_change else "added", "", "", is_mode_change)))
-                became_rows = row.content.kind is Kind.DAG and row.ended in all_births
-                if row.ended != NEVER and row.ended not in births and not (became_rows or row.was_rewritten):
-                    found.append((row.ended, Version(row, "deleted", "", "")))
+        events: list[tuple[int, Version]] = []
+        for versions in versions_by_path.values():
+            events += _events_of_path(versions, all_births)
         if until_ms is not None:
-            found = [each for each in found if each[0] <= until_ms]
-        latest, links = sorted(found, key=lambda each: each[0], reverse=True)[:limit], LinkMoves(self.table)
-        return [self._with_author_and_rename(each, links) for _, each in latest]
+            events = [(time_ms, event) for time_ms, event in events if time_ms <= until_ms]
+        events.sort(key=itemgetter(0), reverse=True)
+        links = LinkMoves(self.table)
+        return [self._with_author_and_rename(event, links) for _, event in events[:limit]]
 
     def _with_author_and_rename(self, version: Version, links: LinkMoves) -> Version:
         """Return the event with its author's machine, and as a rename if it was one. This reads all rows with the same
@@ -351,6 +355,29 @@ class LinkMoves:
             if ended != NEVER:
                 found.setdefault((facts, "ended", ended), []).append(path)
         return found
+
+
+def _events_of_path(versions: Sequence[Row], all_births: set[int]) -> list[tuple[int, Version]]:
+    """List the additions, changes and deletions of one path with their times, but without authors and renames.
+
+    `versions` lists the oldest first. `all_births` has the times at which rows began at any path of the query.
+    """
+    ends = {row.ended for row in versions}
+    births = {row.born for row in versions}
+    events = []
+    previous: Row | None = None
+    for row in versions:
+        follows_expired_version = previous is not None and previous.was_rewritten and previous.ended < row.born
+        what = "changed" if row.born in ends or follows_expired_version else "added"
+        is_mode_change = previous is not None and _is_mode_change(previous, row)
+        events.append((row.born, Version(row, what, machine="", is_mode_change=is_mode_change)))
+        if row.ended != NEVER:
+            was_replaced = row.ended in births or row.was_rewritten
+            was_expanded = row.content.kind is Kind.DAG and row.ended in all_births
+            if not (was_replaced or was_expanded):
+                events.append((row.ended, Version(row, "deleted", machine="")))
+        previous = row
+    return events
 
 
 def _is_mode_change(earlier: Row, row: Row) -> bool:

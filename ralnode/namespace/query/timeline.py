@@ -85,23 +85,33 @@ def steps_after(table: Table, path: str, time_ms: int) -> Iterator[Step]:
 
 def _steps_since(table: Table, path: str, recent: Iterable[Row], since_ms: int) -> list[Step]:
     """List the start of a timeline, back to a time. `recent` must have all rows that are live or ended since then."""
-    rows, shown = [row for row in recent if row.content.kind is Kind.FILE], table.shown_at(path)
-    present = [shown] if shown and shown.content.kind is Kind.FILE else []
-    if present:
-        present += [row for row in rows if row.ended == NEVER and row != shown and row.twin_key == present[0].twin_key]
-    past = [row for row in rows if row.ended != NEVER]
-    steps = [Step(row, False) for row in visible(table, [*present, *past])]
-    steps += [Step(row, True) for row in _deleted([*past, *present]) if END not in hidden_parts(table, row)]
+    file_rows = [row for row in recent if row.content.kind is Kind.FILE]
+    shown = table.shown_at(path)
+    live = _shown_with_twins(shown, file_rows)
+    ended = [row for row in file_rows if row.ended != NEVER]
+    versions = [Step(row, is_deletion=False) for row in visible(table, live + ended)]
+    deletions = [Step(row, is_deletion=True) for row in _deleted(ended + live) if END not in hidden_parts(table, row)]
 
     def is_current(step: Step) -> bool:
         return step.row == shown and not step.is_deletion
 
-    steps = [step for step in steps if is_current(step) or step.time_ms >= since_ms]
+    steps = [step for step in versions + deletions if is_current(step) or step.time_ms >= since_ms]
     steps.sort(key=lambda step: (is_current(step), step.time_ms, step.is_deletion, step.id), reverse=True)
-    if steps and not (present or steps[0].is_deletion):  # the successor has expired, or writes were concurrent
-        last = Step(steps[0].row, True)
-        steps = [last, *(step for step in steps if step != last)]
-    return steps
+    if live or not steps or steps[0].is_deletion:
+        return steps
+
+    # The file is gone, yet its newest step is a version: the successor has expired, or writes were concurrent.
+    final_deletion = Step(steps[0].row, is_deletion=True)
+    earlier_steps = [step for step in steps if step != final_deletion]
+    return [final_deletion, *earlier_steps]
+
+
+def _shown_with_twins(shown: Row | None, rows: Sequence[Row]) -> list[Row]:
+    """Return the shown row followed by its live twins among `rows`, or nothing unless a file is shown."""
+    if shown is None or shown.content.kind is not Kind.FILE:
+        return []
+    twins = [row for row in rows if row.ended == NEVER and row != shown and row.twin_key == shown.twin_key]
+    return [shown, *twins]
 
 
 def deletion(table: Table, path: str) -> Step | None:
@@ -160,16 +170,37 @@ def _folders(table: Table, folder: str, start: str) -> Iterator[str]:
     """Yield `name/` for each subfolder with kept files, in order. The index has `a` before `a-b`, but `a/` sorts after
     `a-b/`, so each folder is held back until the scan has passed its place.
     """
-    prefix, execute = joined(folder, ""), table.db.execute
-    earlier = (start[:cut] for cut, char in enumerate(start) if cut and char <= "/" and "/" not in start[:cut])
-    has_files = f"SELECT 1 {_KEPT} AND parent = ?"
-    waiting = {f"{name}/" for name in earlier if execute(has_files, (prefix + name,)).fetchone()}
+    prefix = joined(folder, "")
+    held_back = _folders_before_scan(table, prefix, start)
     query = f"SELECT parent {_KEPT} AND parent >= ? AND parent < ? ORDER BY parent LIMIT 1"
-    at, end = prefix + (start or "\x01"), f"{folder}0" if folder else b""  # "0" comes after "/", and bytes after text
-    while found := execute(query, (at, end)).fetchone():
-        name, slash, _ = found[0][len(prefix) :].partition("/")
-        passed = sorted(each for each in waiting if each < name + slash)
+    lower_bound = prefix + (start or "\x01")
+    upper_bound = f"{folder}0" if folder else b""  # "0" comes after "/", and SQLite sorts bytes after all text
+    while found := table.db.execute(query, (lower_bound, upper_bound)).fetchone():
+        (parent,) = found
+        name, slash, _ = parent[len(prefix) :].partition("/")
+        passed = sorted(each for each in held_back if each < name + slash)
         yield from passed
-        waiting = waiting.difference(passed) | {f"{name}/"}
-        at = prefix + name + ("0" if slash else "\x01")
-    yield from sorted(waiting)
+        held_back.difference_update(passed)
+        held_back.add(f"{name}/")
+        if slash:
+            lower_bound = prefix + name + "0"  # skip everything below the subfolder
+        else:
+            lower_bound = prefix + name + "\x01"  # skip only this parent, since `a-b` comes between `a` and `a/c`
+    yield from sorted(held_back)
+
+
+def _folders_before_scan(table: Table, prefix: str, start: str) -> set[str]:
+    """Return `name/` for the subfolders with kept files that a scan of the index from `start` would miss.
+
+    A listing from `a-b` must include `a/`, although the index has the parent `a` before `a-b`.
+    """
+    query = f"SELECT 1 {_KEPT} AND parent = ?"
+    missed = set()
+    for length, next_char in enumerate(start):
+        if length and next_char <= "/":
+            name = start[:length]
+            if table.db.execute(query, (prefix + name,)).fetchone():
+                missed.add(f"{name}/")
+        if next_char == "/":
+            break
+    return missed

@@ -69,12 +69,18 @@ def keep_times(table: Table, path: str) -> tuple[int, ...]:
     """Return the distinct `keep` settings, in seconds, of the files at and below a path. Without files, return the
     path's own.
     """
-    policies, top = Policies(table), table.shown_at(path)
-    own = top.path if top else path  # conflict copies share the settings of their path
-    below = {each for each, settings in policies.within(path).items() if "keep_seconds" in settings} - {path}
-    counts = counts_by_nearest(table, {path, *below}) if below else {}
-    paths = [own if each == path else each for each, count in counts.items() if count] or [own]
-    return tuple(sorted({policies.at(each).keep_seconds for each in paths}))
+    policies = Policies(table)
+    shown = table.shown_at(path)
+    settings_path = shown.path if shown else path  # a conflict copy has the settings of its original path
+    overrides = {each for each, settings in policies.within(path).items() if "keep_seconds" in settings}
+    overrides.discard(path)
+    if not overrides:
+        return (policies.at(settings_path).keep_seconds,)
+    file_counts = counts_by_nearest(table, {path, *overrides})
+    keep_seconds = {policies.at(each).keep_seconds for each in overrides if file_counts[each]}
+    if file_counts[path] or not keep_seconds:
+        keep_seconds.add(policies.at(settings_path).keep_seconds)
+    return tuple(sorted(keep_seconds))
 
 
 def count_by_content(table: Table, roots: Sequence[Root]) -> Counter[str]:
