@@ -22,7 +22,7 @@ from ralnode.engine.pool_view import PoolView
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.tree.name_finder import line_of, make_cursor, parse_cursor
 from ralnode.files.tree.policies import PathPolicies
-from ralnode.namespace.model.rows import Kind, joined
+from ralnode.namespace.model.rows import Kind, entry_of, joined
 from ralnode.namespace.query.paged_walk import Walk, find_step
 from ralnode.namespace.query.patterns import Pattern
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
@@ -98,27 +98,48 @@ class Browser:
         dir_entry = await self.namespace.stat(path)
         rows = await self.namespace.below(dir_entry.path)
         roots = [row.content.root for row in rows if row.content.root]
-        info = {each.id: each for each in self.engine.nodes()}
-        found = await sample_map(self.finder, self.engine, self._keys_of(roots)) if roots else {}
-        status = next((each for each in self.status().entries if each.name == dir_entry.path.partition("/")[0]), None)
-        is_single = dir_entry.row is not None and bool(dir_entry.row.content.root)
+        holders = await self._holders(roots)
+        health = self._health(dir_entry.path)
         settings = await self.policies.describe(dir_entry.path)
+        root_text = ""
+        warning = ""
+        if dir_entry.row is not None and dir_entry.row.content.root:  # a file, or a folder that was added by its CID
+            root_text = cid.to_text(dir_entry.row.content.root)
+            warning = await self._warning(dir_entry.path, roots[0])
         return FileAnswer(
             path=dir_entry.path,
             is_folder=dir_entry.is_folder,
             size_bytes=sum(row.content.size_bytes for row in rows),
             file_count=sum(row.content.kind is not Kind.FOLDER for row in rows),
             leaf_count=sum(row.content.leaf_count for row in rows),
-            root=cid.to_text(dir_entry.row.content.root) if is_single and dir_entry.row else "",
+            root=root_text,
             copies=settings.policy.copies,
             settings=settings,
-            warning=await self._warning(dir_entry.path, roots[0]) if is_single else "",
-            health=status.health.value if status else "",
+            warning=warning,
+            health=health,
             changed_unix_ms=max((row.born for row in rows), default=0),
-            holders=tuple(
-                HolderLine(cid.peer_id(each), info[each].name, *cells) for each, cells in found.items() if each in info
-            ),
+            holders=holders,
         )
+
+    async def _holders(self, roots: list[Root]) -> tuple[HolderLine, ...]:
+        """Ask the nodes which parts of these contents they have, judging by a sample of the leaves."""
+        if not roots:
+            return ()
+        names = {node.id: node.name for node in self.engine.nodes()}
+        cells_by_node = await sample_map(self.finder, self.engine, self._keys_of(roots))
+        holders = []
+        for node_id, cells in cells_by_node.items():
+            if node_id in names:
+                holders.append(HolderLine(cid.peer_id(node_id), names[node_id], *cells))
+        return tuple(holders)
+
+    def _health(self, path: str) -> str:
+        """Return the health of a path's top-level name, or "" if the status does not list that name."""
+        top_name = entry_of(path)
+        for entry in self.status().entries:
+            if entry.name == top_name:
+                return entry.health.value
+        return ""
 
     async def _warning(self, path: str, root: Root) -> str:
         needs = [

@@ -286,36 +286,37 @@ class NodeTree:
         replaces: bool = False,
     ) -> Item:
         await self._namespace.prepare(new)
-        data = None if facts is None else checked_facts(complete_facts(self._now(), facts, source.facts.etag))
+        stated_facts = None
+        if facts is not None:
+            stated_facts = checked_facts(complete_facts(self._now(), facts, source.facts.etag))
+        has_mode = facts is not None and facts.mode is not None
 
-        def sources(txn: ReadTransaction) -> Iterable[tuple[str, Row]]:
+        def replacing_rows(txn: ReadTransaction) -> Iterable[tuple[str, Row]]:
+            """Return the source's rows that may replace a file, each with its new path."""
             if source.is_folder:
                 return relocated(txn, source.path, new) if replaces and is_deep else []
-            row = version_rows(txn, source.path).get(source.version) if txn.table.exists(new) else None
+            if not txn.table.exists(new):
+                return []
+            row = version_rows(txn, source.path).get(source.version)
             return [(new, row)] if row else []
 
-        def work(batch: WriteBatch) -> tuple[Item, Root]:
+        def work(batch: WriteBatch) -> tuple[Item, Root | None]:
+            """Return the copy, and its root if the copied version is not the source's current one."""
             _make_free(batch, new, only_if, is_folder=source.is_folder, replaces=replaces)
+            old_root = None
             if source.is_folder:
                 _copy_folder(batch, source.path, new, is_deep=is_deep)
-                return require_item(batch, new), b""
-            row = version_rows(ReadTransaction(batch.table), source.path).get(source.version)
-            if row is None:
-                raise NotFoundError(f"this version of {source.path} is not kept any more. Nothing was changed")
-            replaced, has_mode = batch.table.shown_at(new), facts is not None and facts.mode is not None
-            copied = facts_after(Write.AMEND, row.facts if data is None else data, Kind.FILE, row, has_mode=has_mode)
-            if replaced != row:
-                write = Write.SAVE if replaced else Write.COPY
-                copied = facts_after(write, copied, Kind.FILE, replaced, has_mode=has_mode)
-            batch.put(new, row.content, copied, may_amend=replaced == row)
-            is_there = batch.table.shown_at(source.path) == row
-            return require_item(batch, new), b"" if is_there else row.content.root
+            else:
+                copied = _copy_file(batch, source, new, stated_facts, has_mode=has_mode)
+                if batch.table.shown_at(source.path) != copied:
+                    old_root = copied.content.root
+            return require_item(batch, new), old_root
 
         async with self._writes.syncing(new):
-            await self._namespace.replacements.check_copy(sources)
-            item, old = await self._namespace.change(work)
-        if old:
-            await self._namespace.copies.confirm([old])
+            await self._namespace.replacements.check_copy(replacing_rows)
+            item, old_root = await self._namespace.change(work)
+        if old_root:
+            await self._namespace.copies.confirm([old_root])
         return item
 
     async def move(self, old: str, new: str, only_if: Condition = ANY, *, replaces: bool = False) -> Item:
@@ -443,6 +444,25 @@ def _make_free(batch: WriteBatch, path: str, only_if: Condition, *, is_folder: b
         if not (replaces or existing.is_vacant):
             raise OccupiedError(f"{path} is there already. Nothing was changed")
         batch.delete(path)
+
+
+def _copy_file(batch: WriteBatch, source: Item, new: str, stated_facts: bytes | None, *, has_mode: bool) -> Row:
+    """Copy one version of a file, and return that version's row. Raise NotFoundError if it is no longer kept.
+
+    `stated_facts` replace the version's own facts, and `has_mode` tells whether they include a mode.
+    """
+    row = version_rows(ReadTransaction(batch.table), source.path).get(source.version)
+    if row is None:
+        raise NotFoundError(f"this version of {source.path} is not kept any more. Nothing was changed")
+    replaced = batch.table.shown_at(new)
+    is_onto_itself = replaced == row
+    facts = row.facts if stated_facts is None else stated_facts
+    facts = facts_after(Write.AMEND, facts, Kind.FILE, row, has_mode=has_mode)
+    if not is_onto_itself:
+        write = Write.SAVE if replaced else Write.COPY
+        facts = facts_after(write, facts, Kind.FILE, replaced, has_mode=has_mode)
+    batch.put(new, row.content, facts, may_amend=is_onto_itself)
+    return row
 
 
 def _copy_folder(batch: WriteBatch, old: str, new: str, *, is_deep: bool) -> None:

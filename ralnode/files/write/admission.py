@@ -516,58 +516,87 @@ class Admission:
 
         Both time limits count from `waiting_since`, which includes the time in the queue.
         """
-        spill, began = request.spill, time.monotonic()
+        spill = request.spill
+        turn_began_at = time.monotonic()
         self._stall_clock.begin(self.storage.usage())
-        held = await self.storage.held([block.key for block in blocks])
-        here = (Held.COPY,) if margin_bytes else (Held.COPY, Held.CACHED)  # cache may have gone since the first attempt
-        absent = {block.key: block for block, how in zip(blocks, held, strict=True) if how not in here}
-        size_bytes = _stored_bytes(list(absent.values())) + margin_bytes
+        size_bytes = await self._bytes_to_reserve(blocks, margin_bytes)
         can_disk_empty = self.engine.content_set.trash_bytes or self._may_grow() or self.spiller.has_blocks()
         while True:
+            # Offer the write's blocks to peers, and try to reserve.
             self._stall_clock.observe(self.storage.usage(), peers_backlog_bytes(self.engine), time.monotonic())
             if self._has_peers():
                 await self.spiller.activate(spill)
                 if spill.is_due() and not self.shortfall_bytes():
                     await self.spiller.publish(spill)
-            if (reservation := await self.try_reserve(size_bytes)) is not None:
+            reservation = await self.try_reserve(size_bytes)
+            if reservation is not None:
                 return reservation
-            if request.storing_count and not request.is_withdrawn:
+            if request.storing_count and not request.is_withdrawn:  # the store overestimates what it is still writing
                 await asyncio.sleep(ROOM_SECONDS / 10)
                 continue
             if await self.drop_interrupted():
                 continue
+
+            # Measure what the pool lacks, and decide whether the write may wait any longer.
             group_bytes = sum(self._new_blocks(spill, blocks).values()) if self._has_peers() else size_bytes
-            waited, needed_bytes = time.monotonic() - began, max(group_bytes, spill.left_bytes)
-            shortfall = self._shortfall_for(spill, needed_bytes)
-            can_disk_empty = can_disk_empty or not self._is_disk_full() or await self._disk_may_empty()
+            turn_seconds = time.monotonic() - turn_began_at
+            needed_bytes = max(group_bytes, spill.left_bytes)
+            fits_pool = self._shortfall_for(spill, needed_bytes) == 0
+            if not can_disk_empty:
+                can_disk_empty = not self._is_disk_full() or await self._disk_may_empty()
             stalled_seconds = time.monotonic() - max(waiting_since, self._stall_clock.moved_at)
-            is_overdue = stalled_seconds >= _STALL_SECONDS or time.monotonic() - waiting_since >= _WAIT_SECONDS_MAX
-            is_overdue = is_overdue or (stalled_seconds >= _KNOWN_STALL_SECONDS and await self._is_stall_known())
-            may_keep_waiting = not (request.is_withdrawn or is_overdue) and (
-                can_disk_empty or waited < 2 * ROOM_SECONDS
-            )
+            is_overdue = await self._is_overdue(waiting_since, stalled_seconds)
+            is_disk_stuck = not can_disk_empty and turn_seconds >= 2 * ROOM_SECONDS
             may_grow = stalled_seconds < _GROWTH_SECONDS and self._may_grow()
-            if may_keep_waiting and shortfall == 0:
-                await self.spiller.publish_all(is_urgent=waited > 4 * ROOM_SECONDS)
-            elif not (may_keep_waiting and (may_grow or await self._free_for(request, needed_bytes))):
-                await self.storage.measure()
-                if (reservation := await self.try_reserve(size_bytes)) is not None:  # freed while the trash was read
-                    return reservation
-                if not request.is_withdrawn:
-                    request.is_withdrawn = True
-                    self._refused[spill.name] = time.monotonic() + _FREEING_SECONDS
-                if is_overdue and needed_machines(self.engine):
-                    self._offline_refusal_at = time.monotonic()
-                rest_bytes = max(needed_bytes, spill.unseen_bytes)
-                local_bytes = max(size_bytes, rest_bytes)
-                raise await self.refusal(
-                    request.destination,
-                    self._shortfall_for(spill, rest_bytes) or self._local_shortfall(local_bytes),
-                    can_link=request.can_link,
-                    is_upper_bound=rest_bytes > needed_bytes,
-                    fits_pool=shortfall == 0,
-                )
+            if request.is_withdrawn or is_overdue or is_disk_stuck:
+                break
+
+            # Make room. Nothing is evicted while peers can take the blocks, or while the pool may grow.
+            if fits_pool:
+                await self.spiller.publish_all(is_urgent=turn_seconds > 4 * ROOM_SECONDS)
+            elif not may_grow:
+                is_room_coming = await self._free_for(request, needed_bytes)
+                if not is_room_coming:
+                    break
             await asyncio.sleep(ROOM_SECONDS)
+
+        # Try once more before refusing, since space may have been freed while the trash was read.
+        await self.storage.measure()
+        reservation = await self.try_reserve(size_bytes)
+        if reservation is not None:
+            return reservation
+        self._note_refused(request, is_overdue=is_overdue)
+        rest_bytes = max(needed_bytes, spill.unseen_bytes)
+        lacking_bytes = self._shortfall_for(spill, rest_bytes) or self._local_shortfall(max(size_bytes, rest_bytes))
+        raise await self.refusal(
+            request.destination,
+            lacking_bytes,
+            can_link=request.can_link,
+            is_upper_bound=rest_bytes > needed_bytes,
+            fits_pool=fits_pool,
+        )
+
+    async def _bytes_to_reserve(self, blocks: Sequence[Block], margin_bytes: int) -> int:
+        """Return the margin plus the space for the distinct blocks of a group that the store lacks."""
+        states = await self.storage.held([block.key for block in blocks])
+        # A group with a margin is being retried, and cached blocks may have been evicted since its first attempt.
+        present = (Held.COPY,) if margin_bytes else (Held.COPY, Held.CACHED)
+        absent = {block.key: block for block, state in zip(blocks, states, strict=True) if state not in present}
+        return _stored_bytes(list(absent.values())) + margin_bytes
+
+    def _note_refused(self, request: SpaceRequest, *, is_overdue: bool) -> None:
+        """Withdraw a write. Record that its room will soon be free, and whether it waited in vain for an offline machine."""
+        if not request.is_withdrawn:
+            request.is_withdrawn = True
+            self._refused[request.spill.name] = time.monotonic() + _FREEING_SECONDS
+        if is_overdue and needed_machines(self.engine):
+            self._offline_refusal_at = time.monotonic()
+
+    async def _is_overdue(self, waiting_since: float, stalled_seconds: float) -> bool:
+        """Tell whether a group has waited too long, either in total or while no blocks moved."""
+        if stalled_seconds >= _STALL_SECONDS or time.monotonic() - waiting_since >= _WAIT_SECONDS_MAX:
+            return True
+        return stalled_seconds >= _KNOWN_STALL_SECONDS and await self._is_stall_known()
 
     async def _is_stall_known(self) -> bool:
         """Tell whether a write has just waited in vain for a machine that is still offline, and no room is being freed.
@@ -662,30 +691,41 @@ class Admission:
 
         `needed_bytes` is the room that the write is sure to need.
         """
-        path, spill = request.destination.path, request.spill
+        path = request.destination.path
+        spill = request.spill
         rest_bytes = max(needed_bytes, spill.unseen_bytes)
         if await self._expire_trash() or await self._is_freeing():
             return True
-        step_bytes = min(rest_bytes, max(needed_bytes, (spill.new_bytes + spill.spilled_bytes) // _STEP_PARTS))
-        idle, reclaimable = await self.upload_evictor.candidates(path), await self.trash.reclaimable_bytes(path)
-        rest_bytes += self._announced_bytes(other_than=spill)
-        sizes, shortfall = [each.staged_bytes for each in idle], self._shortfall_for(spill, rest_bytes)
-        if shortfall is None:
+        stored_bytes = spill.new_bytes + spill.spilled_bytes
+        step_bytes = min(rest_bytes, max(needed_bytes, stored_bytes // _STEP_PARTS))
+        idle_uploads = await self.upload_evictor.candidates(path)
+        trash_bytes = await self.trash.reclaimable_bytes(path)
+
+        # The rest of all open writes must be able to fit, but room is freed only for this write's next step.
+        demand_bytes = rest_bytes + self._announced_bytes(other_than=spill)
+        idle_sizes = [upload.staged_bytes for upload in idle_uploads]
+        pool_shortfall = self._shortfall_for(spill, demand_bytes)
+        to_free_bytes = step_bytes
+        if pool_shortfall is None:  # this node has no peers
             if await self.fits_here(needed_bytes):
                 return True
-            can_fit, to_free = await self._would_fit_here(rest_bytes, sum(sizes) + reclaimable), step_bytes
-        elif any(sizes) and await self.fits_here(rest_bytes - sum(sizes)):
-            can_fit, to_free = True, step_bytes
-        else:
-            sizes = [each.pool_bytes(planned_host_count(self.engine)) for each in idle]
-            can_fit, to_free = shortfall <= sum(sizes) + reclaimable, self._shortfall_for(spill, step_bytes) or 0
-        if not (can_fit and to_free and (any(sizes) or reclaimable)):
+            can_fit = await self._would_fit_here(demand_bytes, sum(idle_sizes) + trash_bytes)
+        elif any(idle_sizes) and await self.fits_here(demand_bytes - sum(idle_sizes)):
+            can_fit = True
+        else:  # the room must come from the whole pool, where sizes include all replicas
+            idle_sizes = [upload.pool_bytes(planned_host_count(self.engine)) for upload in idle_uploads]
+            can_fit = pool_shortfall <= sum(idle_sizes) + trash_bytes
+            to_free_bytes = self._shortfall_for(spill, step_bytes) or 0
+        can_evict = any(idle_sizes) or trash_bytes
+        if not (can_fit and to_free_bytes and can_evict):
             return False
+
+        # Idle uploads go first. If they free too little, a later call evicts trash.
         if not request.has_reserved_quota:
             await self._check_may_evict(request.destination, request.most_charged_bytes)
-        if any(sizes):
-            await self.upload_evictor.end(idle, sizes, to_free, path or "an upload")
-        elif not await self.trash.make_room(min(to_free, reclaimable), path):
+        if any(idle_sizes):
+            await self.upload_evictor.end(idle_uploads, idle_sizes, to_free_bytes, path or "an upload")
+        elif not await self.trash.make_room(min(to_free_bytes, trash_bytes), path):
             return False
         self._stall_clock.moved_at = time.monotonic()  # nothing may be evicted for a write that is then refused
         return True

@@ -137,13 +137,21 @@ class GroupCommit:
         try:
             policies = await self._expected_policies([file.path for file in group])
         except Exception as error:
-            resolve_all([file.done for file in group], [error for _ in group])
+            resolve_all([file.done for file in group], [error] * len(group))
             return
-        pairs = list(zip(group, policies, strict=True))
-        tasks, is_written = list[asyncio.Task[None]](), asyncio.Event()
-        if synced := [(file, policy) for file, policy in pairs if policy.sync]:
+        synced = []
+        plain = []
+        for file, policy in zip(group, policies, strict=True):
+            if policy.sync:
+                synced.append((file, policy))
+            else:
+                plain.append((file, policy))
+
+        tasks = []
+        if synced:
             tasks.append(self._start(synced, self._write_synced))
-        if plain := [(file, policy) for file, policy in pairs if not policy.sync]:
+        if plain:
+            is_written = asyncio.Event()
             tasks.append(self._start(plain, partial(self._write_plain, is_written=is_written)))
             await is_written.wait()
         await asyncio.wait(tasks, timeout=_NEXT_GROUP_DELAY_SECONDS_MAX)

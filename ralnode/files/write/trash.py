@@ -193,25 +193,46 @@ class Trash:
         return HostCounts(count(storing), count(storing.intersection(engine.live())), count(engine.live()))
 
     async def _releasable(self, holds: Sequence[Hold]) -> list[Row]:
-        """Return the held versions whose successors have all their replicas, or as many as the pool has hosts, online
-        or not. Add the versions of this node's mounts whose holds protect nothing.
+        """Return the held versions that may be released.
+
+        A version may be released once a successor has all its replicas, or one on each host of the pool, online or not.
+        A version that this node's mounts wrote may also be released if its hold protects nothing.
         """
-        engine, hosts = self.engine, self._hosts()
-        online = hosts.storing_online
-        if online != self._online_hosts[0]:
-            self._online_hosts = online, max(self.clock().unix_ms, engine.content_set.latest_ms)
-        online_since_ms = self._online_hosts[1]
-        sources = (engine.content_set.get(row.content.root) for hold in holds for row in hold.versions)
-        wanted = {source.root: hosts.wanted_replicas(source.copies) for source in sources if source}
-        confirmed = await self.confirm({root: copies for root, copies in wanted.items() if copies <= hosts.all_online})
-        found: list[Row] = []
+        hosts = self._hosts()
+        online_since_ms = self._note_online_hosts(hosts.storing_online)
+        wanted = self._wanted_replicas(holds, hosts)
+        attainable = {root: copies for root, copies in wanted.items() if copies <= hosts.all_online}
+        confirmed = await self.confirm(attainable)
+
+        releasable: list[Row] = []
         for hold in holds:
-            released = {row.id: row for row in hold.released_by(confirmed)}
-            remaining = [row for row in hold.held if row.id not in released]
-            lacks_hosts = all(wanted.get(row.content.root, 0) > online for row in remaining)
-            needless = find_needless_holds(remaining, online_since_ms if lacks_hosts else NEVER)
-            found += [*released.values(), *(row for row in needless if node_of(row.id.writer) == engine.me.id)]
-        return found
+            superseded = {row.id: row for row in hold.released_by(confirmed)}
+            releasable.extend(superseded.values())
+            still_held = [row for row in hold.held if row.id not in superseded]
+            # A version that was written while too few hosts were online cannot have all its replicas.
+            lacks_hosts = all(wanted.get(row.content.root, 0) > hosts.storing_online for row in still_held)
+            uncopied_since_ms = online_since_ms if lacks_hosts else NEVER
+            needless = find_needless_holds(still_held, uncopied_since_ms)
+            releasable.extend(row for row in needless if node_of(row.id.writer) == self.engine.me.id)
+        return releasable
+
+    def _note_online_hosts(self, count: int) -> int:
+        """Record how many storing hosts are online, and return the date since which that number has been seen."""
+        previous_count, since_ms = self._online_hosts
+        if count != previous_count:
+            since_ms = max(self.clock().unix_ms, self.engine.content_set.latest_ms)
+            self._online_hosts = (count, since_ms)
+        return since_ms
+
+    def _wanted_replicas(self, holds: Sequence[Hold], hosts: HostCounts) -> dict[Root, int]:
+        """Return how many replicas each version of these files needs. Contents that the engine lacks are left out."""
+        wanted = {}
+        for hold in holds:
+            for row in hold.versions:
+                source = self.engine.content_set.get(row.content.root)
+                if source:
+                    wanted[source.root] = hosts.wanted_replicas(source.copies)
+        return wanted
 
     async def reclaimable_bytes(self, path: str = "") -> int:
         """Return the most that `make_room` could free now for a write to this path."""
