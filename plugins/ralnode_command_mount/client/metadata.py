@@ -22,6 +22,7 @@ from ralnode_command_mount.client.presentation import BLOCK_BYTES, Presentation
 from ralnode_command_mount.fuse import abi
 from ralnode_command_mount.fuse.abi import Request
 
+_SECOND_NS: Final = 1_000_000_000
 _XATTR_PREFIX: Final = b"user."
 _FILES_SHOWN: Final = 1 << 32
 """The number of free inodes that `df -i` shows. Some programs refuse to write where there are none."""
@@ -56,33 +57,46 @@ class MetadataHandlers:
         return self.presentation.attr_out(folder)
 
     async def setattr(self, request: Request, valid: int, size_bytes: int, *values: int) -> bytes:
-        atime, mtime, atime_rest, mtime_rest, mode, uid, gid = values
-        inode, now_ns = self._writable(request), time.time_ns()
-        if is_by_name := bool(valid & abi.SET_SIZE) and not valid & abi.SET_HANDLE:
+        """Change a file's size, owner, mode and times. The bits of `valid` say which of them the request sets."""
+        atime_seconds, mtime_seconds, atime_rest_ns, mtime_rest_ns, mode, uid, gid = values
+        inode = self._writable(request)
+        now_ns = time.time_ns()
+        atime_ns = now_ns if valid & abi.SET_ATIME_NOW else atime_seconds * _SECOND_NS + atime_rest_ns
+        mtime_ns = now_ns if valid & abi.SET_MTIME_NOW else mtime_seconds * _SECOND_NS + mtime_rest_ns
+        truncates_by_name = bool(valid & abi.SET_SIZE) and not valid & abi.SET_HANDLE
+        if truncates_by_name:
             await self.files.check_is_current(inode, request.pid)
-        async with (edits := inode.editable()).lock:
+
+        edits = inode.editable()
+        async with edits.lock:
+            if truncates_by_name:
+                edits.transient = ()
             if valid & abi.SET_SIZE:
-                if is_by_name:
-                    edits.transient = ()
                 await self.editor.truncate(inode, size_bytes)
-            attributes = self.presentation.owned(
-                inode.entry.attributes, uid if valid & abi.SET_UID else None, gid if valid & abi.SET_GID else None
-            )
-            if valid & abi.SET_MODE and not self.presentation.is_for_smb_users:
-                attributes = replace(attributes, mode=stat.S_IFMT(attributes.mode) | stat.S_IMODE(mode))
-            if valid & abi.SET_MTIME:
-                mtime_ns = now_ns if valid & abi.SET_MTIME_NOW else mtime * 1_000_000_000 + mtime_rest
-                attributes = replace(attributes, mtime_ns=mtime_ns)
-            elif not inode.entry.ctime_ns:
-                attributes = replace(attributes, mtime_ns=self.presentation.started_ns)
-            if (attributes := self.presentation.with_fixed_owner(attributes)) != inode.entry.attributes:
+            attributes = self._attributes_after(inode, valid, mode=mode, uid=uid, gid=gid, mtime_ns=mtime_ns)
+            if attributes != inode.entry.attributes:
                 await self.editor.set_attributes(inode, attributes)
             inode.entry = inode.entry._replace(ctime_ns=now_ns)
             if valid & abi.SET_ATIME:
-                inode.atime_ns = now_ns if valid & abi.SET_ATIME_NOW else atime * 1_000_000_000 + atime_rest
-            if is_by_name or not edits.open_count:  # no `close` will follow
+                inode.atime_ns = atime_ns
+            if truncates_by_name or not edits.open_count:  # no `close` will follow
                 await self.editor.commit(inode)
         return self.presentation.attr_out(inode)
+
+    def _attributes_after(
+        self, inode: Inode, valid: int, *, mode: int, uid: int, gid: int, mtime_ns: int
+    ) -> messages.Attributes:
+        """Return an inode's attributes with those of the given values that `valid` selects."""
+        new_uid = uid if valid & abi.SET_UID else None
+        new_gid = gid if valid & abi.SET_GID else None
+        attributes = self.presentation.owned(inode.entry.attributes, new_uid, new_gid)
+        if valid & abi.SET_MODE and not self.presentation.is_for_smb_users:
+            attributes = replace(attributes, mode=stat.S_IFMT(attributes.mode) | stat.S_IMODE(mode))
+        if valid & abi.SET_MTIME:
+            attributes = replace(attributes, mtime_ns=mtime_ns)
+        elif not inode.entry.ctime_ns:  # a folder without times has been shown with the mount's start
+            attributes = replace(attributes, mtime_ns=self.presentation.started_ns)
+        return self.presentation.with_fixed_owner(attributes)
 
     def _writable(self, request: Request) -> Inode:
         if (inode := self.inodes[request.inode_id]).time_ms:

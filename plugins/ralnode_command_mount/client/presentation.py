@@ -83,27 +83,40 @@ class Presentation:
 
     def attr(self, inode: Inode) -> bytes:
         """Encode the kernel's `fuse_attr`."""
-        entry, attributes = inode.entry, inode.entry.attributes
-        size_bytes = len(unescape_name(attributes.target)) if attributes.target else entry.size_bytes
-        mtime_ns = attributes.mtime_ns if entry.ctime_ns else attributes.mtime_ns or self.started_ns
-        mtime, mtime_rest = divmod(mtime_ns, _SECOND_NS)
-        ctime, ctime_rest = divmod(entry.ctime_ns or self.started_ns, _SECOND_NS)
-        atime, atime_rest = (mtime, mtime_rest) if inode.atime_ns is None else divmod(inode.atime_ns, _SECOND_NS)
-        is_own = inode.parent is None or self.is_for_smb_users
+        entry = inode.entry
+        attributes = entry.attributes
+        size_bytes = entry.size_bytes
+        if attributes.target:  # the size of a symbolic link is the length of its target
+            size_bytes = len(unescape_name(attributes.target))
+        link_count = 0 if inode.is_unlinked else 1
+
+        mtime_ns = attributes.mtime_ns
+        ctime_ns = entry.ctime_ns
+        if not ctime_ns:  # a folder may have no times of its own
+            ctime_ns = self.started_ns
+            mtime_ns = mtime_ns or self.started_ns
+        atime_ns = mtime_ns if inode.atime_ns is None else inode.atime_ns
+        atime_seconds, atime_rest_ns = divmod(atime_ns, _SECOND_NS)
+        mtime_seconds, mtime_rest_ns = divmod(mtime_ns, _SECOND_NS)
+        ctime_seconds, ctime_rest_ns = divmod(ctime_ns, _SECOND_NS)
+
+        ignores_stored_owner = inode.parent is None or self.is_for_smb_users
+        uid = self.uid if attributes.uid is None or ignores_stored_owner else attributes.uid
+        gid = self.gid if attributes.gid is None or ignores_stored_owner else attributes.gid
         return abi.ATTR.pack(
             inode.ino,
             size_bytes,
             self._sector_count(size_bytes, entry.hole_bytes),
-            atime,
-            mtime,
-            ctime,
-            atime_rest,
-            mtime_rest,
-            ctime_rest,
+            atime_seconds,
+            mtime_seconds,
+            ctime_seconds,
+            atime_rest_ns,
+            mtime_rest_ns,
+            ctime_rest_ns,
             self.mode(inode),
-            0 if inode.is_unlinked else 1,
-            self.uid if attributes.uid is None or is_own else attributes.uid,
-            self.gid if attributes.gid is None or is_own else attributes.gid,
+            link_count,
+            uid,
+            gid,
             attributes.device,
             LEAF_BYTES,
         )

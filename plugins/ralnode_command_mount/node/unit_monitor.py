@@ -58,16 +58,24 @@ class UnitMonitor:
         self, units: Sequence[MountUnit], strays: Sequence[Path], now_seconds: float, smb_fault: str = ""
     ) -> None:
         """Work out the problems from the enabled units, the folders with stray files, and `find_smb_fault`."""
+        problems = []
+        overdue = self._track_down_units(units, now_seconds)
+        if overdue:
+            mounts = ", ".join(f"{unit.name} at {unit.mount_point}" for unit in overdue)
+            problems.append(Problem(MOUNT_DOWN, len(overdue), mounts))
+        if strays:
+            folders = ", ".join(text_of(str(folder)) for folder in strays)
+            problems.append(Problem(STRAY_FILES, len(strays), folders))
+        if smb_fault and self._was_smb_closed:  # a restart can fail one poll, so only the second in a row counts
+            problems.append(Problem(SMB_CLOSED, 1, smb_fault))
+        self._was_smb_closed = bool(smb_fault)
+        self.problems = problems
+
+    def _track_down_units(self, units: Sequence[MountUnit], now_seconds: float) -> list[MountUnit]:
+        """Record since when each unit has been down, and return the units that have been down for `GRACE_SECONDS`."""
         down = [unit for unit in units if not unit.is_up]
         self._down_since = {unit.name: self._down_since.get(unit.name, now_seconds) for unit in down}
-        overdue = [unit for unit in down if now_seconds - self._down_since[unit.name] >= GRACE_SECONDS]
-        names = {
-            MOUNT_DOWN: [f"{unit.name} at {unit.mount_point}" for unit in overdue],
-            STRAY_FILES: [text_of(str(folder)) for folder in strays],
-            SMB_CLOSED: [smb_fault] if smb_fault and self._was_smb_closed else [],  # a restart can fail one poll
-        }
-        self._was_smb_closed = bool(smb_fault)
-        self.problems = [Problem(kind, len(found), ", ".join(found)) for kind, found in names.items() if found]
+        return [unit for unit in down if now_seconds - self._down_since[unit.name] >= GRACE_SECONDS]
 
 
 def find_smb_fault(places: Places, units: Sequence[MountUnit]) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import stat
 from collections.abc import Callable
-from contextlib import nullcontext
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, replace
 from itertools import count
 
@@ -71,32 +71,50 @@ class VersionWriter:
         if self.renames is not None:  # the folder may have been renamed while the blocks were stored
             followed = replace(self, request=self.renames.follow(batch.table, self.request), renames=None)
             return followed.write(etag, assembly, content, batch)
-        request, meta = self.request, self._patch_mark(assembly, content, batch)
-        path, attributes = self._free_path(content, batch), request.attributes
-        before = batch.table.shown_at(path)
-        current = entry_of_row("", before).attributes
-        if request.base and before is not None and before.content.root == request.base and stat.S_ISREG(current.mode):
-            attributes = attributes.applied_to(current, request.before)
-        is_repeated = before is not None and before.content == content and is_from_draft(before, request.draft)
-        if is_repeated and current == attributes:
-            transient = request.transient if is_transient(before, request.transient) else ()
+        request = self.request
+        marks = self._patch_mark(assembly, content, batch)
+        path = self._free_path(content, batch)
+        replaced = batch.table.shown_at(path)
+        continues_save = is_transient(replaced, request.transient)
+
+        # An edit applies only the attributes that it has changed, since another writer may have changed the others.
+        attributes = request.attributes
+        stored_attributes = entry_of_row("", replaced).attributes
+        replaces_base = bool(request.base) and replaced is not None and replaced.content.root == request.base
+        if replaces_base and stat.S_ISREG(stored_attributes.mode):
+            attributes = attributes.applied_to(stored_attributes, request.before)
+
+        # A request that repeats an earlier commit of its draft writes nothing.
+        is_repeated = replaced is not None and replaced.content == content and is_from_draft(replaced, request.draft)
+        if is_repeated and stored_attributes == attributes:
+            transient = request.transient if continues_save else ()
             return Written(written_at(batch, path).entry, transient)
-        meta |= next_mark(batch, before, request.transient, request.draft).as_meta()
-        meta |= {HOLE_BYTES: str(assembly.hole_bytes)} if assembly is not None and assembly.hole_bytes else {}
-        kept, room_bytes = surviving(before, content), self.xattr_room_bytes
+
+        # Encode the attributes, the mount's marks, and the facts that survive from the replaced version.
+        marks |= next_mark(batch, replaced, request.transient, request.draft).as_meta()
+        if assembly is not None and assembly.hole_bytes:
+            marks[HOLE_BYTES] = str(assembly.hole_bytes)
+        inherited = surviving(replaced, content)
+        with_marks = replace(inherited, etag=inherited.etag or etag, meta={**inherited.meta, **marks})
         try:
-            facts = facts_with(
-                attributes, replace(kept, etag=kept.etag or etag, meta={**kept.meta, **meta}), room_bytes
-            )
-        except OSError:  # without its marks, a quota counts this version in full, and the history keeps it
-            facts = facts_with(replace(attributes, xattrs=request.attributes.xattrs), Facts(etag=etag), room_bytes)
-            if not all(name.startswith((POSIX, PATCH, HOLE_BYTES, LARGE)) for name in kept.meta):
+            facts = facts_with(attributes, with_marks, self.xattr_room_bytes)
+        except OSError:
+            # Not everything fits. Without its marks, a quota counts this version in full, and the history keeps it.
+            with_own_xattrs = replace(attributes, xattrs=request.attributes.xattrs)
+            facts = facts_with(with_own_xattrs, Facts(etag=etag), self.xattr_room_bytes)
+            if _has_gateway_metadata(inherited):
                 batch.touched.notes.append(f"{path} lost its metadata from WebDAV or S3, which no longer fits")
-        version, key = NewVersion(path, content, facts, is_transient(before, request.transient)), self.reservation_key
-        with nullcontext() if key is None else quota_reservations.redeeming(batch, key, version):
+
+        with self._redeeming_quota(batch, NewVersion(path, content, facts, continues_save)):
             batch.put(path, content, facts, is_separate=True, may_thin=False)
-        self.history.note_written(batch, path, before, is_open=version.continues_save)
+        self.history.note_written(batch, path, replaced, is_open=continues_save)
         return written_at(batch, path)
+
+    def _redeeming_quota(self, batch: WriteBatch, version: NewVersion) -> AbstractContextManager[None]:
+        """Return the context in which a version uses the quota that its draft has reserved, if there is any."""
+        if self.reservation_key is None:
+            return nullcontext()
+        return quota_reservations.redeeming(batch, self.reservation_key, version)
 
     def _patch_mark(self, assembly: Assembly | None, content: Content, batch: WriteBatch) -> dict[str, str]:
         """Return the metadata by which a quota counts an edit. Raise LostContentError if its base was erased."""
@@ -117,6 +135,11 @@ class VersionWriter:
             return request.path
         names = (conflict_copy_path(request.path, self.machine, batch.clock, number) for number in count(1))
         return next(each for each in names if _root_at(batch, each) in (None, content.root))
+
+
+def _has_gateway_metadata(facts: Facts) -> bool:
+    """Tell whether facts have metadata that a client of WebDAV or S3 has set."""
+    return not all(name.startswith((POSIX, PATCH, HOLE_BYTES, LARGE)) for name in facts.meta)
 
 
 def _root_at(batch: WriteBatch, path: str) -> Root | None:

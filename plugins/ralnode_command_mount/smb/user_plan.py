@@ -90,8 +90,27 @@ def make_plan(
 
     `other_users` maps the name of each of those users to the shell command that frees the name.
     """
-    if len(users) > _USERS_MAX or sum(len(user.read) + len(user.write) for user in users) > _RIGHTS_MAX:
+    right_count = sum(len(user.read) + len(user.write) for user in users)
+    if len(users) > _USERS_MAX or right_count > _RIGHTS_MAX:
         raise PeerError("the node lists more users or rights than a pool can have")
+    logins, user_notes = _plan_logins(users, private_key, other_users)
+    folders, folder_notes = _shareable_folders(users)
+    holders = {folder: _holders_of(folder, users) for folder in folders}
+
+    taken_names = {comparable(name) for name in other_shares}
+    if "homes" in taken_names:  # Samba then has a share in the name of each of its users
+        taken_names.update(comparable(name) for name in other_users)
+    # A share keeps its name when a folder above it is renamed.
+    new_paths = _renamed_above(earlier_holders, holders)
+    earlier_shares = {name: new_paths.get(folder, folder) for name, folder in earlier_folders.items()}
+    shares = _name_shares(folders, taken_names, earlier_shares)
+    return SambaPlan(tuple(logins), shares, (*user_notes, *folder_notes), holders)
+
+
+def _plan_logins(
+    users: Sequence[SmbAccount], private_key: str, other_users: Mapping[str, str]
+) -> tuple[list[Login], list[str]]:
+    """Return the logins of the users who can use SMB, and a note on each user who cannot."""
     logins: list[Login] = []
     notes = []
     names = [user.name for user in users if is_user_name(user.name)]
@@ -103,21 +122,28 @@ def make_plan(
             logins.append(replace(login, spellings=tuple(spellings)))
         except ValueError as error:
             notes.append(f"The user {user.name[:40]!r} cannot use SMB: {error}.")
+    return logins, notes
+
+
+def _shareable_folders(users: Sequence[SmbAccount]) -> tuple[list[str], list[str]]:
+    """Return the granted folders that Samba can share, in order, and a note on each folder that it cannot."""
+    granted: set[str] = set()
+    for user in users:
+        granted.update(user.read, user.write)
     folders = []
-    for folder in sorted({folder for user in users for folder in (*user.read, *user.write)}):
+    notes = []
+    for folder in sorted(granted):
         try:
             folders.append(_check_folder(folder))
         except ValueError as error:
             notes.append(f"The folder {folder[:200]!r} has no share of its own: {error}.")
-    taken = {comparable(name) for name in other_shares}
-    if "homes" in taken:
-        taken |= {comparable(name) for name in other_users}
-    holders = {
-        folder: " ".join(sorted(user.id for user in users if folder in (*user.read, *user.write))) for folder in folders
-    }
-    renamed = _renamed_above(earlier_holders, holders)
-    earlier = {name: renamed.get(folder, folder) for name, folder in earlier_folders.items()}
-    return SambaPlan(tuple(logins), _name_shares(folders, taken, earlier), tuple(notes), holders)
+    return folders, notes
+
+
+def _holders_of(folder: str, users: Sequence[SmbAccount]) -> str:
+    """Return the sorted ids of the users to whom exactly this folder is granted, as one text."""
+    ids = [user.id for user in users if folder in user.read or folder in user.write]
+    return " ".join(sorted(ids))
 
 
 def _renamed_above(before: Mapping[str, str], holders: Mapping[str, str]) -> dict[str, str]:
