@@ -150,6 +150,30 @@ def test_each_file_of_a_removed_folder_gets_its_nearest_keep(pool: Tables) -> No
     assert kept == {"d/x": 30, "d/e/x": 5, "d/e/f/x": 7, "d/e/y": 9}
 
 
+def test_a_folders_own_keep_is_not_reported_if_all_its_files_have_another(pool: Tables) -> None:
+    node, _ = pool.nodes
+    node.put("d/e/x", content(1))
+    node.set_policy("d/e", {"keep_seconds": 5 * 86_400})
+    assert totals.keep_times(node.table, "d") == (5 * 86_400,)
+
+
+def test_a_search_of_the_trash_lists_each_matching_folder_and_file(pool: Tables) -> None:
+    node, _ = pool.nodes
+    for path in ("d/tax/old tax/letter", "d/tax/tax.pdf", "d/other"):
+        node.put(path, content(path))
+    node.delete("d")
+    found = {each.path: each.file_count for each in node.names.txn.deleted("", 10, "tax")}
+    assert found == {"d/tax": 2, "d/tax/old tax": 1, "d/tax/tax.pdf": 1}
+
+
+def test_a_history_can_end_at_a_past_time(pool: Tables) -> None:
+    node, _ = pool.nodes
+    node.put("file", content(1))
+    then_ms = pool.now
+    node.delete("file")
+    assert [each.what for each in node.names.txn.history("file", 10, then_ms)] == ["added"]
+
+
 def test_a_move_that_makes_one_path_too_long_changes_nothing(pool: Tables) -> None:
     a, _ = pool.nodes
     a.put("d/a", content(1))

@@ -212,3 +212,22 @@ def test_deletions_of_missing_files_are_bounded_until_some_expire(pool, monkeypa
     pool.now += 31 * DAY_MS
     node.expire(pool.now)
     assert sum(delete_missing(node)) == 3
+
+
+@pytest.mark.parametrize("start", ["", "a", "a-b", "a-b/", "a.txt", "a/", "a/x", "b"])
+def test_kept_names_are_in_byte_order_from_any_start(pool, start):
+    node = pool.nodes[0]
+    for path in ("top/a/x", "top/a-b/x", "top/a.txt", "top/b/deep/x"):
+        node.put(path, content(path))
+    expected = [name for name in ("a-b/", "a.txt", "a/", "b/") if name >= start]
+    assert kept_names(node.table, "top", start, 10) == expected
+
+
+def test_a_deleted_file_whose_last_version_was_evicted_still_begins_with_a_deletion(pool):
+    node = pool.nodes[0]
+    first = node.put(PATH, content(1))
+    last = node.put(PATH, content(2))
+    confirm(node)
+    node.delete(PATH)
+    node.evict([node.table.by_id(last)])
+    assert [(step.id, step.is_deletion) for step in timeline(node.table, PATH)] == [(first, True), (first, False)]

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 from home_nodes import Home
 
-from ralnode.api import Facts, UsageError
+from ralnode.api import Facts, NotFoundError, UsageError
 from ralnode.files.ingest import AddOptions
 from ralnode.namespace.model.amendments import origins_of
 from ralnode.namespace.model.attributes import Write, carry
@@ -132,3 +132,12 @@ def test_a_private_file_is_not_given_to_the_owner_of_the_file_that_it_replaces()
 def test_a_restore_that_keeps_a_file_private_keeps_its_owner_and_clears_setuid():
     private = Facts(mode=0o600, meta={"posix uid": "7"})
     assert carry(Write.RESTORE, Facts(meta=SET_ID), private) == private
+
+
+async def test_a_copy_of_an_erased_version_leaves_its_target_unchanged(node):
+    source = await put(node, "d/temp", b"new")
+    target = await node.tree.stat("d/f")
+    await node.namespace_db.remove(lambda batch: batch.erase("d/temp"))
+    with pytest.raises(NotFoundError, match="not kept any more"):
+        await node.tree.copy(source, "d/f")
+    assert await node.tree.stat("d/f") == target

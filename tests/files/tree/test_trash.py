@@ -20,6 +20,7 @@ from ralnode.files.write.trash import Trash
 from ralnode.namespace.model.rows import DAY_MS, Kind
 from ralnode.namespace.retention.holds import find_holds
 from ralnode.namespace.write.add_rules import NewFile
+from ralnode.namespace.write.restore import restore_as_of
 
 DAY_SECONDS = 86_400.0
 
@@ -221,3 +222,30 @@ async def test_no_trash_goes_for_room_while_freeing_is_paused(bench: Bench) -> N
     assert not await bench.trash.make_room(1)
     bench.engine.is_freeing_paused = False
     assert await bench.trash.make_room(1)
+
+
+def test_restoring_an_expanded_folder_reports_only_the_files_that_were_added_to_it() -> None:
+    imported = replace(content("site"), kind=Kind.DAG)
+    with closing(Tables(2)) as pool:
+        (node,) = pool.nodes
+        node.put("site", imported)
+        then_ms = pool.now
+        node.change(lambda batch: expander._open(batch, "site", imported.root, [NewFile("index", content(1))]))
+        node.put("site/added", content(2))
+        restored = node.change(lambda batch: restore_as_of(batch, "site", then_ms, trash_later=True))
+        assert restored.trashed == ["site/added"]
+        assert node.table.shown_at("site").content == imported
+
+
+def test_a_restore_replaces_an_empty_folder_and_brings_back_another() -> None:
+    with closing(Tables(2)) as pool:
+        (node,) = pool.nodes
+        node.put("d/file", content(1))
+        node.mark_folder("d/empty", is_marked=True)
+        then_ms = pool.now
+        node.delete("d")
+        node.mark_folder("d/file", is_marked=True)
+        restored = node.change(lambda batch: restore_as_of(batch, "d", then_ms, trash_later=False))
+        assert not restored.taken
+        assert node.table.kind_at("d/file") is Kind.FILE
+        assert node.table.kind_at("d/empty") is Kind.FOLDER

@@ -3,6 +3,7 @@
 import base64
 import errno
 import stat
+from contextlib import closing
 from dataclasses import replace
 
 import pytest
@@ -15,9 +16,11 @@ from ralnode.api import Facts
 from ralnode.internal.posix_facts import facts_with
 from ralnode.namespace.model.rows import DAY_MS, Content, Dot, Kind, Row, decode_facts, encode_facts
 from ralnode.namespace.query.queries import ReadTransaction
-from ralnode_command_mount.messages import Attributes
+from ralnode.namespace.retention.mount_history import MountHistory
+from ralnode_command_mount.messages import XATTR_BYTES_MAX, Attributes, Commit
 from ralnode_command_mount.node import snapshots
 from ralnode_command_mount.node.attributes import entry_of_row, other_facts
+from ralnode_command_mount.node.versions import VersionWriter
 
 FILE = Attributes(stat.S_IFREG | 0o644, 10**18)
 IDS = st.none() | st.integers(0, 2**32 - 2)
@@ -94,3 +97,22 @@ def test_a_private_folder_stays_private_in_a_snapshot_whose_row_for_it_has_expir
     shown = snapshots._entries_at(ReadTransaction(node.table), "", then_ms)["home"].attributes
     tables.close()
     assert (oct(shown.mode), shown.uid) == (oct(private.mode), 1000)
+
+
+def test_a_commit_drops_and_reports_the_metadata_of_gateways_that_no_longer_fits():
+    attributes = replace(FILE, xattrs={"user.note": base64.b64encode(bytes(900)).decode()})
+    request = Commit(1, "file", attributes, size_bytes=100, base=content("old").root)
+    writer = VersionWriter(request, MountHistory(), "attic", XATTR_BYTES_MAX, None, lambda: True, None)
+
+    def commit(batch):
+        writer.write("etag", None, content("new"), batch)
+        return list(batch.touched.notes)
+
+    with closing(Tables(2)) as pool:
+        (node,) = pool.nodes
+        node.put("file", content("old"), encode_facts(Facts(meta={"dav properties": "x" * 1500})))
+        notes = node.change(commit)
+        row = node.table.shown_at("file")
+    assert notes == ["file lost its metadata from WebDAV or S3, which no longer fits"]
+    assert row.content == content("new")
+    assert entry_of_row("file", row).attributes.xattrs == attributes.xattrs

@@ -108,3 +108,22 @@ async def test_bad_keys_and_those_of_unknown_machines_get_no_hash(tmp_path):
         )
         await house.add_user("teen", write=["own"])
         assert not await count_rows(house)
+
+
+@pytest.mark.slow
+async def test_a_share_names_the_other_machines_that_serve_some_of_its_files(tmp_path):
+    async def share(house, **folders):
+        await until(lambda: attic.node.engine.version_vector() == desk.node.engine.version_vector())
+        shares = [{"name": name, "first_folder": folder, "folder": folder} for name, folder in folders.items()]
+        return (await house.run("smb_shares", shares=shares))["other_machines"]
+
+    home = Home(tmp_path)
+    async with household(home) as attic, household(home, "desk") as desk:
+        await until(lambda: know_each_other(attic.node, desk.node))
+        assert await share(attic, films="media/films") == {"films": []}
+        found = await share(desk, above="media", below="media/films/old", beside="media/music")
+        assert found == {"above": ["attic"], "below": ["attic"], "beside": []}
+        await attic.run("smb_register", public_key=PUBLIC_KEY)
+        assert await share(desk, beside="media/music") == {"beside": ["attic"]}
+        with pytest.raises(UsageError, match="no valid folder"):
+            await share(desk, films="media//films")
