@@ -121,3 +121,16 @@ def test_only_the_namespace_writes_sql_for_its_database() -> None:
         f"{found} write SQL for names.db. Only ralnode/namespace/ knows its encodings and indexes, and a copy of a query "
         "that misses an index reads the whole table. Add a named query to namespace/query/"
     )
+
+
+SHARED_HELPERS = {
+    "ralnode/api/_folders.py": r'startswith\((f"\{[^"]*\}/"|[^"\n]* \+ b?"/")\)',
+}
+"""For each module of small helpers, a pattern that matches the usual ways to write them again."""
+
+
+@pytest.mark.parametrize("owner", SHARED_HELPERS)
+def test_a_small_helper_is_written_once(owner: str) -> None:
+    pattern = re.compile(SHARED_HELPERS[owner])
+    found = [str(path.relative_to(ROOT)) for path in SOURCES if pattern.search(path.read_text())]
+    assert found == [owner], f"use the helper in {owner}, so that all callers treat the edge cases alike"

@@ -14,6 +14,7 @@ from urllib.parse import quote, unquote
 from starlette.responses import Response
 
 from ralnode.api import NO_FACTS, BadNameError, Facts, Item, NotEmptyError, NotFoundError, VersionedTree
+from ralnode.api._folders import is_below
 from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.call import Call, answer
 from ralnode_gateway_s3.errors import S3Error
@@ -143,7 +144,7 @@ class Buckets:
             if not folders:
                 return
             for folder, following in zip(folders, [*folders[1:], ""], strict=True):
-                if not following.startswith(f"{folder}/"):  # the innermost; those above follow in the next round
+                if not is_below(following, folder):  # the innermost; those above follow in the next round
                     await self._tree.delete(folder, with_content=False)
 
     async def setting(self, call: Call) -> Response:
@@ -219,7 +220,7 @@ def _is_above_users_folder(call: Call, bucket: str) -> bool:
     """Tell whether a user's key opens only a folder within this bucket. The bucket then always seems to exist, without
     a date or facts, because those would tell of other people's changes.
     """
-    return bool(call.program.user) and call.program.folder.startswith(f"{bucket}/")
+    return bool(call.program.user) and is_below(call.program.folder, bucket)
 
 
 async def stat_or_none(tree: VersionedTree, path: str) -> Item | None:

@@ -12,6 +12,7 @@ from urllib.parse import quote, unquote
 from starlette.responses import Response
 
 from ralnode.api import Item, VersionedTree
+from ralnode.api._folders import is_below
 from ralnode_gateway_s3.buckets import OWNER, Buckets
 from ralnode_gateway_s3.call import Call, answer
 from ralnode_gateway_s3.errors import S3Error
@@ -109,8 +110,10 @@ class Lists:
         """
         await self._buckets.check(call)
         call.request.allow_only("prefix", "delimiter", "max-keys", "encoding-type", "metadata", *parameters)
-        params, folder = _ListParams(call.request), call.program.folder
-        if folder and not f"{params.bucket}/{params.prefix}".startswith(f"{folder}/"):
+        params = _ListParams(call.request)
+        folder = call.program.folder
+        # The folder's own name is no permitted prefix, because `photos` would also list `photos-private`.
+        if not is_below(f"{params.bucket}/{params.prefix}", folder):
             raise S3Error("AccessDenied", f"The key {call.program.name} may only list what is in {folder}/")
         return params
 

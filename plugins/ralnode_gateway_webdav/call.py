@@ -16,6 +16,7 @@ from urllib.parse import unquote_to_bytes
 from starlette.datastructures import Headers
 
 from ralnode.api import ProgramKey
+from ralnode.api._folders import is_within
 from ralnode.api.access import Grant, User
 from ralnode.api.filenames import escape_path
 from ralnode.api.httpbody import Body
@@ -161,7 +162,7 @@ class Call:
             raise DavError(400, "a name with ? or # must be encoded. Nothing was changed")
         _, scheme, rest = url.partition("://")
         path = "/" + path_of(rest.partition("/")[2] if scheme and not url.startswith("/") else url)
-        return path.removeprefix(self.prefix).lstrip("/") if f"{path}/".startswith(f"{self.prefix}/") else None
+        return path.removeprefix(self.prefix).lstrip("/") if is_within(path, self.prefix) else None
 
 
 def path_of(encoded: str) -> str:

@@ -16,6 +16,7 @@ from typing import Final
 from uuid import UUID
 
 from ralnode.api import Item
+from ralnode.api._folders import is_below
 
 MARKS: Final = "dav lock"
 """The name under which `Facts.meta` holds the marks of the tokens with which the content was written."""
@@ -52,10 +53,6 @@ class Terms:
     def conflicts_with(self, other: Terms) -> bool:
         overlaps = self.covers(other.path) or other.covers(self.path)
         return overlaps and (self.is_exclusive or other.is_exclusive)
-
-
-def is_below(path: str, folder: str) -> bool:
-    return path != folder and (not folder or path.startswith(folder + "/"))
 
 
 def token_for(terms: Terms, unique: UUID) -> str:

@@ -13,8 +13,9 @@ from typing import Final
 from uuid import uuid4
 from xml.sax.saxutils import escape
 
+from ralnode.api._folders import is_below
 from ralnode_gateway_webdav.documents import DavError, element
-from ralnode_gateway_webdav.lock_tokens import Terms, is_below, token_for
+from ralnode_gateway_webdav.lock_tokens import Terms, token_for
 
 LOCKS_MAX: Final = 10_000
 """The most locks that the table holds, and the most released tokens that it remembers."""

@@ -16,6 +16,7 @@ from typing import Final
 from starlette.responses import Response
 
 from ralnode.api import NO_FACTS, Condition, Facts, Item, NodeApi, Staged, UsageError
+from ralnode.api._folders import is_within
 from ralnode_gateway_webdav import documents
 from ralnode_gateway_webdav.call import Call
 from ralnode_gateway_webdav.checksums import Checksums
@@ -146,7 +147,7 @@ class WriteMethods:
         may_take = call.grant.may_write(old) if is_move else call.grant.may_read(old)
         if not (old and may_take and new and call.grant.may_write(new)):
             raise DavError(403, f"{call.client.name} may not do that there")
-        if f"{new}/".startswith(f"{old}/") or f"{old}/".startswith(f"{new}/"):
+        if is_within(new, old) or is_within(old, new):
             raise DavError(403, "a folder cannot go into itself, nor replace one that it is in")
         source = await self._node.tree.stat(old)
         _check_depth(call, source, *(["infinity"] if is_move else ["0", "infinity"]))

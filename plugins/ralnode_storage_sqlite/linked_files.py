@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api import BlockKey, FileSlice, StorageError
+from ralnode.api._folders import is_below
 from ralnode.api.disk_errors import describe
 from ralnode_storage_sqlite.changes import ROWS_PER_CHANGE, BadBlock, LinkFile, QuarantineBlocks
 from ralnode_storage_sqlite.disk import Stamp
@@ -100,9 +101,10 @@ class LinkManager:
 
     async def unlink_folder(self, folder: Path, on_unlinked: Callable[[Sequence[BlockKey]], None]) -> None:
         """Forget the links into a folder, except those of suspended files, whose blocks may have no copy."""
-        prefix, last_id = _name(folder).rstrip(b"/") + b"/", 0
+        top = _name(folder).rstrip(b"/")
+        last_id = 0
         while files := await self._index.linked_files_after(last_id, _FILES_PER_CHECK):
-            for file in (each for each in files if each.path.startswith(prefix)):
+            for file in (each for each in files if is_below(each.path, top)):
                 if not self._losses.banned_of(await self._index.linked_keys(file)):
                     await asyncio.shield(self._unlink(file, on_unlinked))
             last_id = files[-1].id

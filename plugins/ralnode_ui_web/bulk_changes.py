@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from unicodedata import normalize
 
 from ralnode.api import Condition, NodeApi, PoolTree, RalnodeError, RefusedError, numbered_paths
+from ralnode.api._folders import is_within
 from ralnode.api.policy_text import undo_sentence
 from ralnode_ui_web.filelist import joined
 from ralnode_ui_web.side_effects import SideEffects, move_params, preview_moves
@@ -99,7 +100,7 @@ class Transfer:
         new_names, taken = dict[str, str](), set(self.taken)
         for name, last in wanted.items():
             old = joined(self.folder, name)
-            if f"{self.destination}/".startswith(f"{old}/"):
+            if is_within(self.destination, old):
                 raise RefusedError(f"the folder {name} cannot be put into itself. Nothing was changed")
             if not self.is_copy and old == joined(self.destination, last):
                 raise RefusedError(f"this folder already holds {last}. Choose another folder. Nothing was changed")

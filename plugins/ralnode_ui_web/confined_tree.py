@@ -12,6 +12,7 @@ from dataclasses import replace
 from typing import Any, Concatenate, Final, ParamSpec, TypeVar, cast
 
 from ralnode.api import FileVersion, Item, NotFoundError, PoolTree, RalnodeError, Root, Staged
+from ralnode.api._folders import is_within
 from ralnode.api.access import Grant
 from ralnode.api.damaged import PAGE_FILES_MAX, DamagedPage
 from ralnode.api.finding import FolderSize, FoundPage, Search
@@ -102,7 +103,7 @@ class ConfinedTree:
         only in its Unicode form, because a lookup of the past would lead there.
         """
         for folder in self.grant.folders:
-            is_at_risk = not folder.isascii() and f"{path}/".startswith(f"{folder}/") and await self.is_missing(folder)
+            is_at_risk = not folder.isascii() and is_within(path, folder) and await self.is_missing(folder)
             if is_at_risk and (await self._tree.trash(folder, 1)).path != folder:
                 raise NotFoundError(_NOT_FOUND)
         return path

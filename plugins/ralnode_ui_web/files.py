@@ -17,6 +17,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from ralnode.api import ClusterStatus, NodeApi, NotFoundError, RalnodeError, UnavailableError, UsageError
+from ralnode.api._folders import is_below
 from ralnode.api.policy_text import setting_lines
 from ralnode.api.tree_answers import FileAnswer
 from ralnode_ui_web import blockmap
@@ -112,7 +113,7 @@ class Files(Views):
         except NotFoundError:  # the file is inside a folder that was added by CID, or is an earlier version
             return go_to(address("content", path))
         below = request.query_params.get("below", "")
-        if query.text and (not below or path.startswith(f"{below}/")):
+        if query.text and is_below(path, below):
             around = Query(below, query.text, query.order)
         else:
             around = Query(path.rpartition("/")[0], order=query.order)

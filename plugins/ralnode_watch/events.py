@@ -18,6 +18,7 @@ from typing import Final
 
 from inotify_simple import INotify, flags
 
+from ralnode.api._folders import is_within
 from ralnode.api._ticks import seconds_to_tick
 from ralnode.files.ingest.file_index import join_local, split_local
 
@@ -100,7 +101,7 @@ class InotifyMonitor:
         """Stop watching a directory and those below it."""
         with self._lock:
             for handle, paths in list(self._directories.items()):
-                if rest := frozenset(path for path in paths if not (path + b"/").startswith(top + b"/")):
+                if rest := frozenset(path for path in paths if not is_within(path, top)):
                     self._directories[handle] = rest
                 elif self._directories.pop(handle) and self._inotify is not None:
                     with suppress(OSError):  # it has been deleted

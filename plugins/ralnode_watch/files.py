@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import NamedTuple, Protocol
 
 from ralnode.api import LocalError, RefusedError
+from ralnode.api._folders import is_within
 from ralnode.api.filesystem import file_system_type, mounts
 from ralnode.files.ingest.file_index import join_local, split_local
 from ralnode.internal.folder_list import WatchedFolder
@@ -179,7 +180,7 @@ class DirectFiles:
 
     def leads_out(self, link: Item) -> bool:
         end = os.path.realpath(link.local_path)
-        return os.path.exists(end) and not (end + b"/").startswith(os.path.realpath(self._prefix) + b"/")
+        return os.path.exists(end) and not is_within(end, os.path.realpath(self._prefix))
 
     def release(self) -> None:
         """Do nothing: no descriptor stays open between calls."""

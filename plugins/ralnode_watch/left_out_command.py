@@ -11,6 +11,7 @@ from typing import Annotated, Final
 import typer
 
 from ralnode.api import Liveness, NodeStatus, PeerError, RalnodeError, UnavailableError
+from ralnode.api._folders import is_within
 from ralnode.api.left_out import FolderSummary, LeftOutFile, LeftOutPage, explain_failure
 from ralnode.api.problems import WATCH_KINDS
 from ralnode.cli.client import NodeClient
@@ -99,9 +100,9 @@ def _lines(machine: Machine, *, everything: bool) -> Iterator[str]:
     for folder in machine.folders:
         skipped = f"; {folder.skipped_count:,} excluded or hidden{'' if everything else ' (see --all)'}"
         yield f"{machine.name} watches {folder.path}: {folder.state}{skipped if folder.skipped_count else ''}"
-        prefix = folder.path.rstrip("/") + "/"
-        yield from (_file_line(each) for each in files if f"{each.path}/".startswith(prefix))
-        files = [each for each in files if not f"{each.path}/".startswith(prefix)]
+        top = folder.path.rstrip("/")
+        yield from (_file_line(each) for each in files if is_within(each.path, top))
+        files = [each for each in files if not is_within(each.path, top)]
     yield from map(_file_line, files)
     if machine.error:
         yield f"{machine.name} gave no full list: {machine.error}"

@@ -14,6 +14,7 @@ from functools import partial
 from typing import Final
 
 from ralnode.api import LocalError, RalnodeError, Root, StorageFullError, with_remark
+from ralnode.api._folders import is_below
 from ralnode.api.filenames import escape_name
 from ralnode.api.limits import KIB, MIB
 from ralnode.api.workers import Workers
@@ -249,7 +250,7 @@ class Publisher:
             try:
                 await self.node.namespace.prepare(f"{folder}/")
             except RalnodeError as error:
-                inner = {each.now.path for each in files if each.file.path.startswith(f"{folder}/")}
+                inner = {each.now.path for each in files if is_below(each.file.path, folder)}
                 failures += [LeftOut(path, Reason.REFUSED, str(error)) for path in inner]
                 files = [each for each in files if each.now.path not in inner]
         return files

@@ -7,8 +7,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from ralnode.access.moves import Grantee, Level, MoveEffect
+from ralnode.api._folders import is_within
 from ralnode.api.access import User
-from ralnode.namespace.model.rows import folders_above, is_within
+from ralnode.namespace.model.rows import folders_above
 from ralnode.namespace.model.shared_links import SharedLink
 
 _PATHS_SHOWN: Final = 3

@@ -16,12 +16,13 @@ from unicodedata import normalize
 from ralnode.access.shares import shares_in, write_share
 from ralnode.access.users import check_unambiguous
 from ralnode.api import UsageError
+from ralnode.api._folders import is_within
 from ralnode.api.access import Grant, Right
 from ralnode.namespace.model import spelling
 from ralnode.namespace.model.access_keys import delete_disallowed_keys, is_allowed, keys_in
 from ralnode.namespace.model.encodings import KEYS, USERS
 from ralnode.namespace.model.moved_rights import move_row, rows_in_force
-from ralnode.namespace.model.rows import Kind, check_path, decode_facts, folders_above, is_within, split
+from ralnode.namespace.model.rows import Kind, check_path, decode_facts, folders_above, split
 from ralnode.namespace.model.shared_links import delete_disallowed_links
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.model.users import right_row_name, users_in

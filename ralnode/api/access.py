@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import TYPE_CHECKING, Final, Protocol
 
+from ralnode.api._folders import is_within
 from ralnode.api.errors import (
     LocalError,
     NotFoundError,
@@ -155,7 +156,7 @@ def _without_command_advice(error: RalnodeError) -> RalnodeError:
 
 
 def _is_in_any(path: str, folders: tuple[str, ...]) -> bool:
-    return any(not folder or path == folder or path.startswith(folder + "/") for folder in folders)
+    return any(is_within(path, folder) for folder in folders)
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,6 +13,7 @@ from contextlib import aclosing
 from typing import Final, NamedTuple
 
 from ralnode.api import Listed, Reading
+from ralnode.api._folders import is_below
 from ralnode.api.limits import READ_DEPTH_MAX
 from ralnode.dag.errors import DagError
 
@@ -88,7 +89,7 @@ async def _children(folder: Reading, path: str, top: str) -> dict[str, _Child]:
     async for listed in folder.entries():
         name = listed.name
         inner = posixpath.normpath(f"{path}/{name}")
-        if not inner.startswith(f"{top}/") or "\0" in name:
+        if not is_below(inner, top) or "\0" in name:
             raise DagError(f"the folder {path!r} has an entry called {name[:80]!r}, which leads out of it")
         if inner in found:
             raise DagError(f"the folder {path!r} has two entries called {name!r}; it could be unpacked elsewhere")

@@ -31,12 +31,13 @@ from ralnode.api import (
     UsageError,
     joined_etag,
 )
+from ralnode.api._folders import is_below, is_within
 from ralnode.api.filenames import is_equivalent
 from ralnode.api.limits import MIB
 from ralnode.dag import cid
 from ralnode.namespace.model.attributes import Write, carry
 from ralnode.namespace.model.folders import folder_facts, given_facts
-from ralnode.namespace.model.rows import check_path, decode_facts, encode_facts, folders_above, is_within, joined
+from ralnode.namespace.model.rows import check_path, decode_facts, encode_facts, folders_above, joined
 
 
 class MemoryTree:
@@ -94,7 +95,7 @@ class MemoryTree:
         self._implied = {each for each in self._implied if not is_within(each, path)}
 
     def _below(self, folder: str) -> Iterator[Item]:
-        return (item for path, item in self._there.items() if not folder or path.startswith(folder + "/"))
+        return (item for path, item in self._there.items() if is_below(path, folder))
 
     async def is_folder(self, path: str) -> bool:
         try:
@@ -254,7 +255,7 @@ class MemoryTree:
             if there != source:
                 facts = carry(Write.SAVE, facts, there.facts) if there else carry(Write.COPY, facts)
             return self._name(new, facts, source.cid, source.size_bytes)
-        if new == source.path or new.startswith(source.path + "/"):
+        if is_within(new, source.path):
             raise RefusedError(f"{source.path} cannot be copied into itself. Nothing was changed")
         self._check(new, only_if, is_folder=True)
         if there is not None and not there.is_vacant:

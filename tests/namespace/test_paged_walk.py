@@ -10,7 +10,8 @@ from name_search import find_names
 from name_tables import Tables, content
 
 from ralnode.api import RalnodeError
-from ralnode.namespace.model.rows import Kind, folders_above, is_within
+from ralnode.api._folders import is_within
+from ralnode.namespace.model.rows import Kind, folders_above
 from ralnode.namespace.query import paged_walk
 from ralnode.namespace.query.paged_walk import Walk, count_step, find_step
 from ralnode.namespace.query.patterns import Pattern

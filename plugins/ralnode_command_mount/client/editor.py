@@ -17,6 +17,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final
 
+from ralnode.api._folders import is_below
 from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeConnection, NodeRefusal, without_traceback
 from ralnode_command_mount.client.content import EditedContent, Target, leaf_count
@@ -345,8 +346,10 @@ class Editor:
 
     async def commit_all(self, folder: str = "") -> None:
         """Make one attempt to commit every file, or every file below a folder."""
-        below = (each for each in self._to_store().items() if not folder or each[0].path().startswith(f"{folder}/"))
-        await asyncio.gather(*(self._commit_quietly(inode, state) for inode, state in below))
+        files = self._to_store()
+        if folder:
+            files = {inode: state for inode, state in files.items() if is_below(inode.path(), folder)}
+        await asyncio.gather(*(self._commit_quietly(inode, state) for inode, state in files.items()))
 
     async def _commit_quietly(self, inode: Inode, state: _Uncommitted) -> None:
         async with inode.editable().lock:

@@ -32,6 +32,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 
 from ralnode.api import LocalError, Root
+from ralnode.api._folders import is_below
 from ralnode.api.filenames import escape_path
 from ralnode.files.ingest.file_index import FileIndex, IndexEntry, split_local
 from ralnode.files.ingest.model import Added, AddOptions
@@ -165,7 +166,7 @@ class PreviousAdds:
         """Evict the oldest folders from the cache. Keep the folders above `parent` and the most recent other folder,
         which the client may still be sending.
         """
-        others = [each for each in self._cached_folders if each and not parent.startswith(each + b"/")]
+        others = [each for each in self._cached_folders if each and not is_below(parent, each)]
         evictable = others[:-1]
         weight = sum(_FOLDER_WEIGHT + len(self._cached_folders[folder]) for folder in evictable)
         for folder in evictable:

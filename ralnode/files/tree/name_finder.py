@@ -11,6 +11,7 @@ from dataclasses import replace
 from functools import partial
 
 from ralnode.api import Instant, NotFoundError, RefusedError, UsageError
+from ralnode.api._folders import is_within
 from ralnode.api.finding import FolderSize, FoundPage, Search, UsagePage
 from ralnode.api.limits import FORBIDDEN_IN_NAMES
 from ralnode.api.paths import path_argument
@@ -21,7 +22,7 @@ from ralnode.dag import cid
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.namespace.model import folder_quotas
-from ralnode.namespace.model.rows import NEVER, Kind, decode_facts, is_within
+from ralnode.namespace.model.rows import NEVER, Kind, decode_facts
 from ralnode.namespace.query import paged_walk, totals
 from ralnode.namespace.query.paged_walk import Totals, Walk
 from ralnode.namespace.query.patterns import Pattern

@@ -31,6 +31,7 @@ from ralnode.api import (
     UsageError,
     joined_etag,
 )
+from ralnode.api._folders import is_within
 from ralnode.api.limits import MIB
 from ralnode.api.paths import path_argument
 from ralnode.api.tree_answers import MovedAnswer
@@ -466,7 +467,7 @@ def _copy_file(batch: WriteBatch, source: Item, new: str, stated_facts: bytes | 
 
 
 def _copy_folder(batch: WriteBatch, old: str, new: str, *, is_deep: bool) -> None:
-    if new == old or new.startswith(old + "/"):
+    if is_within(new, old):
         raise RefusedError(f"{old} cannot be copied into itself. Nothing was changed")
     require_item(batch, old)
     top, below = batch.table.shown_at(old), batch.shown_below(old) if is_deep else []

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from ralnode.api import Instant, Liveness, NotFoundError, RefusedError
+from ralnode.api._folders import is_within
 from ralnode.api.policy import Policy, PolicyChange, check_policy_change
 from ralnode.api.tree_answers import PolicyAnswer, PolicyPreview, QuotaUse
 from ralnode.engine.cluster.features import PATH_POLICY
@@ -18,7 +19,7 @@ from ralnode.engine.pool_view import PoolView
 from ralnode.files.tree.access import NamespaceAccess, check_given
 from ralnode.namespace.model import folder_quotas
 from ralnode.namespace.model.policy import Policies, needs_no_feature
-from ralnode.namespace.model.rows import DAY_MS, Content, Kind, is_within, split
+from ralnode.namespace.model.rows import DAY_MS, Content, Kind, split
 from ralnode.namespace.model.trash import trash_advice, trash_ended_by
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch

@@ -26,6 +26,7 @@ import numpy as np
 import numpy.typing as npt
 
 from ralnode.api import Block, Demand, Held, Keys, PlanNode, Reservation, Storage, StorageFullError
+from ralnode.api._folders import is_within
 from ralnode.api.limits import MIB
 from ralnode.api.measures import host_rooms
 from ralnode.api.policy import QuotaError
@@ -50,7 +51,6 @@ from ralnode.files.write.stalls import (
 )
 from ralnode.files.write.trash import Trash, bytes_to_free, planned_host_count
 from ralnode.files.write.unfinished import UploadEvictor
-from ralnode.namespace.model.rows import is_within
 
 _INDEX_BYTES: Final = 256
 """The space that is reserved for each block's entry in the store's index."""

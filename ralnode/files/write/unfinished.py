@@ -16,12 +16,12 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from ralnode.api import NotFoundError
+from ralnode.api._folders import is_within
 from ralnode.api.quantities import format_size
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.destination import Destinations
 from ralnode.files.write.group_guess import GroupGuess
 from ralnode.files.write.spill import Spill, Spiller
-from ralnode.namespace.model.rows import is_within
 
 IDLE_SECONDS: Final = 3600.0
 """An upload that has received nothing for this long gives way to other writes."""

@@ -12,6 +12,7 @@ from functools import partial
 from typing import Final, TypeVar
 
 from ralnode.api import Block, BlockKey, RalnodeError, Storage, StorageFullError
+from ralnode.api._folders import is_within
 from ralnode.api.finding import UnfinishedUpload
 from ralnode.api.roles.storage import OverdraftStorage
 from ralnode.blocks.dag_index import DagIndex, untrusted_bounds
@@ -35,7 +36,7 @@ from ralnode.files.write.sync import ReplicaAcks, SyncCommitter
 from ralnode.files.write.transaction import GROUP_BYTES, UNCOMMITTED_SECONDS, WriteOptions, WriteTransaction
 from ralnode.files.write.trash import Trash
 from ralnode.files.write.unfinished import UnfinishedUploads, UploadEvictor, peers_upload_bytes
-from ralnode.namespace.model.rows import Content, Kind, is_within
+from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.add_rules import AddTarget
 from ralnode.namespace.write.batch import WriteBatch

@@ -14,6 +14,7 @@ from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
 from ralnode.api import Root
+from ralnode.api._folders import is_within
 from ralnode.api.paths import path_argument
 from ralnode.api.policy import QuotaError
 from ralnode.api.quantities import format_size
@@ -21,7 +22,7 @@ from ralnode.namespace.model import patches
 from ralnode.namespace.model.encodings import USERS
 from ralnode.namespace.model.name_sizes import NAME_ALLOWANCE_BYTES, NAME_BYTES_SQL, name_bytes
 from ralnode.namespace.model.policy import Policies
-from ralnode.namespace.model.rows import NEVER, Content, Row, decode_facts, is_within
+from ralnode.namespace.model.rows import NEVER, Content, Row, decode_facts
 from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.model.trash import count_rows, trash_advice
 from ralnode.namespace.retention.eviction import Victim, find_victims

@@ -14,10 +14,11 @@ from hashlib import blake2b
 from typing import Any, Final
 
 from ralnode.api import Facts
+from ralnode.api._folders import is_within
 from ralnode.api.policy import RANGES, Policy, PolicyChange
 from ralnode.namespace.integrity.checksums import INTACT
 from ralnode.namespace.model.encodings import POLICIES, POLICY_ROW
-from ralnode.namespace.model.rows import decode_facts, encode_facts, entry_of, folders_above, is_within
+from ralnode.namespace.model.rows import decode_facts, encode_facts, entry_of, folders_above
 from ralnode.namespace.model.table import Table
 
 REVISION: Final = "policy revision"

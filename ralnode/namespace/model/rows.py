@@ -268,11 +268,6 @@ def entry_of(path: str) -> str:
     return path.partition("/")[0]
 
 
-def is_within(path: str, folder: str) -> bool:
-    """Tell whether a path is this folder or lies below it. "" is the whole pool."""
-    return not folder or path == folder or path.startswith(folder + "/")
-
-
 def folders_above(path: str) -> list[str]:
     """Return the paths of all ancestors of a path, from the top down."""
     return [path[:cut] for cut, char in enumerate(path) if char == "/"]

@@ -10,22 +10,12 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from ralnode.api import RalnodeError
+from ralnode.api._folders import is_within
 from ralnode.namespace.model.conflicts import resolve_one
 from ralnode.namespace.model.encodings import HIDDEN, POLICY_ROW
 from ralnode.namespace.model.policy import path_in
 from ralnode.namespace.model.renamed_paths import current_path, note_path, notes_along, write_receipt
-from ralnode.namespace.model.rows import (
-    NEVER,
-    Dot,
-    Kind,
-    Row,
-    Writer,
-    decode_facts,
-    folders_above,
-    is_within,
-    node_of,
-    split,
-)
+from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, Writer, decode_facts, folders_above, node_of, split
 from ralnode.namespace.model.table import within
 from ralnode.namespace.sync.late_settings import carry_late_settings
 from ralnode.namespace.write.batch import WriteBatch

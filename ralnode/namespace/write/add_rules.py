@@ -15,6 +15,7 @@ from itertools import takewhile
 from typing import Final
 
 from ralnode.api import ChangedError, NodeInfo, OccupiedError, RefusedError, numbered_paths
+from ralnode.api._folders import is_below, is_within
 from ralnode.namespace.model import folders
 from ralnode.namespace.model.add_target import AddOutcome as AddOutcome
 from ralnode.namespace.model.add_target import AddTarget as AddTarget
@@ -31,7 +32,6 @@ from ralnode.namespace.model.rows import (
     decode_facts,
     entry_of,
     folders_above,
-    is_within,
     joined,
     split,
 )
@@ -324,7 +324,7 @@ class _Add:
         old |= {name for name, row in self._rows.items() if row.content.kind is Kind.FOLDER}
         wanted = {each for name in (*spared, *dict(self._named)) for each in (*folders_above(name), name)}
         for folder in sorted(old - wanted):
-            if folder.startswith(f"{self._path}/") and self._table.exists(folder):
+            if is_below(folder, self._path) and self._table.exists(folder):
                 self._batch.delete(folder)
 
     def _wanted_folders(self) -> set[str]:

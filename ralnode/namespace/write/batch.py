@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 
 from ralnode.api import NO_FACTS, BadNameError, Facts, NotFoundError, OccupiedError, RefusedError, Root, UsageError
+from ralnode.api._folders import is_within
 from ralnode.api.filenames import is_equivalent
 from ralnode.api.policy import PolicyChange, check_policy_change
 from ralnode.api.quantities import format_size
@@ -73,7 +74,7 @@ _CHOSEN_TO_ERASE = f"{CHOSEN} AND (+r.root != x'' OR {encodings.HELD_UNINDEXED})
 
 def check_movable(table: Table, old: str, new: str) -> None:
     """Raise RefusedError for a move of a path into itself, and NotFoundError if the path is missing."""
-    if new == old or new.startswith(old + "/"):
+    if is_within(new, old):
         raise RefusedError(f"{old} cannot be moved into itself. Nothing was changed")
     if not table.exists(old):
         raise NotFoundError(f"there is no file or folder {old!r}. Nothing was changed")

@@ -11,12 +11,13 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from ralnode.api import Root
+from ralnode.api._folders import is_within
 from ralnode.engine.cluster.trusted_time import Ages
 from ralnode.namespace.integrity.checksums import COMPUTED, ROW_FIELDS, row_checksum
 from ralnode.namespace.model.encodings import HIDDEN, HIDE_MARKER_ROW, HOLD_OFFSET
 from ralnode.namespace.model.hide_markers import MARKED_ROW_EXISTS
 from ralnode.namespace.model.name_sizes import name_bytes
-from ralnode.namespace.model.rows import NEVER, Content, Dot, Row, Writer, entry_of, is_within, split
+from ralnode.namespace.model.rows import NEVER, Content, Dot, Row, Writer, entry_of, split
 from ralnode.namespace.model.table import BELOW, Table
 
 RowKey = tuple[int, int]

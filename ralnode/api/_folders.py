@@ -1,0 +1,22 @@
+"""Decides whether a path lies in a folder. Rights, locks, quotas and moves all depend on this one rule.
+
+A path is a series of names separated by `/`. A folder has no trailing slash, and the empty folder is the top, which
+contains everything. Paths are compared exactly as they are spelled, so callers first resolve `..`, links and Unicode
+forms. The pool's paths are text, and local paths may be bytes.
+"""
+
+from typing import AnyStr
+
+
+def is_below(path: AnyStr, folder: AnyStr) -> bool:
+    """Tell whether a path lies inside a folder, at any depth. A folder is not below itself."""
+    if not folder:
+        return bool(path)
+    if isinstance(folder, bytes):
+        return path.startswith(folder + b"/")
+    return path.startswith(folder + "/")
+
+
+def is_within(path: AnyStr, folder: AnyStr) -> bool:
+    """Tell whether a path is this folder or lies below it."""
+    return path == folder or is_below(path, folder)
