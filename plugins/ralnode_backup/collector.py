@@ -5,7 +5,6 @@
 from __future__ import annotations
 
 import stat
-import time
 from collections.abc import Mapping
 from contextlib import closing
 from dataclasses import dataclass
@@ -13,6 +12,7 @@ from pathlib import Path
 
 from ralnode import __version__
 from ralnode.api import LocalError, NotFoundError, RefusedError
+from ralnode.api._wall_clock import wall_ms
 from ralnode.core.config.effective import Config
 from ralnode.core.plugins.host import PluginSet
 from ralnode.dag import cid
@@ -85,9 +85,9 @@ def _build_manifest(origin: Origin, state: Mapping[bytes, bytes], names: bytes) 
         node=cid.peer_id(origin.identity.id),
         name=origin.config.node.name,
         group=origin.config.node.group,
-        made_unix_ms=time.time_ns() // 1_000_000,
+        made_unix_ms=wall_ms(),
         version=__version__,
-        file_count=_count_files(names, time.time_ns() // 1_000_000) + len(old.live()),
+        file_count=_count_files(names, wall_ms()) + len(old.live()),
         node_count=len({origin.identity.id, *old.nodes, *(info.id for info in catalogue.node_infos())}),
         config_path=str(origin.config.path or ""),
     )

@@ -4,10 +4,9 @@
 
 from __future__ import annotations
 
-import time
-
 import typer
 
+from ralnode.api._wall_clock import wall_ms
 from ralnode.cli.context import global_options
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.namespace.model.rows import NEVER, Kind, entry_of
@@ -23,7 +22,7 @@ def backup_keys(ctx: typer.Context, contents: Contents) -> dict[str, int]:
         return {}
     if not contents.names:
         return {"source_count": contents.about.file_count}
-    delta = read_delta(contents.names, max(contents.about.made_unix_ms, time.time_ns() // 1_000_000))
+    delta = read_delta(contents.names, max(contents.about.made_unix_ms, wall_ms()))
     rows = [row for row, _ in delta.rows() if row.ended == NEVER]
     # the files of format 1 that have no row yet
     unmigrated_count = contents.about.file_count - sum(row.content.kind is not Kind.FOLDER for row in rows)

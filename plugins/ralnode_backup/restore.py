@@ -19,6 +19,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from ralnode.access.sign_ins import end_reset_links, end_sign_ins
 from ralnode.api import ConfigError, LocalError, NodeId, RefusedError, UsageError
+from ralnode.api._wall_clock import wall_ms
 from ralnode.api.ballast import BALLAST_FILES
 from ralnode.api.files import atomic_write
 from ralnode.core.config.effective import Config
@@ -152,7 +153,7 @@ def _restore_names(folder: Path, me: NodeId, machine: str, contents: Contents) -
     writer. The merge is dated no earlier than the backup, because this machine's clock may not be set yet.
     """
     with closing(NamespaceStore.in_folder(folder, me, machine, secrets.token_bytes(4))) as names:
-        names.merge(contents.names, max(time.time_ns() // 1_000_000, contents.about.made_unix_ms))
+        names.merge(contents.names, max(wall_ms(), contents.about.made_unix_ms))
         # These may have ended since the backup was made. Its date is used because this machine's may be far ahead.
         names.change(end_sign_ins, contents.about.made_unix_ms)
         names.change(end_reset_links, contents.about.made_unix_ms)

@@ -10,7 +10,6 @@ import asyncio
 import hmac
 import secrets
 import sqlite3
-import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
@@ -24,6 +23,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from ralnode.api import ConfigError, NodeApi, NotFoundError, RalnodeError, UnavailableError
 from ralnode.api._catching_up import wait_until_caught_up
+from ralnode.api._wall_clock import wall_ms
 from ralnode.api.database import remedy_for
 from ralnode.api.files import atomic_write
 from ralnode.dag import cid as cids
@@ -144,7 +144,7 @@ class PinningApp:
         """Store the pin in the request's body, replacing `old` if given, and queue its pull."""
         spec = read_pin_request(await _body(request))
         client = request.client.host if request.client else ""
-        created_ms = self._store.created.next_ms(int(time.time() * 1000))
+        created_ms = self._store.created.next_ms(wall_ms())
         pin = Pin(secrets.token_hex(16), spec, State.QUEUED, created_ms, client, "")
         await self._store.add(pin, old.request_id if old else None)
         self._worker.add(pin)

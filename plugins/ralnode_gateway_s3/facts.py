@@ -8,12 +8,12 @@ additions when room is short.
 from __future__ import annotations
 
 import re
-import time
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final
 
 from ralnode.api import Facts, Item
+from ralnode.api._wall_clock import wall_ms
 from ralnode.api.httpconditions import http_date
 from ralnode_gateway_s3.checksums import PREFIX as CHECKSUM
 from ralnode_gateway_s3.checksums import with_type
@@ -69,7 +69,7 @@ def dated(facts: Facts) -> Facts:
     """
     if facts.mtime_ms:
         return facts
-    now_ms = time.time_ns() // 1_000_000
+    now_ms = wall_ms()
     return replace(facts, mtime_ms=now_ms, meta={**facts.meta, _UNDATED: str(now_ms)})
 
 

@@ -20,6 +20,7 @@ from xml.etree.ElementTree import Element
 from starlette.responses import Response
 
 from ralnode.api import Facts, Item, NotFoundError, Tree, joined_etag
+from ralnode.api._wall_clock import wall_ms
 from ralnode.api.httprange import Span
 from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.call import Call, answer
@@ -90,7 +91,7 @@ class Uploads:
         checksum_scheme = ChecksumScheme.of(headers)
         conditions = {each: headers[each] for each in CONDITIONS if each in headers}
         self._uploads[name] = Upload(
-            path, facts, call.program.name, time.time_ns() // 1_000_000, time.monotonic(), checksum_scheme, conditions
+            path, facts, call.program.name, wall_ms(), time.monotonic(), checksum_scheme, conditions
         )
         about = [("Bucket", call.request.bucket), ("Key", call.request.key), ("UploadId", name)]
         found = answer("InitiateMultipartUploadResult", about)

@@ -8,7 +8,6 @@ from __future__ import annotations
 import os
 import signal
 import sys
-import time
 from functools import partial
 from pathlib import Path
 from typing import Annotated
@@ -17,6 +16,7 @@ import typer
 from rich.text import Text
 
 from ralnode.api import UsageError
+from ralnode.api._wall_clock import wall_ms
 from ralnode.api.offsite import OffsiteStatus
 from ralnode.api.quantities import format_duration, format_size, parse_duration
 from ralnode.cli.context import global_options, node_client
@@ -140,7 +140,7 @@ def off(ctx: typer.Context) -> None:
 
 def _format_status(copy: OffsiteStatus) -> Text:
     """Describe the last off-site copy, and say whether and when the status warns about its age."""
-    now_ms = time.time_ns() // 1_000_000
+    now_ms = wall_ms()
     if not copy.within_seconds:
         rule = "None is expected, so nothing warns."
     elif copy.is_overdue(now_ms):

@@ -26,6 +26,7 @@ from ralnode.api import (
     RefusedError,
     UnavailableError,
 )
+from ralnode.api._wall_clock import wall_ms
 from ralnode.cli import system
 from ralnode.cli.client import NodeClient
 from ralnode_offsite import restic
@@ -84,7 +85,7 @@ def _record_failure(client: NodeClient, sentences: list[str]) -> None:
 def _reporting_activity(client: NodeClient) -> Iterator[None]:
     """Tell the node regularly that this run is under way, for the duration of the `with` block."""
     has_ended = threading.Event()
-    began_unix_ms = time.time_ns() // 1_000_000
+    began_unix_ms = wall_ms()
 
     def report() -> None:
         while not has_ended.is_set():

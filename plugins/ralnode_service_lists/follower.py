@@ -8,11 +8,11 @@ list go to the trash.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from ralnode.api import NodeApi, RalnodeError, RefusedError, Root, StorageFullError, UnavailableError
+from ralnode.api._wall_clock import wall_ms
 from ralnode.api.quantities import format_size
 from ralnode.dag import cid as cids
 from ralnode_service_lists.listfile import FileList, Listed
@@ -69,7 +69,7 @@ class Follower:
     async def reread(self) -> bool:
         """Reread the list, and return whether it has changed. Raises RalnodeError, and then keeps the old list."""
         found = await self._reader.read()
-        self._read_unix_ms, self.trouble = time.time_ns() // 1_000_000, ""
+        self._read_unix_ms, self.trouble = wall_ms(), ""
         if found is not None:
             self._listed = found
         return found is not None

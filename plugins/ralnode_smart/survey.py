@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import shlex
 import sys
-import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -16,6 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api import LocalError, UnavailableError
+from ralnode.api._wall_clock import wall_ms
 from ralnode.internal.access import configured_path
 from ralnode.internal.devices import entry_of, mount_of
 from ralnode.internal.layout import Layout
@@ -82,7 +82,7 @@ def _read_disks(
         if disk.unread_because:
             disks.append(replace(history, unread_because=disk.unread_because))
         else:
-            disks.append(history.with_reading(disk.reading, time.time_ns() // 1_000_000))
+            disks.append(history.with_reading(disk.reading, wall_ms()))
     return tuple(sorted(disks, key=lambda each: each.device)), unmatched
 
 

@@ -11,12 +11,12 @@ them once both activities have stopped.
 from __future__ import annotations
 
 import sqlite3
-import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from ralnode.api import BlockKey, StorageError
+from ralnode.api._wall_clock import wall_ms
 from ralnode.api.disk_errors import describe
 from ralnode.api.limits import MIB
 from ralnode_storage_sqlite import carfile
@@ -112,7 +112,7 @@ class Committer:
         cache = self._account.cache
         minute = cache.minute
         saved_minute = cache.minute_to_save(minute)
-        transaction = Transaction(self._index.writer, group.places, time.time_ns() // 1_000_000, minute, cache.spared)
+        transaction = Transaction(self._index.writer, group.places, wall_ms(), minute, cache.spared)
         is_synced = self._must_sync_index(group, entries)
         answers, sizes = await self._threads.sync(
             self._make_durable, group, entries, transaction, is_synced, saved_minute

@@ -6,7 +6,6 @@ is closed.
 from __future__ import annotations
 
 import sqlite3
-import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from logging import Logger
@@ -14,6 +13,7 @@ from pathlib import Path
 from typing import Final, TypeAlias
 
 from ralnode.api import StorageError
+from ralnode.api._wall_clock import wall_ms
 from ralnode.api.disk_errors import is_damage, is_full
 from ralnode.api.limits import MIB
 from ralnode_storage_sqlite import carfile
@@ -111,7 +111,7 @@ class SegmentScan:
         """
         index.execute(
             "INSERT INTO quarantine(key, file, offset, length, reason, found_unix_ms) VALUES(?, ?, 0, 0, ?, ?)",
-            (UNREADABLE, self._segment, "cannot be read in places", time.time_ns() // 1_000_000),
+            (UNREADABLE, self._segment, "cannot be read in places", wall_ms()),
         )
         self._log.warning(
             "%s cannot be read in places: it is left as it is. Check the disk and its cables, then run `ralnode rebuild-index` "

@@ -12,7 +12,6 @@ from __future__ import annotations
 import asyncio
 import json
 import secrets
-import time
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
@@ -29,6 +28,7 @@ from ralnode.access.passwords import (
 from ralnode.access.reset_links import PageCredentials, rows_to_delete
 from ralnode.access.sign_ins import RESET_LINKS_OWNER, SHARED_PASSWORDS_OWNER
 from ralnode.api import ConfigError, Identity, LocalError, NodeApi, NotFoundError, RefusedError, UsageError
+from ralnode.api._wall_clock import wall_ms
 from ralnode.api.files import atomic_write, read_private
 from ralnode_ui_web import bounds, hashing
 
@@ -38,10 +38,6 @@ TOKEN_PREFIX: Final = "ral_"  # noqa: S105  not a secret: it tells scanners of l
 _DAY_MS: Final = 86_400_000
 _FILE: Final = "page.json"
 _FILE_BYTES_MAX: Final = 256 * 1024
-
-
-def wall_ms() -> int:
-    return time.time_ns() // 1_000_000
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,10 +18,11 @@ from ralnode.access.attempt_limit import AttemptLimit
 from ralnode.access.passwords import PASSWORD_CHARS_MIN
 from ralnode.access.user_names import find_name, normalize_name
 from ralnode.api import NodeApi, NotFoundError, RalnodeError, UsageError
+from ralnode.api._wall_clock import wall_ms
 from ralnode.api.access import User
 from ralnode.api.tree_answers import QuotaUse
 from ralnode_ui_web import bounds
-from ralnode_ui_web.accounts import ROLES, wall_ms
+from ralnode_ui_web.accounts import ROLES
 from ralnode_ui_web.guard import Form
 from ralnode_ui_web.replies import Replies, Views, go_to, node_of, redacted, safe_path, status_of
 from ralnode_ui_web.text_format import sentence

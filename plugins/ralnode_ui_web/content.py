@@ -8,7 +8,6 @@ and none of them can run scripts that reach the page. `link_views.py` uses the s
 from __future__ import annotations
 
 import re
-import time
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import Final
@@ -21,6 +20,7 @@ from starlette.types import Receive, Scope, Send
 
 from ralnode.api import NodeApi, Reading, RefusedError, UnavailableError, UsageError
 from ralnode.api._pauses import allow_pause, rechecking
+from ralnode.api._wall_clock import wall_ms
 from ralnode.api.httpconditions import status_of
 from ralnode.api.httprange import UnsatisfiableError, wanted_spans
 from ralnode.dag import cid
@@ -185,7 +185,7 @@ async def send_folder(request: Request, found: Reading, remark: str = "") -> Res
 async def send_zip(request: Request, members: AsyncIterator[Member], name: str) -> Response:
     """Stream files and folders as the archive `name`.zip."""
     headers = {**_COMMON_HEADERS, "Content-Disposition": disposition(f"{name}.zip"), "X-Accel-Buffering": "no"}
-    pieces = () if request.method == "HEAD" else await _prefetch_first(write_zip(members, int(time.time() * 1000)))
+    pieces = () if request.method == "HEAD" else await _prefetch_first(write_zip(members, wall_ms()))
     return _Download(pieces, 200, headers, "application/zip")
 
 

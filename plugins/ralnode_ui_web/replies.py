@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import json
 import re
-import time
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
@@ -24,6 +23,7 @@ from ralnode.api import (
     UnavailableError,
     UsageError,
 )
+from ralnode.api._wall_clock import wall_ms
 from ralnode.api.access import Grant
 from ralnode.internal.reverse_proxy import prefix_of
 from ralnode_ui_web.templating import Templates
@@ -106,10 +106,6 @@ def node_of(request: Request) -> NodeApi:
     return node
 
 
-def now_ms() -> int:
-    return time.time_ns() // 1_000_000
-
-
 def wants_json(request: Request) -> bool:
     """Tell whether a request comes from a program or from the page's own script, and so expects JSON."""
     return request.url.path.startswith("/api/") or "application/json" in request.headers.get("accept", "")
@@ -152,7 +148,7 @@ class Replies:
 
     def page(self, request: Request, template: str, http_status: int = 200, /, **values: Any) -> Response:
         html = self._templates.get_template(template).render(
-            {"tab": "", "shown_ms": now_ms(), **values, "who": request.state.who}
+            {"tab": "", "shown_ms": wall_ms(), **values, "who": request.state.who}
         )
         html = prefix_urls(html, prefix_of(request.scope))
         return HTMLResponse(html.encode("utf-8", "backslashreplace"), http_status, NO_STORE)

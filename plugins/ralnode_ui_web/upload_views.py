@@ -47,6 +47,7 @@ from ralnode.api import (
     UsageError,
     numbered_paths,
 )
+from ralnode.api._wall_clock import wall_ms
 from ralnode.api.filenames import escape_typed, is_equivalent
 from ralnode.api.limits import FORBIDDEN_IN_NAMES
 from ralnode.api.quantities import format_size
@@ -64,7 +65,6 @@ from ralnode_ui_web.replies import (
     error_reply_of,
     go_to,
     node_of,
-    now_ms,
     redacted,
     wants_json,
 )
@@ -143,7 +143,7 @@ class UploadViews(Views):
             return as_json({"state": self._attempts.state_of(person, upload_id)})
         async with self._attempts.begin(person, upload_id):
             if (base := _base(request)) and (renamed := await _renamed_path(request, base)) != base:
-                return as_json({"renamed_to": renamed, "shown_ms": now_ms()})
+                return as_json({"renamed_to": renamed, "shown_ms": wall_ms()})
             content = _content(query, person)
             if _since_ms(request) is None:
                 self._receipts.note_unstored(content.origin)

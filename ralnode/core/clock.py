@@ -8,11 +8,12 @@ from __future__ import annotations
 import time
 
 from ralnode.api import Instant
+from ralnode.api._wall_clock import wall_ms
 
 
 def clock() -> Instant:
     """Return the monotonic time in seconds together with the wall-clock time in Unix milliseconds."""
-    return Instant(time.monotonic(), time.time_ns() // 1_000_000)
+    return Instant(time.monotonic(), wall_ms())
 
 
 def seconds_since_boot() -> float:

@@ -14,7 +14,6 @@ import json
 import os
 import stat
 import threading
-import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
 from functools import partial
@@ -22,6 +21,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from ralnode.api import Address, ConfigError, LocalError, NodeId, UnavailableError
+from ralnode.api._wall_clock import wall_ms
 from ralnode.api.ballast import Ballast
 from ralnode.api.database import check_sqlite_version
 from ralnode.api.disk_errors import ErrorClass, classify, is_full
@@ -205,7 +205,7 @@ class DataDir:
             try:
                 found = os.pread(descriptor, _NONCE_DIGITS, 0).strip()
                 last = int(found) if found.isdigit() and int(found) < INT_MAX else 0
-                nonce = max(last + 1, int(self._values.get("boot_nonce", 0)) + 1, time.time_ns() // 1_000_000)
+                nonce = max(last + 1, int(self._values.get("boot_nonce", 0)) + 1, wall_ms())
                 os.pwrite(descriptor, b"%-*d" % (_NONCE_DIGITS, nonce), 0)
                 os.fsync(descriptor)
             finally:

@@ -104,7 +104,7 @@ def comparable(answer):
 
 
 async def test_no_answer_to_a_user_changes_with_the_files_of_another(house, monkeypatch):
-    monkeypatch.setattr("ralnode_ui_web.replies.now_ms", lambda: 1, raising=False)  # the upload form has the time
+    monkeypatch.setattr("ralnode_ui_web.replies.wall_ms", lambda: 1)  # the upload form has the time
     browser, later = await first_user(house), quote(version("", int(time.time() + 500) * 1000)[1:])
     secret = await house.key("phone", "write", folder="home/one", user="one")
     before = await all_answers(house, browser, secret, later)

@@ -1,7 +1,6 @@
 """Real nodes delete the blocks of expired files after 30 confirmed days, unless a member may still need them."""
 
 import random
-import time
 from types import SimpleNamespace
 
 import pytest
@@ -9,6 +8,7 @@ from home_nodes import Home, add, know_each_other, whole
 from waits import until
 
 from ralnode.api import Held
+from ralnode.api._wall_clock import wall_ms
 from ralnode.blocks import expired_blocks
 from ralnode.control.commands.mutations import join_code
 from ralnode.core.clock import clock
@@ -26,9 +26,7 @@ pytestmark = pytest.mark.slow
 def calendar(monkeypatch):
     """Put the wall clock of all nodes `calendar.days` ahead."""
     calendar = SimpleNamespace(days=0)
-    shifted = SimpleNamespace(**vars(time))
-    shifted.time_ns = lambda: time.time_ns() + calendar.days * DAY_MS * 1_000_000
-    monkeypatch.setattr("ralnode.core.clock.time", shifted)
+    monkeypatch.setattr("ralnode.core.clock.wall_ms", lambda: wall_ms() + calendar.days * DAY_MS)
     return calendar
 
 

@@ -7,10 +7,10 @@ Their names have the form that Samba's shadow_copy2 expects, in UTC. Only some t
 from __future__ import annotations
 
 import stat
-import time
 from datetime import UTC, datetime
 from typing import Final
 
+from ralnode.api._wall_clock import wall_ms
 from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeConnection
 from ralnode_command_mount.messages import Attributes, Entry
@@ -26,7 +26,7 @@ def time_of(name: str) -> int | None:
         time_ms = int(datetime.strptime(name, _FORMAT).replace(tzinfo=UTC).timestamp()) * 1000
     except ValueError:
         return None
-    return time_ms if 0 < time_ms < time.time() * 1000 and entry_at(time_ms).name == name else None
+    return time_ms if 0 < time_ms <= wall_ms() and entry_at(time_ms).name == name else None
 
 
 def entry_at(time_ms: int) -> Entry:
@@ -38,4 +38,4 @@ def entry_at(time_ms: int) -> Entry:
 async def list_entries(node: NodeConnection) -> list[Entry]:
     """Return the entries of the snapshots that are listed."""
     times = (await node.ask(messages.SnapshotTimes())).value
-    return [entry_at(time_ms) for time_ms in times if 0 < time_ms < time.time() * 1000]
+    return [entry_at(time_ms) for time_ms in times if 0 < time_ms <= wall_ms()]

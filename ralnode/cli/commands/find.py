@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import time
 from typing import Annotated, Final
 
 import typer
 
 from ralnode.api import NotFoundError, UsageError
+from ralnode.api._wall_clock import wall_ms
 from ralnode.api.finding import Search
 from ralnode.api.quantities import parse_size
 from ralnode.cli.context import global_options
@@ -77,6 +77,6 @@ def command(
 
 def _time(text: str | None) -> int | None:
     try:
-        return None if text is None else parse_time(text, time.time_ns() // 1_000_000)
+        return None if text is None else parse_time(text, wall_ms())
     except NotFoundError as error:
         raise UsageError(str(error).replace("neither part of a name nor", "not")) from None

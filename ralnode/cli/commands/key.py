@@ -12,6 +12,7 @@ from rich.table import Table
 from rich.text import Text
 
 from ralnode.api import UsageError
+from ralnode.api._wall_clock import wall_ms
 from ralnode.api.paths import path_argument
 from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.console import plain
@@ -124,4 +125,4 @@ def _format_expiry(unix_ms: int) -> str:
     if not unix_ms:
         return "never"
     until = time.strftime("%Y-%m-%d %H:%M", time.localtime(unix_ms / 1000))
-    return f"{until}{' (expired)' if unix_ms <= time.time() * 1000 else ''}"
+    return f"{until}{' (expired)' if unix_ms <= wall_ms() else ''}"

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import time
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from ralnode.api import ClusterStatus, Health, UsageError
 from ralnode.api._status_text import full_text
+from ralnode.api._wall_clock import wall_ms
 from ralnode.api.tree_answers import ListingLine, TrashAnswer
 from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.client import NodeClient
@@ -89,7 +89,7 @@ def _top(client: NodeClient, found: EntriesAnswer) -> RenderableType:
 def _trash(found: TrashAnswer) -> RenderableType:
     from ralnode.cli.render import files
 
-    return files.trash(found, time.time_ns() // 1_000_000)
+    return files.trash(found, wall_ms())
 
 
 def _listing(found: ListingAnswer) -> RenderableType:

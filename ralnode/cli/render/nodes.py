@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Sequence
 from typing import Final
 
@@ -10,6 +9,7 @@ from rich.table import Table
 from rich.text import Text
 
 from ralnode.api import Liveness, NodeStatus
+from ralnode.api._wall_clock import wall_ms
 from ralnode.api.machines import Machine, describe_laptop, listed, traffic_of
 from ralnode.api.quantities import format_duration, format_size
 from ralnode.cli.render.health import LIVENESS
@@ -53,7 +53,7 @@ def table(nodes: Sequence[NodeStatus], *, in_full: bool = False) -> Table:
             name = branch + clean(node.name) + (" *" if node.is_me else "")
             used = usage(node.copy_bytes, node.capacity_bytes)
             if node.laptop:
-                used = f"laptop, {describe_laptop(node, nodes, time.time_ns() // 1_000_000)}"
+                used = f"laptop, {describe_laptop(node, nodes, wall_ms())}"
             rows.add_row(name, state(node), used, *map(clean, cells_of[id(node)]), style=style)
     return rows
 

@@ -7,13 +7,13 @@ from __future__ import annotations
 import asyncio
 import json
 import os
-import time
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from ralnode.api import Identity, NodeId, NodeInfo, Root, Storage
+from ralnode.api._wall_clock import wall_ms
 from ralnode.api.migrations import require_space
 from ralnode.compat.format1.rows import as_delta, path_for
 from ralnode.dag import cid
@@ -73,7 +73,7 @@ class Format1Upgrade:
         delta = await asyncio.to_thread(as_delta, catalogue, me, origins, names.version_vector())
         await asyncio.to_thread(names.merge, delta, NEVER)  # this machine's clock may not be set yet
         if catalogue.damaged_roots:
-            await asyncio.to_thread(names.change, _mark_as_lost, time.time_ns() // 1_000_000)
+            await asyncio.to_thread(names.change, _mark_as_lost, wall_ms())
         peers = [info for info in catalogue.nodes.values() if info.id != me.id]
         await asyncio.to_thread(self._data.remember_hints, [each for info in peers for each in info.addresses])
         self._members = {_MEMBER + info.id: info.name.encode() for info in peers}
