@@ -16,6 +16,7 @@ from zeroconf import ServiceStateChange
 from zeroconf.asyncio import AsyncServiceBrowser, AsyncServiceInfo, AsyncZeroconf
 
 from ralnode.api import Context, Hint, LocalError
+from ralnode.api._bounded import drop_oldest
 from ralnode.api.lan import usable
 from ralnode_discovery_mdns import service
 from ralnode_discovery_mdns.service import LOOKUPS_MAX, SERVICES_MAX, MdnsOptions
@@ -146,8 +147,8 @@ class MdnsDiscovery:
         if not hints:
             self._known.pop(info.name, None)
             return
-        if info.name not in self._known and len(self._known) >= SERVICES_MAX:
-            del self._known[next(iter(self._known))]
+        if info.name not in self._known:
+            drop_oldest(self._known, SERVICES_MAX - 1)
         self._known[info.name] = hints
         self._report_all(hints)
 

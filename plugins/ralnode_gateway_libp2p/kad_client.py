@@ -13,6 +13,7 @@ from enum import Enum, auto
 from typing import Final
 
 from ralnode.api import UnavailableError
+from ralnode.api._bounded import drop_oldest
 from ralnode_gateway_libp2p import kad, limits, multistream
 from ralnode_gateway_libp2p.connection import Connection
 from ralnode_gateway_libp2p.fields import WireError, with_length
@@ -142,8 +143,7 @@ class PublicDht:
     def _remember(self, peer: Peer) -> None:
         self._seeds[peer.id] = peer
         self._seeds.move_to_end(peer.id)
-        if len(self._seeds) > limits.DHT_SEEDS_MAX:
-            self._seeds.popitem(last=False)
+        drop_oldest(self._seeds, limits.DHT_SEEDS_MAX)
 
     async def _ask(self, peer: Peer, message: Message) -> Message:
         """Send one message on a new connection, and return the answer. ADD_PROVIDER gets none, so the request is

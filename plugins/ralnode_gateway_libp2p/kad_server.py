@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
 from ralnode.api import NodeApi
+from ralnode.api._bounded import drop_oldest
 from ralnode.dag import cid as cids
 from ralnode_gateway_libp2p import kad, limits
 from ralnode_gateway_libp2p.connection import Connection
@@ -50,8 +51,7 @@ class Providers:
         self._count -= len(found)
         found.pop(peer.id, None)
         found[peer.id] = _Provider(peer.addresses, now + limits.PROVIDERS_SECONDS_MAX)
-        if len(found) > limits.PROVIDERS_PER_KEY_MAX:
-            del found[next(iter(found))]
+        drop_oldest(found, limits.PROVIDERS_PER_KEY_MAX)
         self._of[key] = found
         self._count += len(found)
         while self._count > limits.PROVIDED_MAX:

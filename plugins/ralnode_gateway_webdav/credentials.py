@@ -18,6 +18,7 @@ from ralnode.access.attempt_limit import ATTEMPTS_PER_MINUTE, AttemptLimit
 from ralnode.access.smb_passwords import KEYS_OWNER
 from ralnode.access.user_names import find_name
 from ralnode.api import NodeApi, ProgramKey
+from ralnode.api._bounded import drop_oldest
 from ralnode.api.access import User
 from ralnode_gateway_webdav.documents import DavError
 
@@ -75,8 +76,7 @@ class Credentials:
         if result is None:  # a client that opens many connections at once makes only one attempt
             self._count_attempt(address, name, now)
             result = self._results[attempt] = asyncio.create_task(self._check_password(name, password, address))
-            if len(self._results) > _REMEMBERED_MAX:
-                del self._results[next(iter(self._results))]
+            drop_oldest(self._results, _REMEMBERED_MAX)
         if not await asyncio.shield(result) or user is None:
             return None
         await self._offer_for_smb(user, password, now)

@@ -13,6 +13,7 @@ from typing import Final
 from uuid import uuid4
 from xml.sax.saxutils import escape
 
+from ralnode.api._bounded import drop_oldest
 from ralnode.api._folders import is_below
 from ralnode_gateway_webdav.documents import DavError, element
 from ralnode_gateway_webdav.lock_tokens import Terms, token_for
@@ -118,8 +119,7 @@ class Locks:
         """End a lock for good, whether or not the table has it."""
         self._locks.pop(token, None)
         self._released[token] = None
-        if len(self._released) > LOCKS_MAX:
-            del self._released[next(iter(self._released))]
+        drop_oldest(self._released, LOCKS_MAX)
 
     def drop(self, path: str, submitted: Collection[Lock] = ()) -> None:
         """Release the locks on and below a path that no longer exists: those in the table, and the `submitted` ones."""

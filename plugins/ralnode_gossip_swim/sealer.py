@@ -19,6 +19,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from ralnode.api import Identity, NodeId
+from ralnode.api._bounded import drop_oldest
 from ralnode.api.buckets import Buckets
 from ralnode.api.limits import DATAGRAM_BYTES_MAX
 from ralnode_gossip_swim.options import COUNT_PER_SESSION_MAX, SESSIONS_MAX, SwimOptions
@@ -197,8 +198,7 @@ class Sealer:
     def _keep(self, sender: NodeId, session: _Session) -> None:
         if self._sessions.get(sender) is session:
             return
-        if len(self._sessions) >= SESSIONS_MAX:
-            del self._sessions[next(iter(self._sessions))]
+        drop_oldest(self._sessions, SESSIONS_MAX - 1)
         self._sessions[sender] = session
 
 

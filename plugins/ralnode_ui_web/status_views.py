@@ -20,6 +20,7 @@ from starlette.responses import PlainTextResponse, Response, StreamingResponse
 from starlette.routing import Route
 
 from ralnode.api import NodeApi, NotFoundError, qr
+from ralnode.api._bounded import drop_oldest
 from ralnode.internal.reverse_proxy import prefix_of
 from ralnode_ui_web.bounds import STREAMS_PER_VISITOR_MAX
 from ralnode_ui_web.fragments import Fragments, SentFragments, View, fragments_of
@@ -116,8 +117,7 @@ class StatusViews(Views):
         sent, ticket = SentFragments(), secrets.token_urlsafe(9)
         list(sent.take_changed(part))
         self._shown[ticket] = sent
-        while len(self._shown) > _REMEMBERED_PAGES_MAX:
-            self._shown.popitem(last=False)
+        drop_oldest(self._shown, _REMEMBERED_PAGES_MAX)
         given = {"since": ticket, "tab": view.tab, "entry": view.entry}
         return f"/live?{urlencode(given, errors='replace')}"
 

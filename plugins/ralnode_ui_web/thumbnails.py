@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 from weakref import WeakValueDictionary
 
 from ralnode.api import NodeApi, Reading, UnavailableError
+from ralnode.api._bounded import drop_oldest
 from ralnode_ui_web import bounds
 from ralnode_ui_web.decoders import Decoders, DecoderUnavailableError, PictureError
 
@@ -76,8 +77,7 @@ class Thumbnails:
             except PictureError as error:
                 _LOG.info("no thumbnail for %r: %s", file.name[:200], error)
                 self._failed[key] = None
-                if len(self._failed) > bounds.FAILED_PICTURES_MAX:
-                    del self._failed[next(iter(self._failed))]
+                drop_oldest(self._failed, bounds.FAILED_PICTURES_MAX)
                 return b""
             await self._node.save_cached(_OWNER, key, encoded)
             return encoded

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Final, cast
 
 from ralnode.api import NodeApi, RalnodeError
+from ralnode.api._bounded import drop_oldest
 from ralnode.internal.repeated_uploads import FollowsUploads
 
 _UPLOADS_MAX: Final = 2000
@@ -46,8 +47,7 @@ class Receipts:
     def _remember(self, origin: str, receipt: Receipt | None) -> None:
         self._by_origin.pop(origin, None)
         self._by_origin[origin] = receipt
-        if len(self._by_origin) > _UPLOADS_MAX:
-            del self._by_origin[next(iter(self._by_origin))]
+        drop_oldest(self._by_origin, _UPLOADS_MAX)
 
     def get(self, origin: str) -> Receipt | None:
         return self._by_origin.get(origin)

@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections import OrderedDict
 from dataclasses import dataclass, field
 
+from ralnode.api._bounded import drop_oldest
+
 
 @dataclass(slots=True)
 class Buckets:
@@ -26,6 +28,5 @@ class Buckets:
         tokens = min(self.burst, tokens + (now_seconds - since) * self.per_second)
         allowed = tokens >= count
         self._levels[key] = (tokens - count * allowed, now_seconds)
-        if len(self._levels) > self.keys_max:
-            self._levels.popitem(last=False)
+        drop_oldest(self._levels, self.keys_max)
         return allowed

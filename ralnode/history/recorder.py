@@ -14,6 +14,7 @@ from datetime import UTC, date, datetime, timedelta
 from typing import Final, TypeVar
 
 from ralnode.api import EventLine, Health, Instant, RalnodeError, Storage
+from ralnode.api._bounded import drop_oldest
 from ralnode.engine.placement.space_offer import has_failed
 from ralnode.engine.pool_view import PoolView
 from ralnode.history import documents
@@ -147,8 +148,7 @@ class HistoryRecorder:
         if day.capacity_bytes is None and day.date in self._days:
             kept = replace(day, capacity_bytes=self._days[day.date].capacity_bytes)
         self._days[day.date] = kept
-        while len(self._days) > DAYS_MAX:  # by count and not by age, so that a wrong clock erases nothing
-            del self._days[next(iter(self._days))]
+        drop_oldest(self._days, DAYS_MAX)  # by count and not by age, so that a wrong clock erases nothing
         return day, status.default_copies
 
     def _decode(

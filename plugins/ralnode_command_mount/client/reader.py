@@ -11,6 +11,7 @@ import errno
 from collections import OrderedDict
 from typing import Final
 
+from ralnode.api._bounded import drop_oldest
 from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeConnection
 from ralnode_command_mount.client.inodes import refusal
@@ -91,8 +92,7 @@ class ContentReader:
         if abs(offset - previous_end) > _SEQUENTIAL_BYTES // 2:
             start = offset
         self._streams[root] = start, end
-        if len(self._streams) > _STREAMS_MAX:
-            self._streams.popitem(last=False)
+        drop_oldest(self._streams, _STREAMS_MAX)
         return offset - start
 
     def _leaf(self, root: bytes, content_bytes: int, index: int) -> asyncio.Task[memoryview]:
@@ -103,6 +103,5 @@ class ContentReader:
                 lambda done: done.cancelled() or (done.exception() and self._leaves.pop((root, index), None))
             )
             self._leaves[root, index] = fetching
-            if len(self._leaves) > _CACHED_LEAVES_MAX:
-                self._leaves.popitem(last=False)
+            drop_oldest(self._leaves, _CACHED_LEAVES_MAX)
         return fetching

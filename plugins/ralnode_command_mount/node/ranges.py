@@ -14,6 +14,7 @@ import numpy as np
 import numpy.typing as npt
 
 from ralnode.api import Root
+from ralnode.api._bounded import drop_oldest
 from ralnode.api.limits import DAG_DEPTH_MAX
 from ralnode.blocks.finder import WantedBlocks
 from ralnode.dag import cid as cids
@@ -75,8 +76,7 @@ class Ranges:
         if cids.codec_of(cid) != cids.DAG_PB or not cids.is_hash(cids.to_key(cid)):
             return None
         interior = self._interiors[cid] = _decode(cids.to_key(cid), await self._block(root, cid))
-        if len(self._interiors) > _NODES_MAX:
-            self._interiors.popitem(last=False)
+        drop_oldest(self._interiors, _NODES_MAX)
         return interior
 
     async def _block(self, root: Root, cid: bytes) -> bytes:

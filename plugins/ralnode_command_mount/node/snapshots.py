@@ -13,6 +13,7 @@ from functools import partial
 from typing import Final
 
 from ralnode.api import NotFoundError, Reading
+from ralnode.api._bounded import drop_oldest
 from ralnode.api.filenames import escape_name, escape_target
 from ralnode.blocks.reader import DagReading
 from ralnode.files.tree.access import NamespaceAccess
@@ -55,8 +56,7 @@ class Snapshots:
         else:
             entries = await self._namespace.read(partial(_entries_at, folder=folder, time_ms=time_ms))
         entries = dict(sorted(entries.items()))
-        if len(self._cache) >= _CACHED_FOLDERS_MAX:
-            del self._cache[next(iter(self._cache))]
+        drop_oldest(self._cache, _CACHED_FOLDERS_MAX - 1)
         self._cache[folder, time_ms] = time.monotonic(), entries
         return entries
 

@@ -19,6 +19,7 @@ from itertools import islice
 from typing import Any, Final, TypeAlias
 
 from ralnode.api import Address, NodeId, Peer, PeerError, Transport
+from ralnode.api._bounded import drop_oldest
 from ralnode.core.limits import SYNC_SECONDS_MAX
 from ralnode.engine.encoding import dagcbor, fields, vectors
 from ralnode.engine.encoding.vectors import VectorField
@@ -174,8 +175,7 @@ class PeerVectors:
             raise ValueError("the version vector has too many writers")
         remembered[vector.fingerprint] = vector
         remembered.move_to_end(vector.fingerprint)
-        if len(remembered) > _REMEMBERED_MAX:
-            remembered.popitem(last=False)
+        drop_oldest(remembered, _REMEMBERED_MAX)
         return vector
 
     def answer_page(self, peer: NodeId, body: bytes) -> bytes:

@@ -15,6 +15,7 @@ import numpy as np
 import numpy.typing as npt
 
 from ralnode.api import Entry, NodeId, Root, Source
+from ralnode.api._bounded import drop_oldest
 from ralnode.api.access import User
 from ralnode.api.limits import RESERVED_PREFIX
 from ralnode.engine.blockmap.block_rows import Indexes, Options, options_of
@@ -176,8 +177,7 @@ class ContentSet:
             self._former_digests.clear()
         elif changed.version_vector != self.version_vector:
             self._former_digests[self.vector_digest] = None
-            if len(self._former_digests) > _FORMER_DIGESTS_MAX:
-                del self._former_digests[next(iter(self._former_digests))]
+            drop_oldest(self._former_digests, _FORMER_DIGESTS_MAX)
 
     def is_former_digest(self, digest: bytes) -> bool:
         """Tell whether this node recently had this vector digest. A peer with that digest has nothing new."""

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from ralnode.api import Instant, NodeId
+from ralnode.api._bounded import drop_oldest
 from ralnode.api.limits import AUTHORS_MAX, CLOCK_AHEAD_MS_MAX
 
 WRONG_MS: Final = CLOCK_AHEAD_MS_MAX // 2
@@ -70,8 +71,8 @@ class PeerClocks:
             if before is not None:
                 was_right = abs(before.ahead_ms) <= WRONG_MS
                 is_wrong |= before.is_wrong or (was_right and abs(ahead_ms - before.ahead_ms) > STEP_MS)
-        if peer not in self._comparisons and len(self._comparisons) >= AUTHORS_MAX:
-            del self._comparisons[next(iter(self._comparisons))]
+        if peer not in self._comparisons:
+            drop_oldest(self._comparisons, AUTHORS_MAX - 1)
         self._comparisons[peer] = _Comparison(
             ahead_ms, origin_ms(now), is_wrong, differs_since, has_own_clock, is_laptop
         )

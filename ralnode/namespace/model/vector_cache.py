@@ -12,6 +12,7 @@ import struct
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
+from ralnode.api._bounded import drop_oldest
 from ralnode.engine.version_vector import EMPTY_VECTOR, Counters, VersionVector
 from ralnode.namespace.integrity.checksums import UNREADABLE, WRITERS, DamagedError, digest_of
 from ralnode.namespace.integrity.verification import check_small_table
@@ -81,8 +82,7 @@ class VectorCache:
         self._altered.clear()
         self._commits.pop(self._base.digest, None)
         self._commits[self._base.digest] = self._base.vector
-        if len(self._commits) > _COMMITS_MAX:
-            del self._commits[next(iter(self._commits))]
+        drop_oldest(self._commits, _COMMITS_MAX)
 
     def for_reading_connection(self, db: sqlite3.Connection) -> VersionVector:
         """Return the vector of a reading connection, which must be within a transaction. Raises DamagedError."""
