@@ -50,6 +50,7 @@ def _layer(module: str) -> str:
 )
 def test_the_engine_and_dag_do_no_io_and_read_no_clock(path: Path) -> None:
     used = {name.split(".")[0] for name in _imports(path)} & IO_MODULES - ALLOWED_IO.get(_module(path), set())
+    used |= _imports(path) & {"ralnode.api._wall_clock", "ralnode.api._ticks"}
     assert not used, (
         f"{path.name} imports {used}: the engine and dag are pure, so that a whole cluster runs in one thread from one seed. "
         "Return an effect and let the node do it"
