@@ -128,6 +128,7 @@ SHARED_HELPERS = {
     "ralnode/api/_folders.py": r'startswith\((f"\{[^"]*\}/"|[^"\n]* \+ b?"/")\)',
     "ralnode/api/_wall_clock.py": r"time_ns\(\) // 1_000_000\b|time\.time\(\) \* 1000\b",
     "ralnode/api/_bounded.py": r"len\(([\w.]+)\) >.*\n +(del \1\[next\(iter|\1\.popitem\(last=False)",
+    "ralnode/api/_phrases.py": r", .\.join\(\w+\[:-1\]\)",
 }
 """For each module of small helpers, a pattern that matches the usual ways to write them again."""
 

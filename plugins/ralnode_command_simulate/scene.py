@@ -15,6 +15,7 @@ import numpy as np
 import numpy.typing as npt
 
 from ralnode.api import Blocks, NodeId, PlanNode, View
+from ralnode.api._phrases import join_words
 from ralnode.api.limits import MIB
 from ralnode.api.mixing import hash64, mixed
 from ralnode.cliapi.planners import file_groups
@@ -139,4 +140,4 @@ def _listed(names: Sequence[str]) -> str:
     """Join up to three names, as in `attic and desk`, or count more of them, as in `40 nodes`."""
     if len(names) > 3:
         return f"{len(names)} nodes"
-    return " and ".join(filter(None, [", ".join(names[:-1]), *names[-1:]]))
+    return join_words(names)

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from ralnode.api import NotFoundError, RalnodeError
+from ralnode.api._phrases import counted, join_words
 from ralnode.control.protocol.last_copies import LastCopiesAnswer
 from ralnode.identity.move_marker import is_occupied
 from ralnode.internal.layout import Layout
@@ -104,14 +105,14 @@ def _describe(answers: Sequence[LastCopiesAnswer]) -> Loss:
 
     things = []
     if file_count:
-        things.append(_counted(file_count, "file", "files"))
+        things.append(counted(file_count, "file", "files"))
     if folder_count:
-        things.append(_counted(folder_count, "folder that came by its CID", "folders that came by their CID"))
+        things.append(counted(folder_count, "folder that came by its CID", "folders that came by their CID"))
     if old_count:
-        things.append(_counted(old_count, "deleted file or old version", "deleted files or old versions"))
+        things.append(counted(old_count, "deleted file or old version", "deleted files or old versions"))
     unconfirmed = sorted({name for answer in answers for name in answer.unconfirmed})
     bound = "up to " if unconfirmed or len(groups) > 1 else ""
-    listing = ", ".join(things[:-1]) + ", and " + things[-1] if len(things) > 1 else things[0]
+    listing = join_words(things, ", and ")
     text = f"Only this machine has {bound}{listing}, which will be lost."
     if unconfirmed:
         text += (
@@ -124,7 +125,3 @@ def _describe(answers: Sequence[LastCopiesAnswer]) -> Loss:
             "`ralnode drain` moves them there instead."
         )
     return Loss(text, total_count)
-
-
-def _counted(count: int, one: str, many: str) -> str:
-    return f"{count:,} {one if count == 1 else many}"

@@ -13,13 +13,14 @@ from typing import Any, ClassVar, Final
 from urllib.parse import urlencode
 
 from ralnode.api import ClusterStatus, EntryStatus, Health
+from ralnode.api._phrases import counted
 from ralnode.api.damaged import format_unreadable
 from ralnode.api.ordering import STEP_ENTRIES, SortedListing, natural_sort_key
 from ralnode.api.tree_answers import ListingLine
 from ralnode_ui_web.bounds import QUERY_CHARS_MAX
 from ralnode_ui_web.media import type_of
 from ralnode_ui_web.selection import name_hash
-from ralnode_ui_web.text_format import address, counted, version
+from ralnode_ui_web.text_format import address, version
 
 _RANK: Final = {health: rank for rank, health in enumerate(reversed(Health))}
 _SHORT_MAX: Final = 100

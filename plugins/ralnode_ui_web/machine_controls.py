@@ -10,7 +10,8 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from ralnode.api import NodeApi, RalnodeError
-from ralnode_ui_web.text_format import counted, percent
+from ralnode.api._phrases import counted
+from ralnode_ui_web.text_format import percent
 
 _ANSWER_SECONDS: Final = 3.0
 """The longest that the page waits for a machine, which may have died a moment ago."""

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import Final
 
 from ralnode.api import READERS_SENTENCES, Activity, ClusterStatus, Health, PlanChange
+from ralnode.api._phrases import counted
 from ralnode.api._status_text import causes, full_text, statements_in
 from ralnode.api.policy_text import format_change, format_keep, format_quota_use
 from ralnode.api.quantities import format_size
@@ -21,7 +22,7 @@ from ralnode_ui_web.repairs import repairs
 from ralnode_ui_web.room import room
 from ralnode_ui_web.static_files import static_url
 from ralnode_ui_web.templating import Templates
-from ralnode_ui_web.text_format import address, clock, counted, day, iso, marked, quoted, version
+from ralnode_ui_web.text_format import address, clock, day, iso, marked, quoted, version
 
 _ICONS: Final = {
     Health.MOVING: "repairing",

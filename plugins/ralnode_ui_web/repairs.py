@@ -12,11 +12,12 @@ from typing import Final
 from urllib.parse import quote
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
+from ralnode.api._phrases import counted
 from ralnode.api._status_text import problem_remedy
 from ralnode.api.problems import DISK_FILLED, WATCH_KINDS
 from ralnode.api.quantities import format_duration, format_size
 from ralnode_ui_web.nodecards import DRAINED, UP, WELL
-from ralnode_ui_web.text_format import counted, listed, sentence
+from ralnode_ui_web.text_format import listed, sentence
 
 _SHOWN_MAX: Final = 20
 _ROOM_PART: Final = 0.1

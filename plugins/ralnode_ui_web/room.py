@@ -9,10 +9,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from ralnode.api import ClusterStatus
+from ralnode.api._phrases import counted
 from ralnode.api.machines import Machine, by_host, unit_of_copies
 from ralnode.api.quantities import format_size
 from ralnode_ui_web.nodecards import UP
-from ralnode_ui_web.text_format import counted
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,6 +13,8 @@ from urllib.parse import quote
 
 from markupsafe import Markup, escape
 
+from ralnode.api._phrases import join_words
+
 _KEY_CHARS: Final = 12
 
 
@@ -23,15 +25,11 @@ def percent(part: float, whole: float) -> int:
     return 100 if part >= whole else min(99, max(1, round(100 * part / whole)))
 
 
-def counted(count: int, one: str, many: str) -> str:
-    return f"1 {one}" if count == 1 else f"{count:,} {many}"
-
-
 def listed(names: Sequence[str], shown: int = 3) -> str:
     """Join names for a sentence, such as `attic and cellar` or `attic, cellar, loft and 4 more`."""
     if len(names) > shown:
         return f"{', '.join(names[:shown])} and {len(names) - shown:,} more"
-    return " and ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
+    return join_words(names)
 
 
 def sentence(text: str) -> str:

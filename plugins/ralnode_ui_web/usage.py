@@ -11,9 +11,9 @@ from datetime import date
 from itertools import groupby, pairwise
 from typing import Any, Final
 
+from ralnode.api._phrases import counted
 from ralnode.api.quantities import format_size
 from ralnode_ui_web.charts import Axes, Chart, Point
-from ralnode_ui_web.text_format import counted
 
 _SPAN_DAYS_MIN: Final = 6
 _TICKS_MAX: Final = 4

@@ -8,6 +8,7 @@ from typing import Final
 
 from ralnode.access.moves import Grantee, Level, MoveEffect
 from ralnode.api._folders import is_within
+from ralnode.api._phrases import join_words
 from ralnode.api.access import User
 from ralnode.namespace.model.rows import folders_above
 from ralnode.namespace.model.shared_links import SharedLink
@@ -85,14 +86,10 @@ def _names(grantees: Iterable[Grantee], *, is_discreet: bool = False) -> str:
         if names and is_discreet and kind != "user":
             phrases.append(f"the folder's {noun}s")
         elif names:
-            phrases.append(f"the {noun}{'s' * (len(names) > 1)} {_joined(names)}")
-    return "T" + _joined(phrases)[1:]
+            phrases.append(f"the {noun}{'s' * (len(names) > 1)} {join_words(names)}")
+    return "T" + join_words(phrases)[1:]
 
 
 def _paths(paths: Sequence[str]) -> str:
     more = [f"{len(paths) - _PATHS_SHOWN:,} more"] if len(paths) > _PATHS_SHOWN else []
-    return _joined([*paths[:_PATHS_SHOWN], *more])
-
-
-def _joined(words: Sequence[str]) -> str:
-    return f"{', '.join(words[:-1])} and {words[-1]}" if len(words) > 1 else words[0]
+    return join_words([*paths[:_PATHS_SHOWN], *more])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 from datetime import datetime
 
+from ralnode.api._phrases import counted
 from ralnode.api.limits import FORBIDDEN_IN_NAMES
 from ralnode.api.paths import path_argument
 
@@ -29,9 +30,8 @@ def argument(path: str) -> str:
     return path_argument(clean(path))
 
 
-def count(number: int, one: str, many: str = "") -> str:
-    """Format a number with its noun, such as `1 file` or `1,204 files`."""
-    return f"{number:,} {one if number == 1 else many or one + 's'}"
+count = counted
+"""The released name under which commands format a number with its noun."""
 
 
 def format_time(unix_ms: int, timespec: str = "minutes") -> str:

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from ralnode.api import Activity, EntryStatus, Health
+from ralnode.api._phrases import join_words
 from ralnode.api._status_text import fits, shorten, statements_in
 from ralnode.api.quantities import format_duration, format_size
 from ralnode.api.status import PoolFinding
@@ -199,4 +200,4 @@ def _named(entries: Sequence[EntryStatus]) -> str:
 def listed(names: Sequence[str], word: str) -> str:
     """Join at least one name with `word`, as in `a`, `a or b`, `a, b or c` and `a, b, c or 4 others`."""
     shown = [*names[:3], f"{len(names) - 3} others"] if len(names) > 4 else list(names)
-    return shown[0] if len(shown) == 1 else f"{', '.join(shown[:-1])} {word} {shown[-1]}"
+    return join_words(shown, f" {word} ")
