@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from ralnode.api import Item
+from ralnode.api._range_response import range_response
 from ralnode.api.httpconditions import status_of
 from ralnode.api.httprange import Span, UnsatisfiableError, wanted_spans
 from ralnode.internal.http_caching import NO_CACHE
@@ -48,16 +49,15 @@ def download_of(request: S3Request, item: Item, *, is_not_modified: bool) -> Dow
         about.setdefault("cache-control", NO_CACHE)
     if is_not_modified:
         return Download(304, {name: about[name] for name in _NOT_MODIFIED_HEADERS if name in about}, Span(0, 0))
-    status, span = 200, Span(0, item.size_bytes)
-    spans = [_part(request, parts or [span])] if "partNumber" in query else _spans(headers, item)
+    whole = Span(0, item.size_bytes)
+    spans = [_part(request, parts or [whole])] if "partNumber" in query else _spans(headers, item)
     number = request.number("partNumber", 0, len(parts)) if parts else 0
     if parts and wants_checksums and (own := part_checksums(item, number)):
         about |= own | {name: kind for name, kind in with_type(checksums_of(item.facts)).items() if name == _TYPE}
     if len(spans) == 1 and spans[0].start == spans[0].stop:  # an empty part, which no range can name
-        span, about["content-length"] = spans[0], "0"
-    elif len(spans) == 1:  # the RFC allows answering several ranges with the whole file
-        status, span = 206, spans[0]
-        about |= {"content-range": span.text(item.size_bytes), "content-length": str(span.stop - span.start)}
+        return Download(200, about | {"content-length": "0"}, spans[0])
+    status, span, range_headers = range_response(spans, item.size_bytes)
+    about |= range_headers
     return Download(status, about, span)
 
 

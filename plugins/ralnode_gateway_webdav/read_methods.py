@@ -15,9 +15,10 @@ from starlette.types import Receive, Scope, Send
 
 from ralnode.api import Item, NodeApi, NotFoundError, RefusedError, Room, Root
 from ralnode.api._pauses import allow_pause, rechecking
+from ralnode.api._range_response import range_response
 from ralnode.api.access import Right
 from ralnode.api.httpconditions import http_date
-from ralnode.api.httprange import Span, wanted_spans
+from ralnode.api.httprange import wanted_spans
 from ralnode.internal.http_caching import NO_CACHE
 from ralnode.internal.known_damage import known_damage_of
 from ralnode_gateway_webdav import documents
@@ -105,16 +106,13 @@ class ReadMethods:
         if status != 200:
             return Response(status_code=status, headers=headers)
         spans = wanted_spans(call.headers, size, etag)
-        is_part = len(spans) == 1
-        span = spans[0] if is_part else Span(0, size)
-        headers["content-length"] = str(span.stop - span.start)
-        if is_part:
-            headers["content-range"] = span.text(size)
+        status, span, range_headers = range_response(spans, size)
+        headers |= range_headers
         if call.method == "HEAD":
             await known_damage_of(self._node.tree).check_readable(item.cid)
-            return Response(status_code=206 if is_part else 200, headers=headers)
+            return Response(status_code=status, headers=headers)
         pieces = await self._node.tree.open(item, span.start, span.stop)
-        return _Download(pieces, 206 if is_part else 200, headers, partial(self._check_access, call))
+        return _Download(pieces, status, headers, partial(self._check_access, call))
 
     async def _check_access(self, call: Call) -> None:
         if not is_still_valid(self._node, call.client):

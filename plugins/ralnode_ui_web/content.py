@@ -20,6 +20,7 @@ from starlette.types import Receive, Scope, Send
 
 from ralnode.api import NodeApi, Reading, RefusedError, UnavailableError, UsageError
 from ralnode.api._pauses import allow_pause, rechecking
+from ralnode.api._range_response import range_response
 from ralnode.api._wall_clock import wall_ms
 from ralnode.api.httpconditions import status_of
 from ralnode.api.httprange import UnsatisfiableError, wanted_spans
@@ -156,15 +157,13 @@ async def send_file(request: Request, found: Reading, tag: str = "") -> Response
         spans = wanted_spans(request.headers, found.size_bytes, etag)
     except UnsatisfiableError:
         return Response(None, 416, {**headers, "Content-Range": f"bytes */{found.size_bytes}"})
-    is_part = len(spans) == 1  # the RFC allows answering several ranges with the whole file
-    start, stop = spans[0] if is_part else (0, found.size_bytes)
-    headers["Content-Length"] = str(stop - start)
-    if is_part:
-        headers["Content-Range"] = spans[0].text(found.size_bytes)
-    status, kind = 206 if is_part else 200, shown or "application/octet-stream"
+    status, span, range_headers = range_response(spans, found.size_bytes)
+    headers |= range_headers
+    kind = shown or "application/octet-stream"
     if request.method == "HEAD":
         return Response(None, status, headers, kind)
-    return _Download(await _prefetch_first(found.read(start, stop - start)), status, headers, kind)
+    pieces = found.read(span.start, span.stop - span.start)
+    return _Download(await _prefetch_first(pieces), status, headers, kind)
 
 
 async def send_folder(request: Request, found: Reading, remark: str = "") -> Response:
