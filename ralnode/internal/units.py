@@ -1,9 +1,11 @@
-"""Queries and controls ralnode's systemd units through `systemctl`, for the install, doctor and watch plugins. Callers
-first check `Layout.is_running_system`.
+"""Queries and controls ralnode's systemd units through `systemctl`, for the bundled plugins.
+
+Callers first check that systemd runs on this machine, for example with `Layout.is_running_system`.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from ralnode.api import LocalError
@@ -27,11 +29,22 @@ def show(unit: str, name: str) -> str:
     return systemctl("show", "--value", f"--property={name}", unit, may_fail=True).strip()
 
 
-def systemctl(*arguments: str, may_fail: bool = False) -> str:
-    """Run `systemctl` and return its output. Raises LocalError with its error message, unless `may_fail` is set."""
+def systemctl(*arguments: str, may_fail: bool = False, journal: str = "") -> str:
+    """Run `systemctl` and return its output. Raises LocalError with its error message, unless `may_fail` is set.
+
+    The error refers the user to the journal of the unit `journal`, or else of the unit that the arguments name.
+    """
     done = system.run(["systemctl", *arguments])
     if done.returncode and not may_fail:
         message = " ".join(done.stderr.split())
-        unit = next((word for word in arguments if word.startswith("ralnode@") and "*" not in word), "ralnode")
+        unit = journal or _unit_among(arguments)
         raise LocalError(f"systemctl {' '.join(arguments)} failed: {message}. See: journalctl -u {unit} -n 20")
     return done.stdout
+
+
+def _unit_among(arguments: Sequence[str]) -> str:
+    """Return the unit whose journal may explain a failure: that of a further disk or of SMB, or else the main service."""
+    for word in arguments:
+        if word.startswith(("ralnode@", "ralnode-smb-")) and "*" not in word:
+            return word
+    return "ralnode"

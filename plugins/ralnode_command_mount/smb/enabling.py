@@ -15,6 +15,7 @@ from typing import Final
 from ralnode.access import nt_hashes
 from ralnode.api import LocalError, OccupiedError, RalnodeError, UnavailableError
 from ralnode.cliapi.node import NodeClient
+from ralnode.internal.units import systemctl
 from ralnode_command_mount.smb import accounts, configuration, helper, machine, samba, state, units, user_shares
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.user_plan import OWNER
@@ -50,7 +51,7 @@ def enable(places: Places, client: NodeClient, *, requires_encryption: bool | No
         owner = accounts.create(OWNER)
         if is_new:
             machine.replace_text(places.pool_unit, units.pool_unit_text(places, owner, socket))
-        units.systemctl("stop", places.helper_unit.name, may_fail=True)
+        systemctl("stop", places.helper_unit.name, may_fail=True)
         places.report.unlink(missing_ok=True)
         _configure(places, setup)
         _make_mount_point(places, owner.pw_gid)
@@ -118,7 +119,7 @@ def _warnings(sections: samba.Sections, answer: SmbAccounts) -> list[str]:
 def _remove(places: Places, client: NodeClient) -> list[str]:
     warnings = []
     if places.has_systemd:
-        units.systemctl("stop", places.helper_unit.name, may_fail=True)
+        systemctl("stop", places.helper_unit.name, may_fail=True)
     helper.close(places)
     text = configuration.without_block(machine.read_text(places.shares_config), configuration.USERS_BLOCK)
     machine.write_shares_config(places, text)

@@ -16,9 +16,10 @@ from ralnode.access.nt_hashes import public_key_of
 from ralnode.api import LocalError, RalnodeError
 from ralnode.cliapi.terminal import clean
 from ralnode.core.process.sd_notify import Notifier
+from ralnode.internal.units import systemctl
 from ralnode_command_mount.smb import node_requests, renames, samba, sharing, state, user_shares
 from ralnode_command_mount.smb.places import Places
-from ralnode_command_mount.smb.units import socket_of, systemctl
+from ralnode_command_mount.smb.units import socket_of
 from ralnode_command_mount.smb.user_plan import SambaPlan
 from ralnode_command_mount.smb_accounts.messages import SmbAccounts
 

@@ -12,11 +12,12 @@ from pathlib import Path
 
 from ralnode.api import LocalError, OccupiedError, RefusedError, UnavailableError
 from ralnode.api.files import atomic_write
+from ralnode.internal.units import systemctl
 from ralnode_command_mount import guard
 from ralnode_command_mount.fuse import device
 from ralnode_command_mount.smb import configuration, samba
 from ralnode_command_mount.smb.places import Places
-from ralnode_command_mount.smb.units import helper_unit_text, installed_shares, systemctl
+from ralnode_command_mount.smb.units import helper_unit_text, installed_shares
 
 
 @contextmanager
@@ -79,11 +80,8 @@ def remove_mount_point(places: Places, mount_point: Path) -> None:
 
 def start_unit(unit: Path) -> None:
     """Start a unit now and at every boot. Raise LocalError."""
-    try:
-        systemctl("daemon-reload")
-        systemctl("enable", "--now", unit.name)
-    except LocalError as error:
-        raise LocalError(f"{error} See: journalctl -u {unit.name} -n 20") from None
+    systemctl("daemon-reload", journal=unit.name)
+    systemctl("enable", "--now", unit.name)
 
 
 def stop_mount(places: Places, unit: Path, mount_point: Path, *, may_fail: bool = False) -> None:

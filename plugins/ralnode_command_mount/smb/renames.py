@@ -9,6 +9,7 @@ from typing import Final
 
 from ralnode.api import OccupiedError, PeerError, RalnodeError
 from ralnode.api.paths import check_path
+from ralnode.internal.units import systemctl
 from ralnode_command_mount.smb import machine, node_requests, units
 from ralnode_command_mount.smb.messages import ReportedShare, SharedFolders, SharesParams
 from ralnode_command_mount.smb.places import Places
@@ -63,8 +64,8 @@ def _move(places: Places, share: Share, folder: str) -> None:
         marker.touch()
         machine.replace_text(unit, text)
     if marker.exists():
-        units.systemctl("daemon-reload")
-        units.systemctl("try-restart", "--no-block", unit.name)
+        systemctl("daemon-reload", journal=unit.name)
+        systemctl("try-restart", "--no-block", unit.name)
         marker.unlink()
 
 

@@ -1,4 +1,4 @@
-"""Writes, finds and controls the systemd units that mount the shared folders, and the unit of the root helper.
+"""Writes and finds the systemd units that mount the shared folders, and the unit of the root helper.
 
 A unit's first line records its share. The unit is written first and removed last, so `ralnode smb remove` finds whatever an
 interrupted command or a purge of Samba has left.
@@ -141,13 +141,6 @@ def installed_shares(places: Places) -> list[Share]:
         except (OSError, ValueError, PeerError) as error:
             raise LocalError(f"cannot read the share in {unit}: {error}. Repair or delete that file") from None
     return sorted(shares, key=lambda share: share.name)
-
-
-def systemctl(*arguments: str, may_fail: bool = False) -> None:
-    """Run `systemctl`. Raise LocalError with its message, unless `may_fail` is set."""
-    done = process.run(["systemctl", *arguments])
-    if done.returncode and not may_fail:
-        raise LocalError(f"systemctl {' '.join(arguments)} failed: {' '.join(done.stderr.split())}")
 
 
 def is_active(*units: str) -> bool:

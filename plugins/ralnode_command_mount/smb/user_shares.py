@@ -15,11 +15,12 @@ from itertools import starmap
 from typing import Final
 
 from ralnode.api import ConfigError, RalnodeError
+from ralnode.internal.units import systemctl
 from ralnode_command_mount.smb import accounts, configuration, samba, state
 from ralnode_command_mount.smb.machine import read_text, replace_text, try_out
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.share import comparable
-from ralnode_command_mount.smb.units import installed_shares, systemctl
+from ralnode_command_mount.smb.units import installed_shares
 from ralnode_command_mount.smb.user_plan import OWNER, SambaPlan, make_plan
 from ralnode_command_mount.smb_accounts.messages import SmbAccount
 
