@@ -6,6 +6,8 @@ from __future__ import annotations
 
 import asyncio
 import os
+import textwrap
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -13,11 +15,11 @@ from typing import Final
 from ralnode.api import LocalError, NodeCommand
 from ralnode.api.files import atomic_write
 from ralnode.api.problems import DISK_PREDICTS_FAILURE, Problem
+from ralnode.api.quantities import format_duration
 from ralnode.core.clock import clock
 from ralnode.internal.extension import NodeAccess, NodeExtension
 from ralnode_smart.messages import COMMAND, DiskHealth, SmartAnswer, SmartParams
 from ralnode_smart.report import DiskHistory, NodeReport, read_report
-from ralnode_smart.wording import describe_disk, describe_problem
 
 REPORT_VARIABLE: Final = "SMART_REPORT"
 """The environment variable in which the node's unit names its report."""
@@ -25,6 +27,9 @@ POLL_SECONDS = 10.0
 _DISMISSED_FILE: Final = "smart-dismissed.txt"
 _PASS_LASTS_MS: Final = 7 * 86_400_000
 """The age at which a good reading counts as unknown. A warning never expires."""
+
+_FINDINGS_CHARS_MAX: Final = 170
+"""The limit leaves room for the remedy in the 300 bytes that a node's record has for a problem."""
 
 
 async def smart_disks(node: NodeAccess, params: SmartParams) -> SmartAnswer:
@@ -90,11 +95,11 @@ class SmartExtension(NodeExtension):
         failing = [disk for disk in map(self._health, self._report.disks) if disk.state == "warning"]
         if not failing:
             return []
-        return [Problem(DISK_PREDICTS_FAILURE, len(failing), describe_problem(failing, self._report.remedy))]
+        return [Problem(DISK_PREDICTS_FAILURE, len(failing), _describe_problem(failing, self._report.remedy))]
 
     def answer(self) -> SmartAnswer:
         name, disks = self.node.engine.me.name, tuple(map(self._health, self._report.disks))
-        lines = [describe_disk(disk, clock().unix_ms) for disk in disks]
+        lines = [_describe_disk(disk, clock().unix_ms) for disk in disks]
         if self._note:
             lines.append(f"The disks' present health is unknown: {self._note}.")
         if any(disk.warnings for disk in disks):
@@ -124,3 +129,24 @@ class SmartExtension(NodeExtension):
 def _warning_id(disk: DiskHistory) -> str:
     """Return a name for a disk's warnings, which changes when the disk gets worse."""
     return f"{disk.worsened_unix_ms} {disk.reading.serial}"
+
+
+def _describe_problem(disks: Sequence[DiskHealth], remedy: str) -> str:
+    """Return the text of the problem, which ends with the remedy."""
+    found = "; ".join(f"{_label(disk)}: {', '.join(disk.warnings)}" for disk in disks)
+    return f"{textwrap.shorten(found, _FINDINGS_CHARS_MAX, placeholder=' …')}; to replace it, {remedy}"
+
+
+def _describe_disk(disk: DiskHealth, now_ms: int) -> str:
+    """Return one line with a disk's state, its warnings or counts, and the age of its reading."""
+    details = disk.warnings or [f"{name}: {count:,}" for name, count in disk.counts.items() if count]
+    line = f"{_label(disk)}: {disk.state}" + (f" ({', '.join(details)})." if details else ".")
+    if disk.read_unix_ms:
+        line += f" It was read {format_duration(max(1, (now_ms - disk.read_unix_ms) // 1000))} ago."
+    if disk.unread_because:
+        line += f" The last attempt gave no reading: {disk.unread_because}."
+    return line
+
+
+def _label(disk: DiskHealth) -> str:
+    return ", ".join(filter(None, (disk.device, disk.model, disk.serial and f"serial {disk.serial}")))

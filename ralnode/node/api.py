@@ -41,6 +41,7 @@ from ralnode.api import (
     UsageError,
 )
 from ralnode.api.access import Access
+from ralnode.api.httpaddress import GatewayAddress
 from ralnode.api.limits import COPIES_MAX, FORBIDDEN_IN_NAMES
 from ralnode.blocks.bandwidth import BandwidthLimit
 from ralnode.blocks.derived import DerivedCache
@@ -58,6 +59,7 @@ from ralnode.files.ingest import Added, AddOptions, UploadFile
 from ralnode.files.ingest.ingest import uploaded_totals
 from ralnode.files.ingest.model import UploadEntry
 from ralnode.files.tree.item_rows import version_of
+from ralnode.internal.http_client import DOCUMENTS, BlockingClient
 from ralnode.localfs.model import FILE
 from ralnode.namespace.model.pool_settings import write_settings
 from ralnode.namespace.model.rows import Dot, Row, split
@@ -66,7 +68,6 @@ from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service import peer_sync
 from ralnode.namespace.write.add_rules import AddTarget, NewFile, add
 from ralnode.namespace.write.batch import WriteBatch
-from ralnode.node.download import download
 from ralnode.node.settings_cache import SettingsCache
 from ralnode.node.waiting_tree import WaitingTree
 
@@ -347,8 +348,13 @@ class Api:
 
     # --- for services -----------------------------------------------------------------------------------------------
 
-    async def download(self, url: str, headers: Mapping[str, str], bytes_max: int) -> Document | None:
-        return await download(url, headers, bytes_max)
+    @staticmethod
+    async def download(url: str, headers: Mapping[str, str], bytes_max: int) -> Document | None:
+        client = BlockingClient(GatewayAddress.of_document(url), dialect=DOCUMENTS)
+        try:
+            return await asyncio.to_thread(client.document, headers, bytes_max)
+        finally:
+            client.close()  # a thread that still waits ends with its connection
 
     async def load_state(self, owner: str, prefix: bytes = b"") -> Mapping[bytes, bytes]:
         scope = _state_scope(owner)

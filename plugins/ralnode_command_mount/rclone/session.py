@@ -6,11 +6,15 @@ for pending uploads, unmounts and removes the key.
 
 from __future__ import annotations
 
+import hashlib
 import os
+import re
 import signal
+import socket
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from pathlib import Path
 from typing import Final
 
 import typer
@@ -20,7 +24,6 @@ from ralnode.cliapi.node import NodeClient
 from ralnode.cliapi.terminal import clean, count
 from ralnode_command_mount.client.process import MountOptions
 from ralnode_command_mount.fuse import device
-from ralnode_command_mount.rclone import keys
 from ralnode_command_mount.rclone.cache import Cache
 from ralnode_command_mount.rclone.leftovers import prepare_upload
 from ralnode_command_mount.rclone.process import PoolMount
@@ -76,7 +79,7 @@ def store_old_cache(client: NodeClient, options: MountOptions) -> None:
         typer.echo(f"Warning: {_describe_unsaved(cache, unsaved)}.", err=True)
     cache.discard_saved()
     try:
-        keys.remove_key(client, options.mount_point)
+        _remove_key(client, options.mount_point)
     except RalnodeError as error:
         typer.echo(clean(f"Warning: an earlier mount may have left its key; see `ralnode key list`: {error}"), err=True)
 
@@ -129,13 +132,13 @@ def _mounted(client: NodeClient, options: MountOptions, mount: PoolMount) -> Ite
     if not options.is_read_only:
         prepare_upload(client, mount.cache, options.folder)
     try:
-        fields = keys.add_key(client, options.mount_point, options.folder, "read" if options.is_read_only else "write")
+        fields = _add_key(client, options.mount_point, options.folder, "read" if options.is_read_only else "write")
         mount.start(fields["Address"], fields["User name"], fields["Password"])
         yield _Uploads(mount)
     finally:
         mount.stop()
         with suppress(RalnodeError):  # the node has ended first: the next mount removes the key
-            keys.remove_key(client, options.mount_point)
+            _remove_key(client, options.mount_point)
 
 
 def _serve(mount: PoolMount, uploads: _Uploads) -> None:
@@ -151,3 +154,29 @@ def _serve(mount: PoolMount, uploads: _Uploads) -> None:
         uploads.wait()
         return
     raise LocalError("rclone has ended by itself, and the pool is not mounted any more. Run the same command again")
+
+
+def key_name(mount_point: Path) -> str:
+    """Return a key name that shows the machine and the folder. A hash distinguishes `/mnt/a-b` from `/mnt/a/b`."""
+    name = f"mount-{socket.gethostname()}{mount_point}"
+    return f"{re.sub(r'[^A-Za-z0-9.]+', '-', name)[:55]}-{hashlib.sha256(os.fsencode(name)).hexdigest()[:8]}"
+
+
+def _add_key(client: NodeClient, mount_point: Path, folder: str, scope: str) -> dict[str, str]:
+    """Create this mount point's access key, and return rclone's sign-in for WebDAV. Raise RalnodeError.
+
+    The key replaces any that a killed mount has left.
+    """
+    _remove_key(client, mount_point)
+    params = {"action": "add", "name": key_name(mount_point), "scopes": [scope], "folder": folder}
+    for each in client.command("token", params)["sign_in"]:
+        if "Password" in each["fields"]:
+            return dict(each["fields"])
+    raise UnavailableError('this node has no WebDAV: add "webdav" to [use] gateway in its configuration')
+
+
+def _remove_key(client: NodeClient, mount_point: Path) -> None:
+    """Remove this mount point's access key if it exists. Raise RalnodeError."""
+    name = key_name(mount_point)
+    if any(token["name"] == name for token in client.command("token")["tokens"]):
+        client.command("token", {"action": "remove", "name": name})

@@ -17,7 +17,7 @@ from ralnode.api.policy_text import parse_setting
 from ralnode.cliapi.node import node_client
 from ralnode.cliapi.terminal import grid, plain, refuse_given, show
 from ralnode_command_mount.fuse import device
-from ralnode_command_mount.smb import advice, enabling, folders, helper, samba, sharing, state
+from ralnode_command_mount.smb import enabling, folders, helper, samba, sharing, state
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.share import Share, check_name, comparable, default_name, find_account
 from ralnode_command_mount.smb.units import installed_shares, is_active
@@ -26,6 +26,12 @@ from ralnode_command_mount.smb_accounts.messages import SmbAccounts
 PLACES: Final = Places()
 
 app = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)
+
+_ANNOUNCERS: Final = (
+    (("avahi-daemon",), "Macs and Linux desktops will not list this machine until avahi-daemon is installed and runs."),
+    (("wsdd", "wsdd2", "wsdd-server"), "Windows will not list this machine until wsdd or wsdd2 is installed and runs."),
+)
+"""The services that announce the machine, and the advice if none of a kind runs. They need no configuration."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +84,7 @@ def enable(
     _require_root("enabling")
     _check_machine()
     client = node_client(ctx)
-    warnings = enabling.enable(PLACES, client, requires_encryption=encrypt) + advice.missing_parts(PLACES)
+    warnings = enabling.enable(PLACES, client, requires_encryption=encrypt) + _missing_parts(PLACES)
     report = state.read_report(PLACES)
     user_count = len(client.ask(SmbAccounts, "smb_accounts").accounts)
     headline = plain(f"SMB is enabled at //{platform.node()}. {_count_served(report, user_count)}")
@@ -153,7 +159,7 @@ def add(
     lines.append(f"Samba has passwords of its own. If {user} has none yet: sudo smbpasswd -a {shlex.quote(user)}")
     if others:
         lines.append(f"These files are also shared by {', '.join(others)}. Locks do not hold between machines.")
-    lines += advice.missing_parts(PLACES)
+    lines += _missing_parts(PLACES)
     show(ctx, _status(share), lambda _: "\n".join(lines))
 
 
@@ -335,3 +341,13 @@ def _format_shares(shares: list[ShareStatus]) -> RenderableType:
         condition = "mounted" if each.is_mounted else f"down; see: systemctl status {each.unit}"
         table.add_row(*map(plain, (each.name, each.folder or "/", each.user, condition)))
     return table
+
+
+def _missing_parts(places: Places) -> list[str]:
+    """Return a sentence for each optional program or Samba module that this machine lacks."""
+    lines = [line for units, line in _ANNOUNCERS if not is_active(*units)]
+    if not samba.has_lookup_module():
+        lines.append("Large folders will be slow. Run: sudo apt install samba-vfs-glusterfs && sudo ralnode smb mend")
+    if not samba.tell_server(places.samba_config, "ping"):
+        lines.append("Samba is not running. On Debian and Ubuntu: sudo systemctl enable --now smbd")
+    return lines

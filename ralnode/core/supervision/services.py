@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import operator
+import re
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -21,11 +23,13 @@ from ralnode.core.limits import SERVICES_START_SECONDS, SERVICES_STOP_SECONDS
 from ralnode.core.loop.tasks import Tasks
 from ralnode.core.plugins.construction import Named
 from ralnode.core.supervision.background import BackgroundService, plugin_errors
-from ralnode.core.supervision.report_checks import checked_metric, checked_problem
 from ralnode.core.supervision.supervisor import ServiceState, SupervisedService, bounded, guarded_start
 
 _LOG_INTERVAL_SECONDS: Final = 600.0
 """The least time between two log lines about failures of the same method of a service."""
+
+_METRIC_NAME: Final = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
+_LABEL_NAME: Final = re.compile(r"[a-zA-Z_][a-zA-Z0-9_]*")
 
 
 @dataclass(eq=False)
@@ -91,15 +95,15 @@ class OptionalServices:
         others.
         """
         for each in self.background:
-            found, failure = self._collect(each, "problems", Problem, checked_problem)
+            found, failure = self._collect(each, "problems", Problem, _checked_problem)
             yield from found
             if failure:
-                yield checked_problem(Problem(SERVICE_FAILING, text=f"{each.name}: {failure}"))
+                yield _checked_problem(Problem(SERVICE_FAILING, text=f"{each.name}: {failure}"))
 
     def metrics(self) -> Iterator[Metric]:
         """Yield the well-formed samples of the running services."""
         for each in self.background:
-            yield from self._collect(each, "metrics", Metric, checked_metric)[0]
+            yield from self._collect(each, "metrics", Metric, _checked_metric)[0]
 
     def _collect(
         self, worker: Named[BackgroundService], method: str, kind: type, check: Callable[[Any], Any]
@@ -146,3 +150,32 @@ class OptionalServices:
         state = ServiceState(found.name, is_running=started)
         self.states.append(state)
         self.tasks.spawn(found.name, SupervisedService(found.service, start, state, self.log).run())
+
+
+def _checked_problem(problem: Problem) -> Problem:
+    """Return a plugin's problem with plain fields. Raise an exception if it would spoil the node's record."""
+    count = operator.index(problem.count)
+    if not 0 <= count < 1 << 63:
+        raise ValueError("the count of a problem is negative or too large")
+    # The text may name a file, whose name need not be valid UTF-8.
+    kind, text = (_text(each).encode(errors="replace").decode() for each in (problem.kind, problem.text))
+    return Problem(kind, count, text, bool(problem.is_lower_bound), bool(problem.is_transient))
+
+
+def _checked_metric(metric: Metric) -> Metric:
+    """Return a plugin's sample with plain fields. Raise an exception if it would spoil the whole of /metrics."""
+    labels = dict(metric.labels or {})
+    for text in (metric.name, metric.help, *labels, *labels.values()):
+        _text(text).encode()
+    if not _METRIC_NAME.fullmatch(metric.name) or not all(map(_LABEL_NAME.fullmatch, labels)):
+        raise ValueError(f"the name of {metric.name!r} or of one of its labels is not allowed")
+    is_histogram = metric.kind == "histogram" and metric.name.endswith(("_bucket", "_sum", "_count"))
+    if not is_histogram and metric.kind not in ("gauge", "counter"):
+        raise ValueError(f"{metric.name} is not a gauge, a counter, or the _bucket, _sum or _count of a histogram")
+    return metric._replace(value=float(metric.value), labels=labels)
+
+
+def _text(value: object) -> str:
+    if not isinstance(value, str):
+        raise TypeError(f"{value!r} is not text")
+    return value

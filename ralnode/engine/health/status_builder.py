@@ -17,9 +17,9 @@ from ralnode.engine.cluster.features import FILE_GROUPS, TURNED_AWAY
 from ralnode.engine.cluster.hosts import same_kernel
 from ralnode.engine.cluster.local_record import LocalRecord
 from ralnode.engine.cluster.membership import LIVE
+from ralnode.engine.cluster.planner_records import FAILING, MISSING, PINNED
 from ralnode.engine.health.headline import listed
 from ralnode.engine.health.laptop_status import with_laptops
-from ralnode.engine.health.planner_advice import OBSTACLES, planner_advice
 from ralnode.engine.health.pool_status import HealthAssessor, HealthInputs, NodeInputs
 from ralnode.engine.health.problem_status import with_problems
 from ralnode.engine.replication.replicator import Replicator
@@ -29,6 +29,13 @@ _CLONE_WARNING_MS: Final = 86_400_000
 """The time for which the status of every node warns about a clone."""
 _SAME_KERNEL: Final = "it shares a computer with another node, but counts as a machine of its own: set [node] host"
 _LOST: Final = "The list of files was lost on this machine. It comes back from any machine that knows it, or from a backup (`ralnode restore`)."
+
+_PLANNER_ADVICE: Final = {
+    MISSING: "the pool's planner `{planner}` is missing on {machines}: install its plugin there, and restart ralnode",
+    PINNED: "the settings of {machines} pin another planner than the pool's: `ralnode plan use {planner}` shows the remedy",
+    FAILING: "the planner `{planner}` fails on {machines}: see `ralnode log`, or choose another with `ralnode plan use`",
+}
+"""The remedy for each obstacle that keeps a node from using the pool's planner."""
 
 
 class StatusBuilder:
@@ -121,9 +128,9 @@ class StatusBuilder:
     def _planner_advice(self) -> Iterator[str]:
         state = self._state
         obstacles = {node: state.changeover.obstacle_of(node) for node in self._planning_nodes()}
-        for obstacle in OBSTACLES:
+        for obstacle in _PLANNER_ADVICE:
             if names := sorted(state.name(node) for node, found in obstacles.items() if found == obstacle):
-                advice = planner_advice(obstacle, state.node_records.planner_choice.name, listed(names, "and"))
+                advice = _advice_on_obstacle(obstacle, state.node_records.planner_choice.name, listed(names, "and"))
                 yield f"{advice[0].upper()}{advice[1:]}."
 
     def _on_one_kernel(self) -> Sequence[NodeInfo]:
@@ -155,7 +162,7 @@ class StatusBuilder:
             CUT_OFF_WARNING if is_cut_off else "",
             twin,
             self._upgrade_advice(info),
-            planner_advice(obstacle, self._state.node_records.planner_choice.name, info.name),
+            _advice_on_obstacle(obstacle, self._state.node_records.planner_choice.name, info.name),
         )
         repair_at = self._state.eligibility.repair_at(info, now, is_urgent=is_urgent)
         return NodeInputs(
@@ -184,3 +191,8 @@ class StatusBuilder:
         if self._cluster.clones.is_cloned(info.id, now.seconds):
             return "two machines run as this node, one of them on a copy of its disk. Switch that one off"
         return ""
+
+
+def _advice_on_obstacle(obstacle: str, planner: str, machines: str) -> str:
+    """Return the advice as a clause, or "" if there is no obstacle that this release knows."""
+    return _PLANNER_ADVICE.get(obstacle, "").format(planner=planner, machines=machines)

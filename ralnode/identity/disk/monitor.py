@@ -7,10 +7,13 @@ the owner's `retry` succeeds. Nothing is retried while all is well, so an idle n
 from __future__ import annotations
 
 import asyncio
+import ctypes
+import os
 import threading
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
+from pathlib import Path
 from typing import Final
 
 from ralnode.api import LocalError, RalnodeError
@@ -21,12 +24,14 @@ from ralnode.api.workers import Workers
 from ralnode.core import limits
 from ralnode.identity.disk.open_folder import DiskGoneError, OpenFolder
 from ralnode.identity.disk.stalls import StallTimer, activity_of_thread
-from ralnode.identity.disk.wal_index import lock_wal_indexes
 
 _SLOW_CALL_SECONDS: Final = 0.5
 """The time for which a call must have run before its progress is measured. This keeps a status request cheap while the
 disk works.
 """
+
+_MAPS: Final = Path("/proc/self/maps")
+_LIBC: Final = ctypes.CDLL(None)
 
 
 class FileMonitor:
@@ -143,7 +148,7 @@ class FolderMonitor:
         """
         try:
             with self._itself.using():
-                lock_wal_indexes(self._folder.path)
+                _lock_wal_indexes(self._folder.path)
                 self._folder.check()
                 is_disk_full = self._folder.is_disk_full()
         except DiskGoneError:
@@ -161,3 +166,20 @@ class FolderMonitor:
                 await file.retry()
                 if file.failure is failure:  # nothing else has failed meanwhile
                     file.failure = None
+
+
+def _lock_wal_indexes(folder: Path) -> None:
+    """Lock this process's mappings of a folder's `-shm` files in memory, as far as RLIMIT_MEMLOCK allows. This may
+    block on the disk.
+
+    These files are SQLite's WAL indexes. The kernel may evict their pages while a node is idle. If the disk has died by
+    the next query, the kernel ends the process with SIGBUS. A locked page never has to be read again.
+
+    An index takes 32 KiB for each 16 MiB of its WAL. Its lock ends when SQLite closes the database.
+    """
+    with suppress(OSError):
+        prefix = os.fsencode(folder.resolve()) + b"/"
+        for line in _MAPS.read_bytes().splitlines():
+            if line.endswith(b"-shm") and prefix in line:
+                start, end = (int(address, 16) for address in line.partition(b" ")[0].split(b"-"))
+                _LIBC.mlock(ctypes.c_void_p(start), ctypes.c_size_t(end - start))

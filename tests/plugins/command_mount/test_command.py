@@ -9,7 +9,7 @@ from ralnode.api import LocalError, NotFoundError, RefusedError, UnavailableErro
 from ralnode.cli.main import main
 from ralnode_command_mount.command import _reason_against_node
 from ralnode_command_mount.fuse import device
-from ralnode_command_mount.rclone.keys import key_name
+from ralnode_command_mount.rclone.session import key_name
 from ralnode_command_mount.rclone.settings import reason_for_rclone
 from ralnode_command_mount.unit import quoted
 

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from ralnode.api import LocalError, PeerError, UnavailableError, UsageError
-from ralnode.node.download import download
+from ralnode.node.api import Api
 from ralnode_service_lists import listfile
 from ralnode_service_lists.listfile import FileList, Listed, decode, encode
 from ralnode_service_lists.reader import ListReader
@@ -21,7 +21,7 @@ OTHER = "bafkreifzjut3te2nhyekklss27nh3k72ysco7y32koao5eei66wof36n5e"
 
 
 def reader_of(where: str) -> ListReader:
-    return ListReader(where, SimpleNamespace(download=download))
+    return ListReader(where, SimpleNamespace(download=Api.download))
 
 
 def line(name: Any = "a", cid: Any = CID, size: Any = 5, **more: Any) -> bytes:
