@@ -7,6 +7,7 @@ import subprocess
 import sys
 import tempfile
 import urllib.request
+import zlib
 from pathlib import Path
 
 import cli_fork
@@ -26,7 +27,9 @@ FORMAT_1, FORMAT_2, V0_2, V0_3, V0_4 = RELEASES = ("5bd0c8b", "636bb0d", "cbab1f
 def release(commit):
     """Return the command of a release, which is installed into the user's cache the first time."""
     cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "ralnode-releases"
-    folder = cache / f"{commit}-{sys.implementation.cache_tag}"
+    # Two builds of one Python differ in speed, which would distort the benchmarks that compare releases.
+    python_build = zlib.crc32(sys.version.encode())
+    folder = cache / f"{commit}-{sys.implementation.cache_tag}-{python_build:08x}"
     cache.mkdir(parents=True, exist_ok=True)
     with (cache / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
