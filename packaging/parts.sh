@@ -77,6 +77,7 @@ set_up() { # NEED
     basic-tools) install_basic_tools ;;
     ci-tools) install_ci_tools ;;
     release-tools) install_release_tools ;;
+    bench-peers) install_s3_peer && install_mount_peers ;;
     debootstrap) install_packages debootstrap ;;
     build) build_unless_current dist build_all ;;
     arm64-build) build_unless_current dist/arm64 build_arm64 ;;

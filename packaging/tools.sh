@@ -1,5 +1,5 @@
-# Sourced by check and interop: installs the outside programs that tests drive. Downloads are kept in $tools, outside the
-# checkout; tests/support/interop_tools.py looks there too. What cannot be had is named, and its tests are skipped.
+# Sourced by check, interop and bench: installs the outside programs that tests drive. Downloads are kept in $tools, outside
+# the checkout; tests/support/interop_tools.py looks there too. What cannot be had is named, and its tests are skipped.
 # Usage: . packaging/python.sh; . packaging/tools.sh; install_tools
 KUBO=0.40.1
 CONFORMANCE=0.13.2
@@ -46,6 +46,15 @@ install_release_tools() { # what any test needs beside the basic tools
         [ -e "$tools/samba-$suite/.has-samba" ] || attempt "the Samba of Debian $suite" "root and debootstrap" \
             sh packaging/debian/samba-tree $suite "$tools/samba-$suite"
     done
+}
+
+install_s3_peer() { # the program beside which the benchmark of S3 runs
+    has garage || attempt Garage micromamba from_conda garage garage=2.2.0
+}
+
+install_mount_peers() { # the programs beside which the benchmark of the mount runs
+    has weed || attempt SeaweedFS micromamba from_conda weed seaweedfs=4.18
+    [ -d "$tools/moosefs" ] || attempt MooseFS "apt-get and its package lists" unpack_moosefs
 }
 
 python_of() { # VERSION: prints the path of that Python, from the PATH, pyenv or conda-forge
@@ -108,6 +117,14 @@ install_promtool() (
     from_debian promtool && exit 0
     cd "$tools" && apt-get download prometheus &&
         dpkg-deb --fsys-tarfile prometheus_*.deb | tar -x --strip-components=2 ./usr/bin/promtool && rm prometheus_*.deb
+)
+
+unpack_moosefs() ( # Installing Debian's packages would add an account and services.
+    scratch=$(mktemp -d "$tools/moosefs.XXXXXX") && cd "$scratch" || exit
+    trap 'rm -rf "$scratch"' EXIT
+    apt-get download moosefs-master moosefs-chunkserver moosefs-client || exit
+    for package in *.deb; do dpkg-deb --extract "$package" tree || exit; done
+    mv tree "$tools/moosefs"
 )
 
 install_helia() (

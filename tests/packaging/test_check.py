@@ -33,6 +33,8 @@ install_packages() { packaging/install "$1"; }
 install_basic_tools() { packaging/install basic; }
 install_ci_tools() { packaging/install ci; }
 install_release_tools() { packaging/install release; }
+install_s3_peer() { packaging/install s3-peer; }
+install_mount_peers() { packaging/install mount-peers; }
 """
 PYTHON = f"""
 find_python() {{ echo {sys.executable}; }}
@@ -93,6 +95,12 @@ def commit(check, tmp_path):
 def summary_of(part, done):
     """Return what the summary at the end of a run says about a part, as one line."""
     return " ".join(re.search(rf"^{part} (.*\n(    .*\n)*)", done.stdout, re.M)[1].split())
+
+
+def test_the_benchmarks_get_the_programs_that_they_are_compared_with(check):
+    done, calls = check("--release", "--part", "benchmarks")
+    assert done.returncode == 0
+    assert calls.index("install s3-peer") < calls.index("install mount-peers") < calls.index("--part benchmarks")
 
 
 def test_the_quick_check_installs_nothing_and_keeps_its_times(check, tmp_path):
