@@ -12,7 +12,7 @@ from typing import Final
 from starlette.routing import Route as StarletteRoute
 
 from ralnode.api.hooks import NoOptions
-from ralnode.control.protocol.frames import MEDIA_TYPE, Entry, Frame, Tag
+from ralnode.control.protocol.frames import MEDIA_TYPE, Frame, Tag, TransferEntry
 from ralnode.control.streams import Answer, Route
 from ralnode.control.tree_frames import TreeWriter
 from ralnode.core.config.parsing import parse_query
@@ -44,7 +44,7 @@ class BackupExtension(NodeExtension):
         node.log_event("info", "a backup of this node's identity and catalogue was made")
         await answer.begin(MEDIA_TYPE)
         async with TreeWriter(answer) as writer:
-            await writer.frame(Entry("", "file", len(archive)).encode())
+            await writer.frame(TransferEntry("", "file", len(archive)).encode())
             for at in range(0, len(archive), _PIECE_BYTES):
                 await writer.data(archive[at : at + _PIECE_BYTES])
             await writer.frame(Frame(Tag.FILE_END))

@@ -69,7 +69,7 @@ FILE_BYTES_MAX: Final = 2 << 40
 REASON_CHARS_MAX: Final = 500
 
 
-class Entry(NamedTuple):
+class MountEntry(NamedTuple):
     """One version of a file, folder, link or special file."""
 
     name: str
@@ -90,7 +90,7 @@ class Entry(NamedTuple):
         return [self.name, self.root.hex(), self.size_bytes, self.ctime_ns, *attributes, *holes]
 
     @classmethod
-    def from_wire(cls, values: list[Any]) -> Entry:
+    def from_wire(cls, values: list[Any]) -> MountEntry:
         """Undo `to_wire`."""
         return cls(values[0], Attributes(*values[4:11]), bytes.fromhex(values[1]), values[2], values[3], *values[11:])
 
@@ -403,7 +403,7 @@ class Abort:
 class Written(NamedTuple):
     """The result of a change."""
 
-    entry: Entry
+    entry: MountEntry
     """The new version. Its name differs from the requested one if it had to become a conflict copy."""
     transient: tuple[str, ...]
     """The versions that the next change of this file may name as transient."""
@@ -413,7 +413,7 @@ class Written(NamedTuple):
 
     @classmethod
     def from_wire(cls, values: list[Any]) -> Written:
-        return cls(Entry.from_wire(values[0]), tuple(values[1]))
+        return cls(MountEntry.from_wire(values[0]), tuple(values[1]))
 
 
 def feature_of(request: object) -> str | None:

@@ -26,14 +26,14 @@ prefix may cover as many names.
 """
 
 
-class Entry(NamedTuple):
+class ListedKey(NamedTuple):
     key: str
     item: Item | None
     """The file, marked folder or explicitly made empty folder. It is None if the key is a common prefix."""
 
 
 class Page(NamedTuple):
-    entries: Sequence[Entry]
+    entries: Sequence[ListedKey]
     is_truncated: bool
 
 
@@ -74,7 +74,7 @@ async def keys(
         if base and not start:
             top = await tree.stat(f"{bucket}/{base}")
             if top.is_folder and (await walk.is_key(top) or not (walk.found or top.is_vacant)):
-                walk.found.insert(0, Entry(prefix, top))
+                walk.found.insert(0, ListedKey(prefix, top))
     except (BadNameError, NotFoundError, OccupiedError):
         pass  # no key begins like this
     return Page(walk.found[:limit], len(walk.found) > limit)
@@ -112,7 +112,7 @@ class _Walk:
     """
 
     def __init__(self, tree: VersionedTree, prefix: str, delimiter: str, limit: int, *, with_deleted: bool) -> None:
-        self.found: list[Entry] = []
+        self.found: list[ListedKey] = []
         self._tree = tree
         self._with_deleted = with_deleted
         self._list = tree.list_kept if with_deleted else tree.list
@@ -135,7 +135,7 @@ class _Walk:
             else:
                 levels.pop()
                 if level.empty is not None and len(self.found) == level.count:
-                    self.found.append(Entry(_key(level.empty), level.empty))
+                    self.found.append(ListedKey(_key(level.empty), level.empty))
 
     async def is_key(self, folder: Item) -> bool:
         """Tell whether a folder is listed as a key regardless of what the walk finds in it. In a listing of versions,
@@ -161,14 +161,14 @@ class _Walk:
         if item.is_vacant:
             return None
         if common := common_prefix(key, self._prefix, self._delimiter):
-            self.found.append(Entry(common, None))
+            self.found.append(ListedKey(common, None))
             self._jump(level, common)
         elif item.is_folder:
             inner = _Level(item.path, rest if item.name == name else "", item, len(self.found))
             if not inner.start and await self.is_key(item):
-                self.found.append(Entry(key, item))
+                self.found.append(ListedKey(key, item))
         else:
-            self.found.append(Entry(key, item))
+            self.found.append(ListedKey(key, item))
         return inner
 
     def _jump(self, level: _Level, common: str) -> None:

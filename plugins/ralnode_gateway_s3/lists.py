@@ -17,13 +17,13 @@ from ralnode_gateway_s3.buckets import OWNER, Buckets
 from ralnode_gateway_s3.call import Call, answer
 from ralnode_gateway_s3.errors import S3Error
 from ralnode_gateway_s3.facts import modified_ms
-from ralnode_gateway_s3.listing import KEYS_MAX, Entry, Page, common_prefix, keys
+from ralnode_gateway_s3.listing import KEYS_MAX, ListedKey, Page, common_prefix, keys
 from ralnode_gateway_s3.request import S3Request
 from ralnode_gateway_s3.xml import Node, iso_date
 
 
 class _Version(NamedTuple):
-    entry: Entry
+    entry: ListedKey
     is_latest: bool = True
     is_deletion: bool = False
 
@@ -102,7 +102,9 @@ class Lists:
 
     async def _versions_of(self, params: _ListParams, key: str) -> list[_Version]:
         timeline = await self._tree.timeline(f"{params.bucket}/{key}")
-        return [_Version(Entry(key, each.item), index == 0, each.is_deletion) for index, each in enumerate(timeline)]
+        return [
+            _Version(ListedKey(key, each.item), index == 0, each.is_deletion) for index, each in enumerate(timeline)
+        ]
 
     async def _read_params(self, call: Call, *parameters: str) -> _ListParams:
         """Check access and parse the query. `parameters` are the names that only this operation takes. Raises S3Error

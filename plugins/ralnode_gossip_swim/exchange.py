@@ -24,7 +24,7 @@ from ralnode_gossip_swim.options import (
     ROW_BYTES_MAX,
 )
 from ralnode_gossip_swim.records import Alive, Left, Signed, read_alive, read_left
-from ralnode_gossip_swim.roster import Entry
+from ralnode_gossip_swim.roster import RosterEntry
 from ralnode_gossip_swim.strict import decode
 
 _VERSION: Final = 2
@@ -56,7 +56,7 @@ class Table(NamedTuple):
     """The sender's hash of the live nodes and their stamps."""
 
 
-def write(mine: Signed, left: Signed | None, entries: Iterable[Entry], fingerprint: int, now: float) -> bytes:
+def write(mine: Signed, left: Signed | None, entries: Iterable[RosterEntry], fingerprint: int, now: float) -> bytes:
     """Encode this node's table, live nodes first. Rows that would exceed `EXCHANGE_BYTES_MAX` are left out."""
     own = Liveness.ALIVE if left is None else Liveness.LEFT
     rows = [cbor2.dumps(_fields(mine, "", own, 0, left))]
@@ -98,7 +98,7 @@ def read(data: bytes) -> Table:
     return Table([_read_row(decode(row, EXCHANGE_DEPTH_MAX)) for row in rows], fingerprint)
 
 
-def _row(entry: Entry, now: float) -> list[Any]:
+def _row(entry: RosterEntry, now: float) -> list[Any]:
     hint = "" if is_specified(entry.claim.host) else entry.host
     state = Liveness.DEAD if entry.disputed else entry.liveness
     age = 0 if entry.is_live else max(0, int(now - entry.since))

@@ -18,7 +18,7 @@ from ralnode_gossip_swim.options import MEMBERS_MAX, SwimOptions
 from ralnode_gossip_swim.packet_builder import RumourQueue
 from ralnode_gossip_swim.packets import PREFIX_BYTES, Accusation
 from ralnode_gossip_swim.records import Alive, RecordSigner, Signed, read_alive, read_left
-from ralnode_gossip_swim.roster import Entry, Roster
+from ralnode_gossip_swim.roster import Roster, RosterEntry
 from ralnode_gossip_swim.suspicion import begin, minimum_seconds
 from ralnode_gossip_swim.timers import Timer, Timers
 
@@ -53,7 +53,7 @@ class Membership:
 
     # --- what is heard
 
-    def hear_alive(self, signed: Signed, hint: str, sender: NodeId, source_host: str, now: float) -> Entry | None:
+    def hear_alive(self, signed: Signed, hint: str, sender: NodeId, source_host: str, now: float) -> RosterEntry | None:
         """Apply an `alive` record, and return the entry if it changed. Raise ValueError if the record is malformed."""
         known = self.roster.by_record(signed.record)
         if known is not None or signed.record == self.myself.signed.record:
@@ -124,7 +124,7 @@ class Membership:
 
     # --- what is found out
 
-    def suspect(self, entry: Entry, accuser: bytes, now: float) -> None:
+    def suspect(self, entry: RosterEntry, accuser: bytes, now: float) -> None:
         """Start suspecting a node that `accuser` could not reach, or count a new accuser as a confirmation."""
         if entry.suspicion is None:
             count = self.roster.live_count + 1
@@ -136,7 +136,7 @@ class Membership:
         self._timers.arm((Timer.SUSPICION, entry.id), max(now, entry.suspicion.deadline(entry.heard_at)))
         self.rumours.put(entry.id, packets.accusation(False, entry.id, entry.stamp, accuser))
 
-    def on_suspicion_timeout(self, node: NodeId, now: float) -> Entry | None:
+    def on_suspicion_timeout(self, node: NodeId, now: float) -> RosterEntry | None:
         """Handle a suspicion's timer. The first time, return the suspect so that the caller warns it. Later, declare it
         dead once its deadline has passed.
         """
@@ -154,7 +154,7 @@ class Membership:
             self._declare_dead(entry, self.myself.prefix, now)
         return None
 
-    def met(self, entry: Entry, host: str, now: float) -> None:
+    def met(self, entry: RosterEntry, host: str, now: float) -> None:
         """Mark a node as alive after contact over the transport, unless it has left. If it was suspect or dead, it
         stays `disputed` until
         it refutes that.
@@ -168,7 +168,7 @@ class Membership:
         self._move(entry, host)
         self._set(entry, Liveness.ALIVE, now)
 
-    def heard_from(self, entry: Entry, host: str, now: float) -> None:
+    def heard_from(self, entry: RosterEntry, host: str, now: float) -> None:
         """Note a packet from a node. Its source address is adopted only if the node is suspect or dead at the known
         one.
         """
@@ -176,7 +176,7 @@ class Membership:
         if entry.liveness is not Liveness.ALIVE and entry.liveness is not Liveness.LEFT:
             self._move(entry, host)
 
-    def claims_against(self, entry: Entry) -> list[bytes]:
+    def claims_against(self, entry: RosterEntry) -> list[bytes]:
         """Return the accusations to put first in a packet to this node, so that it can refute them (Lifeguard's buddy
         system).
         """
@@ -200,37 +200,37 @@ class Membership:
 
     # --- changes
 
-    def _introduce(self, signed: Signed, claim: Alive, host: str) -> Entry | None:
+    def _introduce(self, signed: Signed, claim: Alive, host: str) -> RosterEntry | None:
         if len(self.roster) >= MEMBERS_MAX:
             self.counters["members_refused"] += 1
             return None
-        entry = Entry(signed, claim, claim.stamp, host, Liveness.DEAD, 0.0)
+        entry = RosterEntry(signed, claim, claim.stamp, host, Liveness.DEAD, 0.0)
         self.roster.add(entry)
         return entry
 
-    def _renew(self, entry: Entry, signed: Signed, claim: Alive, host: str) -> Entry:
+    def _renew(self, entry: RosterEntry, signed: Signed, claim: Alive, host: str) -> RosterEntry:
         self.roster.replace_record(entry, signed, claim)
         entry.stamp, entry.host, entry.left, entry.disputed = claim.stamp, host, None, False
         self._end_suspicion(entry)
         return entry
 
-    def _declare_dead(self, entry: Entry, accuser: bytes, now: float) -> None:
+    def _declare_dead(self, entry: RosterEntry, accuser: bytes, now: float) -> None:
         self._end_suspicion(entry)
         self.counters["deaths"] += 1
         self._set(entry, Liveness.DEAD, now)
         self.rumours.put(entry.id, packets.accusation(True, entry.id, entry.stamp, accuser))
 
-    def _end_suspicion(self, entry: Entry) -> None:
+    def _end_suspicion(self, entry: RosterEntry) -> None:
         if entry.suspicion is not None:
             entry.suspicion = None
             self._timers.cancel((Timer.SUSPICION, entry.id))
 
-    def _move(self, entry: Entry, host: str) -> None:
+    def _move(self, entry: RosterEntry, host: str) -> None:
         if entry.host != host and not is_specified(entry.claim.host):
             entry.host = host
             self._publish(entry)
 
-    def _note_echo(self, entry: Entry | None) -> None:
+    def _note_echo(self, entry: RosterEntry | None) -> None:
         """Count hearing a known record as one of this node's own transmissions of it, if the cluster is large. That
         saves half of the traffic of a mass join.
         """
@@ -238,13 +238,13 @@ class Membership:
         if entry is not None and scale > 2 and entry.liveness is Liveness.ALIVE and len(self.rumours):
             self.rumours.echoed(entry.id, self._options.retransmit_multiplier * scale)
 
-    def _spread_alive(self, entry: Entry) -> None:
+    def _spread_alive(self, entry: RosterEntry) -> None:
         self.rumours.put(entry.id, self._alive_rumour(entry))
 
-    def _alive_rumour(self, entry: Entry) -> bytes:
+    def _alive_rumour(self, entry: RosterEntry) -> bytes:
         return packets.alive_rumour(entry.signed, "" if is_specified(entry.claim.host) else entry.host)
 
-    def _set(self, entry: Entry, liveness: Liveness, since: float) -> None:
+    def _set(self, entry: RosterEntry, liveness: Liveness, since: float) -> None:
         if entry.liveness is not liveness or entry.member is None:
             entry.liveness, entry.since = liveness, since
             self.roster.set_live(entry, live=entry.is_live)
@@ -254,7 +254,7 @@ class Membership:
                 self._timers.arm((Timer.FORGET, entry.id), since + self._options.dead_kept_seconds)
         self._publish(entry)
 
-    def _publish(self, entry: Entry) -> None:
+    def _publish(self, entry: RosterEntry) -> None:
         """Update the fingerprint, and emit `MemberChanged` unless only the stamp has changed."""
         self.roster.update_fingerprint(entry)
         old = entry.member
@@ -277,7 +277,7 @@ class Membership:
         self.counters["bad_signatures"] += 1
         return False
 
-    def _notice_equivocation(self, entry: Entry, claim: Alive, signed: Signed) -> None:
+    def _notice_equivocation(self, entry: RosterEntry, claim: Alive, signed: Signed) -> None:
         """Count a second signed record with the same stamp, which shows that two machines run with one key."""
         if claim.stamp == entry.claim.stamp and self._has_valid_signature(claim.id, signed):
             self.counters["cloned_key"] += 1

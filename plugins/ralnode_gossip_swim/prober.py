@@ -19,7 +19,7 @@ from ralnode_gossip_swim.options import RELAYS_MAX, SwimOptions
 from ralnode_gossip_swim.packet_builder import PacketBuilder
 from ralnode_gossip_swim.packets import Packet
 from ralnode_gossip_swim.records import Stamp
-from ralnode_gossip_swim.roster import Entry
+from ralnode_gossip_swim.roster import RosterEntry
 from ralnode_gossip_swim.timers import Timer, Timers
 
 
@@ -28,7 +28,7 @@ class _Probe:
     """This node's probe in progress."""
 
     number: int
-    entry: Entry
+    entry: RosterEntry
     stamp: Stamp
     helpers: list[NodeId] = field(default_factory=list)
     nacks: list[NodeId] = field(default_factory=list)
@@ -97,7 +97,7 @@ class Prober:
             head = packets.ping_request(probe.number, probe.entry.id, probe.entry.address)
             self._post.send(helper.id, helper.address, head, self._membership.claims_against(helper))
 
-    def warn(self, suspect: Entry) -> None:
+    def warn(self, suspect: RosterEntry) -> None:
         """Ping a suspect with the accusation against it. Any answer is a sign of life, and a refutation ends the
         suspicion.
         """
@@ -174,7 +174,7 @@ class Prober:
         del self._relays[number]
         self._timers.cancel((Timer.RELAY, number))
 
-    def _ping(self, number: int, entry: Entry) -> None:
+    def _ping(self, number: int, entry: RosterEntry) -> None:
         self._post.send(entry.id, entry.address, packets.ping(number, entry.id), self._membership.claims_against(entry))
 
     def _next_number(self) -> int:

@@ -17,7 +17,7 @@ from ralnode_gossip_swim.suspicion import Suspicion
 
 
 @dataclass(slots=True)
-class Entry:
+class RosterEntry:
     """The state of one other node. Only `Membership` and the roster change it."""
 
     signed: Signed
@@ -66,49 +66,49 @@ class Roster:
         self.fingerprint = 0
         """A hash of the ids and stamps of the live nodes, independent of their order."""
         self._rng = rng
-        self._entries: dict[NodeId, Entry] = {}
-        self._by_prefix: dict[bytes, Entry] = {}
-        self._by_record: dict[bytes, Entry] = {}
-        self._live: list[Entry] = []
-        self._order: list[Entry] = []
+        self._entries: dict[NodeId, RosterEntry] = {}
+        self._by_prefix: dict[bytes, RosterEntry] = {}
+        self._by_record: dict[bytes, RosterEntry] = {}
+        self._live: list[RosterEntry] = []
+        self._order: list[RosterEntry] = []
         self._next = 0
 
     def __len__(self) -> int:
         return len(self._entries)
 
-    def entries(self) -> Collection[Entry]:
+    def entries(self) -> Collection[RosterEntry]:
         """Return all entries in the order in which they became known."""
         return self._entries.values()
 
-    def get(self, node: NodeId) -> Entry | None:
+    def get(self, node: NodeId) -> RosterEntry | None:
         return self._entries.get(node)
 
-    def by_prefix(self, prefix: bytes) -> Entry | None:
+    def by_prefix(self, prefix: bytes) -> RosterEntry | None:
         return self._by_prefix.get(prefix)
 
-    def by_record(self, record: bytes) -> Entry | None:
+    def by_record(self, record: bytes) -> RosterEntry | None:
         """Return the entry whose present `alive` record has exactly these bytes. That recognises most repeated rumours
         without decoding them.
         """
         return self._by_record.get(record)
 
-    def add(self, entry: Entry) -> None:
+    def add(self, entry: RosterEntry) -> None:
         self._entries[entry.id] = entry
         self._by_prefix[entry.id[:PREFIX_BYTES]] = entry
         self._by_record[entry.signed.record] = entry
 
-    def replace_record(self, entry: Entry, signed: Signed, claim: Alive) -> None:
+    def replace_record(self, entry: RosterEntry, signed: Signed, claim: Alive) -> None:
         self._by_record.pop(entry.signed.record, None)
         entry.signed, entry.claim = signed, claim
         self._by_record[signed.record] = entry
 
-    def update_fingerprint(self, entry: Entry) -> None:
+    def update_fingerprint(self, entry: RosterEntry) -> None:
         """Update the fingerprint after a change of the entry's stamp or liveness."""
         self.fingerprint ^= entry.member_hash
         entry.member_hash = hash_of(entry.id, entry.stamp) if entry.is_live else 0
         self.fingerprint ^= entry.member_hash
 
-    def remove(self, entry: Entry) -> None:
+    def remove(self, entry: RosterEntry) -> None:
         """Remove an entry, which must not be live."""
         self._by_record.pop(entry.signed.record, None)
         self._by_prefix.pop(entry.id[:PREFIX_BYTES], None)
@@ -125,7 +125,7 @@ class Roster:
         """Return ceil(log10(N + 1)), where N counts the live nodes including this one."""
         return ceil(log10(len(self._live) + 2))
 
-    def set_live(self, entry: Entry, *, live: bool) -> None:
+    def set_live(self, entry: RosterEntry, *, live: bool) -> None:
         if live == (entry.live_at >= 0):
             return
         if live:
@@ -139,18 +139,18 @@ class Roster:
                 last.live_at = entry.live_at
             entry.live_at = -1
 
-    def sample(self, count: int) -> list[Entry]:
+    def sample(self, count: int) -> list[RosterEntry]:
         """Return up to `count` distinct live nodes at random."""
         return self._rng.sample(self._live, min(count, len(self._live)))
 
-    def helpers(self, count: int, besides: Entry) -> list[Entry]:
+    def helpers(self, count: int, besides: RosterEntry) -> list[RosterEntry]:
         """Return up to `count` random nodes, other than `besides`, that are alive and not suspect."""
         picked = self.sample(3 * count + 1)
         return [entry for entry in picked if entry is not besides and entry.liveness is Liveness.ALIVE][:count]
 
     # --- the order of probing: every living node once per cycle, each cycle in a new order
 
-    def next_to_probe(self) -> Entry | None:
+    def next_to_probe(self) -> RosterEntry | None:
         """Return the next node to probe, or None if none is live. Each of N live nodes comes up within 2N - 1 calls."""
         while self._next < len(self._order):
             entry = self._order[self._next]
@@ -163,7 +163,7 @@ class Roster:
         self._next = 1
         return self._order[0]
 
-    def _insert_in_order(self, entry: Entry) -> None:
+    def _insert_in_order(self, entry: RosterEntry) -> None:
         """Insert a node at a random place in the rest of this cycle. Compact the list first if flapping nodes have made
         it long.
         """

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from starlette.routing import Route as StarletteRoute
 
 from ralnode.api import UsageError
-from ralnode.control.protocol.frames import MEDIA_TYPE, Entry, Frame, Tag
+from ralnode.control.protocol.frames import MEDIA_TYPE, Frame, Tag, TransferEntry
 from ralnode.control.streams import Answer, Route
 from ralnode.control.tree_frames import TreeWriter
 from ralnode.control.uploads import AddQuery, resolve_options, stream_add
@@ -56,7 +56,7 @@ class ImportExtension(NodeExtension):
         root = found.cid or await node.folders.cid_of(await node.namespace.reader.resolve(reference.strip("/")))
         await answer.begin(MEDIA_TYPE)
         async with TreeWriter(answer) as writer:
-            await writer.frame(Entry("", "file", cid=cid.to_text(root)).encode())
+            await writer.frame(TransferEntry("", "file", cid=cid.to_text(root)).encode())
             async with node.namespace.reader.fallbacks.advising(reference.strip("/"), found.cid):
                 async for piece in car_of(node.api, [root]):
                     await writer.data(piece)

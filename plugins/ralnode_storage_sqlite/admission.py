@@ -1,4 +1,4 @@
-"""`Admission` prepares a batch of changes for the writer (writer.py). It removes from each put the blocks that the
+"""`PutAdmission` prepares a batch of changes for the writer (writer.py). It removes from each put the blocks that the
 store already has, and charges the rest to the `SpaceAccount`. A change that does not fit fails before anything is
 written.
 """
@@ -13,7 +13,7 @@ from typing import Any
 from ralnode.api import Block, BlockKey, StorageFullError
 from ralnode_storage_sqlite import carfile
 from ralnode_storage_sqlite.changes import Change, CompactBlocks, LinkFile, PutBlocks
-from ralnode_storage_sqlite.index import FEW_KEYS, Entry
+from ralnode_storage_sqlite.index import FEW_KEYS, BlockRow
 from ralnode_storage_sqlite.parts import Parts
 from ralnode_storage_sqlite.space_account import Cost
 
@@ -46,7 +46,7 @@ class PendingChange:
             self.future.set_result(answer)
 
 
-class Admission:
+class PutAdmission:
     """Deduplicates puts and accounts for their space. Only the writer's task calls it."""
 
     def __init__(self, parts: Parts) -> None:
@@ -81,7 +81,7 @@ class Admission:
                 self._admit_each(batch, free_bytes)
         return True
 
-    def _look_up_and_measure(self, keys: Sequence[BlockKey]) -> dict[BlockKey, Entry]:
+    def _look_up_and_measure(self, keys: Sequence[BlockKey]) -> dict[BlockKey, BlockRow]:
         """Return the entries of a few blocks, and measure the free disk space. This blocks, and is one call because a
         trip to a thread costs more than either step.
         """
@@ -114,7 +114,7 @@ class Admission:
         self,
         puts: Sequence[PutBlocks],
         offered: Mapping[BlockKey, Block],
-        entries: Mapping[BlockKey, Entry],
+        entries: Mapping[BlockKey, BlockRow],
         written: Sequence[Container[BlockKey]],
     ) -> None:
         """Leave in each put only the blocks that are not in a segment, in `written`, or in an earlier put of the batch.

@@ -66,7 +66,7 @@ class Change:
 class PutBlocks(Change):
     """Stores the `offered` blocks as replicas, or as staged blocks.
 
-    Admission fills in four attributes. `blocks` are those that must be written. `linked` gives the places of those that
+    `PutAdmission` fills in four attributes. `blocks` are those that must be written. `linked` gives the places of those that
     exist only in users' files. `damaged` are the keys whose stored bytes are bad. `settled` are the keys whose rows
     need no update.
     """

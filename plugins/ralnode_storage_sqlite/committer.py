@@ -20,7 +20,7 @@ from ralnode.api._wall_clock import wall_ms
 from ralnode.api.disk_errors import describe
 from ralnode.api.limits import MIB
 from ralnode_storage_sqlite import carfile
-from ralnode_storage_sqlite.admission import Admission, PendingChange
+from ralnode_storage_sqlite.admission import PendingChange, PutAdmission
 from ralnode_storage_sqlite.changes import CompactBlocks, PutBlocks, SealTail
 from ralnode_storage_sqlite.index import Place
 from ralnode_storage_sqlite.parts import Parts
@@ -77,7 +77,7 @@ class _Sizes(NamedTuple):
 class Committer:
     """Commits groups and keeps the space account in step. Only the writer calls it."""
 
-    def __init__(self, parts: Parts, admission: Admission) -> None:
+    def __init__(self, parts: Parts, admission: PutAdmission) -> None:
         self._index = parts.index
         self._segments = parts.segments
         self._table = parts.table

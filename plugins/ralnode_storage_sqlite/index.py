@@ -42,7 +42,7 @@ SHORT_BYTES: Final = 8
 _JOINS_BYTES: Final = sqlite3.sqlite_version_info >= (3, 40)
 """Whether SQLite can concatenate blobs. Version 3.34 ends a concatenation at its first zero byte."""
 _KINDS: Final = ("until > 0 AND file > 0", "file < 0", "until <= 0 AND file > 0")
-"""The conditions for `Entry.kind` 1, 2 and 3."""
+"""The conditions for `BlockRow.kind` 1, 2 and 3."""
 _AFTER: Final = (
     "SELECT p.key, p.file, p.offset, k.length, k.file = p.file AND k.offset = p.offset "
     "FROM blocks p INDEXED BY blocks_by_place LEFT JOIN blocks k ON k.key = +p.key "
@@ -72,7 +72,7 @@ class Place(NamedTuple):
         return self.file < 0
 
 
-class Entry(NamedTuple):
+class BlockRow(NamedTuple):
     """A block's row in the index. cache.py explains `until`."""
 
     place: Place
@@ -184,7 +184,7 @@ class Index:
 
     # --- blocking queries for the reading threads: a trip to another thread would cost more than the query
 
-    def few_entries(self, keys: Sequence[BlockKey]) -> dict[BlockKey, Entry]:
+    def few_entries(self, keys: Sequence[BlockKey]) -> dict[BlockKey, BlockRow]:
         """Return the entries of the held blocks among at most `FEW_KEYS` keys. This blocks."""
         values = padded(keys)
         return entries_of(self._query(self._shared, entries_sql(len(values)), values))
@@ -205,15 +205,15 @@ class Index:
         """Return the places of those blocks that are held."""
         return {key: entry.place for key, entry in (await self.entries(keys)).items()}
 
-    async def entries(self, keys: Sequence[BlockKey]) -> dict[BlockKey, Entry]:
+    async def entries(self, keys: Sequence[BlockKey]) -> dict[BlockKey, BlockRow]:
         """Return the entries of those blocks that are held."""
-        found: dict[BlockKey, Entry] = {}
+        found: dict[BlockKey, BlockRow] = {}
         for piece in map(padded, pieces(keys, KEYS_PER_QUERY)):
             found |= entries_of(await self._rows(self._lookups, entries_sql(len(piece)), piece))
         return found
 
     async def kinds(self, keys: Sequence[BlockKey]) -> list[int]:
-        """Return for up to KEYS_PER_QUERY keys 0 if the block is not held, and else its `Entry.kind`."""
+        """Return for up to KEYS_PER_QUERY keys 0 if the block is not held, and else its `BlockRow.kind`."""
         kinds = [0] * len(keys)
         values = padded(keys)
         (row,) = await self._rows(self._scans, _kinds_sql(len(values)), values)
@@ -376,8 +376,8 @@ def entries_sql(count: int) -> str:
     return f"SELECT key, file, offset, length, until FROM blocks WHERE key IN ({placeholders(count)})"  # noqa: S608
 
 
-def entries_of(rows: Iterable[Row]) -> dict[BlockKey, Entry]:
-    return {row[0]: Entry(Place(*row[1:4]), row[4]) for row in rows}
+def entries_of(rows: Iterable[Row]) -> dict[BlockKey, BlockRow]:
+    return {row[0]: BlockRow(Place(*row[1:4]), row[4]) for row in rows}
 
 
 @lru_cache(maxsize=16)

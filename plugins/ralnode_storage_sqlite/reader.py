@@ -21,7 +21,7 @@ from ralnode.api.limits import KIB, MIB
 from ralnode.dag import cid
 from ralnode_storage_sqlite.changes import BadBlock
 from ralnode_storage_sqlite.faults import UnreadableError
-from ralnode_storage_sqlite.index import FEW_KEYS, Entry, LinkedFile, Place
+from ralnode_storage_sqlite.index import FEW_KEYS, BlockRow, LinkedFile, Place
 from ralnode_storage_sqlite.losses import Losses
 from ralnode_storage_sqlite.parts import Parts
 from ralnode_storage_sqlite.probe import is_deleted, probe_reads
@@ -209,7 +209,7 @@ class Reader:
 
     # --- in a thread
 
-    def _look_up_and_read(self, keys: Sequence[BlockKey]) -> tuple[dict[BlockKey, Entry], ReadResult | None]:
+    def _look_up_and_read(self, keys: Sequence[BlockKey]) -> tuple[dict[BlockKey, BlockRow], ReadResult | None]:
         """Look blocks up, and read them too if they all lie in segments and fit one job. Otherwise the outcome
         is None.
         """

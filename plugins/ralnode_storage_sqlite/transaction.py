@@ -14,7 +14,7 @@ from ralnode_storage_sqlite import carfile
 from ralnode_storage_sqlite.disk import Stamp
 from ralnode_storage_sqlite.index import (
     KEYS_PER_QUERY,
-    Entry,
+    BlockRow,
     Place,
     entries_of,
     entries_sql,
@@ -83,8 +83,8 @@ class Transaction:
     def places(self, keys: Sequence[BlockKey]) -> dict[BlockKey, Place]:
         return {key: entry.place for key, entry in self.entries(keys).items()}
 
-    def entries(self, keys: Sequence[BlockKey]) -> dict[BlockKey, Entry]:
-        found: dict[BlockKey, Entry] = {}
+    def entries(self, keys: Sequence[BlockKey]) -> dict[BlockKey, BlockRow]:
+        found: dict[BlockKey, BlockRow] = {}
         for piece in map(padded, pieces(keys, KEYS_PER_QUERY)):
             found |= entries_of(self.rows(entries_sql(len(piece)), piece))
         return found

@@ -23,7 +23,7 @@ from ralnode.api import StorageError, StorageFullError
 from ralnode.api.database import remedy_for
 from ralnode.api.disk_errors import ErrorClass, classify, describe, is_full
 from ralnode.api.limits import MIB
-from ralnode_storage_sqlite.admission import Admission, PendingChange
+from ralnode_storage_sqlite.admission import PendingChange, PutAdmission
 from ralnode_storage_sqlite.changes import ANY_RANK, Change, CompactBlocks, PutBlocks
 from ralnode_storage_sqlite.committer import Committer, Group
 from ralnode_storage_sqlite.faults import CHECK_DISK, SyncError, UnreadableError
@@ -58,7 +58,7 @@ class Writer:
         self._threads = parts.threads
         self._options = parts.options
         self._log = parts.log
-        self._admission = Admission(parts)
+        self._admission = PutAdmission(parts)
         self._committer = Committer(parts, self._admission)
         self._waiting: deque[PendingChange] = deque()
         self._batch: list[PendingChange] = []

@@ -1,4 +1,4 @@
-"""The transport's counters. `Gate` and `Admission` limit how many handshakes and requests the server handles at once,
+"""The transport's counters. `Gate` and `RequestAdmission` limit how many handshakes and requests the server handles at once,
 in total and for each peer. `Traffic` counts the bytes exchanged with each peer, for the status.
 """
 
@@ -41,7 +41,7 @@ class Gate:
 
 
 @dataclass(slots=True)
-class Admission:
+class RequestAdmission:
     """Limits the requests being received or answered, and the total size of their bodies."""
 
     gate: Gate

@@ -21,7 +21,7 @@ from ralnode.api import Address, Identity, NodeId, PeerError, RalnodeError, Unav
 from ralnode.api._httpparser import BadRequestError
 from ralnode.api.roles.transport import AnsweringService
 from ralnode_transport_http import bounds, wire
-from ralnode_transport_http.admission import Admission, Gate, Traffic
+from ralnode_transport_http.admission import Gate, RequestAdmission, Traffic
 from ralnode_transport_http.channel_server import ChannelServer
 from ralnode_transport_http.messages import Answer, Pieces, Request, Response, Stream, encode_head, refusal
 from ralnode_transport_http.parser import RequestParser, Stage
@@ -35,7 +35,7 @@ class ServerState:
 
     identity: Identity
     answer: Callable[[Request], Awaitable[Answer]]
-    admission: Admission
+    admission: RequestAdmission
     traffic: Traffic
     log: logging.Logger
     stall_seconds: float

@@ -33,7 +33,7 @@ from ralnode.api import (
 from ralnode.api.roles.transport import ANSWER_BYTES_MAX, CALL_BYTES_MAX
 from ralnode.dag import cid as cids
 from ralnode_transport_http import bounds, wire
-from ralnode_transport_http.admission import Admission, Gate, Traffic
+from ralnode_transport_http.admission import Gate, RequestAdmission, Traffic
 from ralnode_transport_http.carstream import check_blocks, check_interior, hand_over, read_blocks
 from ralnode_transport_http.channel_client import Channel, ClientState
 from ralnode_transport_http.connection import ServerState
@@ -75,7 +75,7 @@ class HttpTransport:
         state = ServerState(
             identity=context.identity,
             answer=routes.answer,
-            admission=Admission(Gate(options.requests_max, options.requests_per_peer_max)),
+            admission=RequestAdmission(Gate(options.requests_max, options.requests_per_peer_max)),
             traffic=self._traffic,
             log=context.log,
             stall_seconds=options.stall_timeout_seconds,

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from ralnode.api import ClusterStatus, Health
 from ralnode.api.quantities import format_duration, format_size
-from ralnode_ui_web.history import History
+from ralnode_ui_web.history import RecentSamples
 from ralnode_ui_web.nodecards import FULL, UP, WELL, missing
 from ralnode_ui_web.text_format import listed, percent
 
@@ -28,7 +28,7 @@ class Queue:
 class Copies:
     """The content of the panel: a summary sentence, the backlogs, and two sparklines of the last hour."""
 
-    def __init__(self, status: ClusterStatus, history: History) -> None:
+    def __init__(self, status: ClusterStatus, history: RecentSamples) -> None:
         backlogged = sorted(
             (node for node in status.nodes if node.missing_bytes and node.liveness in UP),
             key=lambda node: (-node.missing_bytes, node.name),

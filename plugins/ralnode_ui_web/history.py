@@ -1,6 +1,6 @@
 """The last hour of the pool's copy backlog and this node's traffic, and the SVG sparklines that show them.
 
-`live.py` passes each status to `History.note`, and `copies.py` asks for the sparklines. The samples are kept in memory
+`live.py` passes each status to `RecentSamples.note`, and `copies.py` asks for the sparklines. The samples are kept in memory
 only.
 """
 
@@ -40,7 +40,7 @@ class Spark:
     highest: str
 
 
-class History:
+class RecentSamples:
     """A ring buffer of the samples of the last hour."""
 
     def __init__(self) -> None:

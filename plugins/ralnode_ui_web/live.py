@@ -17,7 +17,7 @@ from contextlib import aclosing
 from typing import Final
 
 from ralnode.api import ClusterStatus, NodeApi, RalnodeError
-from ralnode_ui_web.history import History
+from ralnode_ui_web.history import RecentSamples
 
 IDLE_SECONDS: Final = 15.0
 TICK_SECONDS: Final = 2.0
@@ -31,7 +31,7 @@ class Live:
     """The latest status sample. `run` takes the samples, and each stream waits for the next with `after`."""
 
     def __init__(self, node: NodeApi, log: logging.Logger) -> None:
-        self.history = History()
+        self.history = RecentSamples()
         self.status: ClusterStatus | None = None
         self.version = 0
         """The number of samples taken so far."""

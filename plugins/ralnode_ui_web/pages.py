@@ -16,7 +16,7 @@ from ralnode.api.quantities import format_size
 from ralnode_ui_web.copies import Copies
 from ralnode_ui_web.filelist import short
 from ralnode_ui_web.help_topics import help_link, subject_of
-from ralnode_ui_web.history import History
+from ralnode_ui_web.history import RecentSamples
 from ralnode_ui_web.nodecards import cards, online_summary
 from ralnode_ui_web.repairs import repairs
 from ralnode_ui_web.room import room
@@ -66,7 +66,7 @@ def _without_findings(status: ClusterStatus) -> str:
 class Page:
     """Everything that the templates show about the pool's status."""
 
-    def __init__(self, status: ClusterStatus, history: History) -> None:
+    def __init__(self, status: ClusterStatus, history: RecentSamples) -> None:
         self.status = status
         self.me = next((node for node in status.nodes if node.is_me), None)
         self.headline = Headline(status)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from ralnode.api import PeerError
 from ralnode.cli.upload_frames import pack
-from ralnode.control.protocol.frames import Entry, Frame, FrameReader, Tag
+from ralnode.control.protocol.frames import Frame, FrameReader, Tag, TransferEntry
 
 
 class DifferenceError(PeerError):
@@ -43,7 +43,7 @@ def _contents(frames: Iterable[Frame]) -> tuple[dict[str, str], int]:
     path, size_bytes, digest = "", 0, hashlib.sha256()
     for frame in frames:
         if frame.tag == Tag.ENTRY:
-            entry = Entry.decode(frame.payload)
+            entry = TransferEntry.decode(frame.payload)
             path, digest = entry.path, hashlib.sha256()
             if path in found:
                 raise DifferenceError(f"{path!r} came twice")

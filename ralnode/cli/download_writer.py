@@ -18,7 +18,7 @@ from typing import Final
 from ralnode.api import LocalError, PeerError, UnavailableError, UsageError
 from ralnode.cli.ownership import Owner, owner_for
 from ralnode.cli.sparse import append_sparse
-from ralnode.control.protocol.frames import Entry, Frame, Tag, Unreadable
+from ralnode.control.protocol.frames import Frame, Tag, TransferEntry, Unreadable
 
 PART_SUFFIX: Final = ".ralnode-part"
 _CREATE: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
@@ -44,7 +44,7 @@ def unpack(
     force: bool = False,
     mode_refused: Callable[[str], None] = lambda _path: None,
     tally: Tally | None = None,
-) -> Entry:
+) -> TransferEntry:
     """Write the file, link or folder that the frames describe as `target`, and return its top entry.
 
     `on_progress` is called with the size of every piece written, and `mode_refused` with the path of each entry whose
@@ -105,7 +105,7 @@ class Unpacker:
         self._mode_refused = mode_refused
         self._folder_modes: dict[str, int | None] = {}
         self._on_progress = on_progress
-        self._top: Entry | None = None
+        self._top: TransferEntry | None = None
         self._folders: list[tuple[str, int]] = []
         """The path and descriptor of each open folder, from the folder that holds `part` down to the innermost one."""
         self._file: int | None = None
@@ -123,7 +123,7 @@ class Unpacker:
         for _, folder in reversed(self._folders):
             os.close(folder)
 
-    def finish(self) -> Entry:
+    def finish(self) -> TransferEntry:
         """Close the open folders and return the top entry. Raise PeerError if the stream was empty or ended within a
         file.
         """
@@ -136,7 +136,7 @@ class Unpacker:
     def take(self, frame: Frame) -> None:
         """Write one frame. Raise PeerError if it is out of place, and UsageError for an unsafe name."""
         if frame.tag == Tag.ENTRY:
-            self._entry(Entry.decode(frame.payload))
+            self._entry(TransferEntry.decode(frame.payload))
         elif frame.tag == Tag.DATA and self._file is not None:
             append_sparse(self._file, frame.payload)
             self._on_progress(len(frame.payload))
@@ -161,7 +161,7 @@ class Unpacker:
             os.unlink(self._name, dir_fd=self._folders[-1][1])
         self._tally.unreadable.append(entry)
 
-    def _entry(self, entry: Entry) -> None:
+    def _entry(self, entry: TransferEntry) -> None:
         if self._file is not None or (self._top is not None) == (entry.path == ""):
             raise PeerError("the node sent a malformed stream: an entry at the wrong place")
         parent, name = self._place(entry.path)

@@ -17,7 +17,7 @@ from typing import Final, TypeAlias
 from ralnode.api import LocalError
 from ralnode.api.limits import KIB
 from ralnode.control.protocol.adds import SkippedFile
-from ralnode.control.protocol.frames import FRAME_BYTES_MAX, Entry, Frame, Tag, encode, head
+from ralnode.control.protocol.frames import FRAME_BYTES_MAX, Frame, Tag, TransferEntry, encode, head
 from ralnode.control.protocol.small_files import SmallFile, encode_small_files
 from ralnode.localfs.file_identity import is_coarse, with_lineage
 from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, Item
@@ -220,8 +220,8 @@ def _await_next_tick(item: Item) -> None:
         time.sleep(tick_seconds - age_seconds)
 
 
-def _entry(item: Item, offset: int = 0, token: str = "") -> Entry:
-    return Entry(
+def _entry(item: Item, offset: int = 0, token: str = "") -> TransferEntry:
+    return TransferEntry(
         path=item.wire_path,
         kind={FILE: "file", DIRECTORY: "directory", SYMLINK: "symlink"}[item.kind],
         size_bytes=item.stamp.size_bytes,

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from typing import TypeAlias
 
 from ralnode.api import UsageError
-from ralnode.control.protocol.frames import Entry, Frame, FrameReader, Tag
+from ralnode.control.protocol.frames import Frame, FrameReader, Tag, TransferEntry
 from ralnode.control.protocol.small_files import decode_small_files
 from ralnode.files.ingest.model import UploadEntry, WithdrawnError
 from ralnode.localfs.model import PassedFile
@@ -54,7 +54,7 @@ class UploadStream:
                 continue
             if frame.tag != Tag.ENTRY:
                 raise UsageError(f"malformed upload: {frame.tag.name} at the wrong place")
-            entry = Entry.decode(frame.payload)
+            entry = TransferEntry.decode(frame.payload)
             self._in_file = entry.kind == "file"
             yield UploadEntry(
                 path=entry.path,

@@ -12,7 +12,7 @@ from ralnode.api import Listed, RalnodeError, Reading, RefusedError, UsageError
 from ralnode.api.filenames import unescape_name
 from ralnode.api.limits import READ_DEPTH_MAX
 from ralnode.control.protocol import frames
-from ralnode.control.protocol.frames import FRAME_BYTES_MAX, Entry, Frame, Tag, Unreadable
+from ralnode.control.protocol.frames import FRAME_BYTES_MAX, Frame, Tag, TransferEntry, Unreadable
 from ralnode.control.streams import Answer
 from ralnode.dag import cid
 
@@ -115,10 +115,10 @@ class TreeWriter:
             await self._answer.send(data)
 
 
-def entry_of(found: Reading, path: str) -> Entry:
-    """Describe an opened file, folder or symlink as the `Entry` at `path`."""
+def entry_of(found: Reading, path: str) -> TransferEntry:
+    """Describe an opened file, folder or symlink as the `TransferEntry` at `path`."""
     size = found.size_bytes if found.kind == "file" else 0
-    return Entry(
+    return TransferEntry(
         path, found.kind, size, found.target if found.kind == "symlink" else "", found.mtime_ms * 1_000_000,
         found.is_executable, cid.to_text(found.cid) if found.cid else "", mode=getattr(found, "mode", None),
     )  # fmt: skip

@@ -35,7 +35,7 @@ RESTART_REMEDY: Final = "See `journalctl -u ralnode-reader`, then run: sudo syst
 _LENGTH: Final = struct.Struct("!I")
 
 
-class Entry(NamedTuple):
+class EntryStat(NamedTuple):
     """The status of a file, link or directory, as the reader reports it."""
 
     mode: int

@@ -14,7 +14,7 @@ from ralnode.cli.client import NodeClient
 from ralnode.cli.commands import add as add_command
 from ralnode.cli.fd_passing import FdSender
 from ralnode.cli.main import main
-from ralnode.control.protocol.frames import Entry, Tag
+from ralnode.control.protocol.frames import Tag, TransferEntry
 from ralnode.localfs import file_identity
 
 pytestmark = pytest.mark.slow
@@ -44,7 +44,7 @@ def lab(node, tmp_path, monkeypatch, capsys):
         found = {}
         for frame in client.frames("/v1/read", {"ref": folder.name}):
             if frame.tag == Tag.ENTRY:
-                path = Entry.decode(frame.payload).path
+                path = TransferEntry.decode(frame.payload).path
             elif frame.tag == Tag.DATA:
                 found[path] = found.get(path, "") + frame.payload.decode()
         return found

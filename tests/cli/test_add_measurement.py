@@ -9,7 +9,7 @@ from memory_dags import file_of
 from ralnode.api import RalnodeError
 from ralnode.cli.client import NodeClient
 from ralnode.cli.main import main
-from ralnode.control.protocol.frames import Entry, Frame, Tag, encode
+from ralnode.control.protocol.frames import Frame, Tag, TransferEntry, encode
 from ralnode.dag.profile import V1_2025
 
 pytestmark = pytest.mark.slow
@@ -73,7 +73,7 @@ def test_holes_and_hard_links_take_no_room_and_hard_links_no_quota(run, tmp_path
 
 
 def test_status_and_du_show_an_interrupted_add_until_it_is_ended(run, small):
-    body = [encode(Entry(path="", kind="file", size_bytes=25 * MIB).encode())]
+    body = [encode(TransferEntry(path="", kind="file", size_bytes=25 * MIB).encode())]
     body += [encode(Frame(Tag.DATA, os.urandom(MIB // 4))) for _ in range(80)]
     with pytest.raises(RalnodeError, match="cut off"):
         list(NodeClient([small.socket]).upload("/v1/add", {"name": "film", "content_bytes": 25 * MIB}, body))

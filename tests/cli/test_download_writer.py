@@ -11,20 +11,20 @@ import pytest
 
 from ralnode.api import LocalError, PeerError, RalnodeError, UnavailableError, UsageError
 from ralnode.cli.download_writer import Tally, unpack
-from ralnode.control.protocol.frames import Entry, Frame, Tag, Unreadable
+from ralnode.control.protocol.frames import Frame, Tag, TransferEntry, Unreadable
 
 
 def file(path: str, data: bytes = b"") -> list[Frame]:
     pieces = [Frame(Tag.DATA, data)] if data else []
-    return [Entry(path, "file", len(data)).encode(), *pieces, Frame(Tag.FILE_END)]
+    return [TransferEntry(path, "file", len(data)).encode(), *pieces, Frame(Tag.FILE_END)]
 
 
 def folder(path: str) -> list[Frame]:
-    return [Entry(path, "directory").encode()]
+    return [TransferEntry(path, "directory").encode()]
 
 
 def link(path: str, target: str) -> list[Frame]:
-    return [Entry(path, "symlink", target=target).encode()]
+    return [TransferEntry(path, "symlink", target=target).encode()]
 
 
 TREE = [
@@ -187,7 +187,7 @@ SPARSE = bytes(1 << 20) + b"data" * 2000 + bytes(4 << 20) + b"x" + bytes((1 << 2
 
 def in_pieces(data: bytes, piece_bytes: int) -> list[Frame]:
     pieces = [Frame(Tag.DATA, data[at : at + piece_bytes]) for at in range(0, len(data), piece_bytes)]
-    return [Entry("", "file", len(data), mtime_ns=10**18).encode(), *pieces, Frame(Tag.FILE_END)]
+    return [TransferEntry("", "file", len(data), mtime_ns=10**18).encode(), *pieces, Frame(Tag.FILE_END)]
 
 
 @pytest.mark.parametrize("piece_bytes", [1 << 20, 10_001])

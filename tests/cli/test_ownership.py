@@ -10,12 +10,12 @@ import pytest
 
 from ralnode.cli.download_writer import unpack
 from ralnode.cli.main import main
-from ralnode.control.protocol.frames import Entry, Frame, Tag
+from ralnode.control.protocol.frames import Frame, Tag, TransferEntry
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
 
 CALLER, OTHER, ROOT = (4711, 4712), (4800, 4800), (0, 0)
-FILE = [Entry("", "file").encode(), Frame(Tag.FILE_END)]
+FILE = [TransferEntry("", "file").encode(), Frame(Tag.FILE_END)]
 
 
 @pytest.fixture
@@ -43,11 +43,11 @@ def test_files_folders_and_links_go_to_the_caller_but_not_what_a_link_points_to(
     (home / "roots").touch()
     ids = os.getresuid(), os.getresgid(), os.getgroups()
     frames = [
-        Entry("", "directory", mode=0o500).encode(),
-        Entry("in", "directory").encode(),
-        Entry("in/private", "file", mode=0o600).encode(),
+        TransferEntry("", "directory", mode=0o500).encode(),
+        TransferEntry("in", "directory").encode(),
+        TransferEntry("in/private", "file", mode=0o600).encode(),
         Frame(Tag.FILE_END),
-        Entry("link", "symlink", target="../roots").encode(),
+        TransferEntry("link", "symlink", target="../roots").encode(),
     ]
     unpack(frames, Path("back"), print)
     assert (owners(home / "back"), owners(home / "roots")) == ({CALLER}, {ROOT})

@@ -29,7 +29,7 @@ from ralnode.api import (
 from ralnode.cli.client import NodeClient
 from ralnode.cli.local_cid import hash_path
 from ralnode.cli.upload_frames import count_upload, pack
-from ralnode.control.protocol.frames import Entry, Frame, Tag, encode
+from ralnode.control.protocol.frames import Frame, Tag, TransferEntry, encode
 from ralnode.control.protocol.jsonable import from_jsonable
 from ralnode.dag import cid, pb, varint
 from ralnode.dag.car import CarReader, encode_header, encode_section
@@ -59,7 +59,7 @@ def entries_of(frames: list[Frame]) -> dict[str, bytes]:
     name = ""
     for frame in frames:
         if frame.tag == Tag.ENTRY:
-            entry = Entry.decode(frame.payload)
+            entry = TransferEntry.decode(frame.payload)
             name = entry.path + {"file": "", "directory": "/", "symlink": "@" + entry.target}[entry.kind]
             found[name] = []
         elif frame.tag == Tag.DATA:
@@ -201,7 +201,7 @@ async def test_a_file_is_read_whole_in_frames_of_bounded_size(
     frames = await frames_of(client, "/v1/read", ref="film")
     assert entries_of(frames) == {"": shelf["film"].data}
     assert max(len(frame.payload) for frame in frames) <= MIB
-    assert Entry.decode(frames[0].payload).cid == cid.to_text(shelf["film"].cid)
+    assert TransferEntry.decode(frames[0].payload).cid == cid.to_text(shelf["film"].cid)
 
 
 @pytest.mark.parametrize(("offset", "length"), [(0, 0), (0, 1), (5, 100), (5_000_000, 1 << 40), (9_999_999_999, 1)])
@@ -378,17 +378,24 @@ async def test_an_upload_that_breaks_off_publishes_nothing_and_goes_on_later(
     ("frames", "says"),
     [
         ([], "cut off"),
-        ([Entry("", "file", 3).encode()], "cut off"),
-        ([Entry("", "file", 3).encode(), Frame(Tag.FILE_END), Frame(Tag.END)], "announced with 3 bytes and 0 came"),
+        ([TransferEntry("", "file", 3).encode()], "cut off"),
         (
-            [Entry("", "file", 1).encode(), Frame(Tag.DATA, b"abc"), Frame(Tag.FILE_END), Frame(Tag.END)],
+            [TransferEntry("", "file", 3).encode(), Frame(Tag.FILE_END), Frame(Tag.END)],
+            "announced with 3 bytes and 0 came",
+        ),
+        (
+            [TransferEntry("", "file", 1).encode(), Frame(Tag.DATA, b"abc"), Frame(Tag.FILE_END), Frame(Tag.END)],
             "announced with 1",
         ),
         ([Frame(Tag.DATA, b"abc"), Frame(Tag.END)], "wrong place"),
-        ([Entry("", "file", 1).encode(), Entry("", "file", 1).encode()], "middle of a file"),
+        ([TransferEntry("", "file", 1).encode(), TransferEntry("", "file", 1).encode()], "middle of a file"),
         ([Frame(Tag.ENTRY, b'{"path": "../x", "kind": "file"}'), Frame(Tag.END)], "plain relative path"),
         (
-            [Entry("", "file", 9, origin="/x", offset=4).encode(), Frame(Tag.DATA, b"56789"), Frame(Tag.FILE_END)],
+            [
+                TransferEntry("", "file", 9, origin="/x", offset=4).encode(),
+                Frame(Tag.DATA, b"56789"),
+                Frame(Tag.FILE_END),
+            ],
             "byte 4",
         ),
         ([Frame(Tag.ENTRY, b"{")], "malformed"),
@@ -415,7 +422,7 @@ async def test_a_slow_disk_slows_the_client(client: NodeClient, node: ControlNod
 
     def body() -> Iterator[bytes]:
         nonlocal sent
-        yield encode(Entry("", "file", 300 * MIB).encode())
+        yield encode(TransferEntry("", "file", 300 * MIB).encode())
         for number in range(300):
             sent += MIB
             yield encode(Frame(Tag.DATA, number.to_bytes(4, "big") * (MIB // 4)))

@@ -22,7 +22,7 @@ from ralnode.cli.fd_passing import FdSender
 from ralnode.cli.local_cid import hash_path
 from ralnode.cli.upload_frames import LENT_BYTES_MIN, UploadTotals, count_upload, pack
 from ralnode.control.fd_receiver import LENT_MAX, FdReceiver
-from ralnode.control.protocol.frames import Entry, Frame, Tag, encode
+from ralnode.control.protocol.frames import Frame, Tag, TransferEntry, encode
 from ralnode.control.protocol.socket_path import REFUSED, TAKEN, TOKEN_BYTES, fd_socket_path
 from ralnode.dag import cid
 from ralnode.dag.profile import V1_2025
@@ -76,7 +76,7 @@ def send_lent(client: NodeClient, top: Path, offset: int = 0) -> tuple[dict[str,
 
 
 def one_file(size_bytes: int, token: bytes, mtime_ns: int) -> Iterator[bytes]:
-    entry = Entry("", "file", size_bytes, mtime_ns=mtime_ns, token=token.hex())
+    entry = TransferEntry("", "file", size_bytes, mtime_ns=mtime_ns, token=token.hex())
     return map(encode, (entry.encode(), Frame(Tag.FILE_END), Frame(Tag.END)))
 
 
@@ -196,7 +196,7 @@ async def test_a_file_that_the_node_may_not_read_is_refused_by_reference(
 ) -> None:
     with client.lender() as lender, opened(tmp_path) as descriptor:
         token = bytes.fromhex(await off_loop(lambda: lender.prove(descriptor)))
-        entry = Entry("", "file", 1, origin=str(tmp_path / "gone"), token=token.hex())
+        entry = TransferEntry("", "file", 1, origin=str(tmp_path / "gone"), token=token.hex())
         frames = map(encode, (entry.encode(), Frame(Tag.FILE_END), Frame(Tag.END)))
         params = {"name": "x", "link": True, "content_bytes": 1, "entry_count": 1}
         with pytest.raises(LocalError, match="the node may not read it"):

@@ -9,11 +9,11 @@ from hypothesis import strategies as st
 from ralnode.api import UsageError
 from ralnode.api.limits import READ_DEPTH_MAX
 from ralnode.control.protocol import frames
-from ralnode.control.protocol.frames import Entry, Frame, FrameReader, Tag
+from ralnode.control.protocol.frames import Frame, FrameReader, Tag, TransferEntry
 
 SAMPLE = [
-    Entry("", "directory").encode(),
-    Entry("a b/ü", "file", 3, mtime_ns=5).encode(),
+    TransferEntry("", "directory").encode(),
+    TransferEntry("a b/ü", "file", 3, mtime_ns=5).encode(),
     Frame(Tag.DATA, b"abc"),
     Frame(Tag.FILE_END),
     Frame(Tag.END),
@@ -36,7 +36,7 @@ def test_any_bytes_give_frames_or_a_usage_error(data: bytes) -> None:
     try:
         for frame in FrameReader().feed(data):
             if frame.tag == Tag.ENTRY:
-                Entry.decode(frame.payload)
+                TransferEntry.decode(frame.payload)
     except UsageError:
         pass
 
@@ -61,7 +61,7 @@ def test_a_malformed_stream_is_refused_before_its_payload_is_kept(data: bytes) -
 )
 def test_a_path_that_leads_out_is_refused(path: str) -> None:
     with pytest.raises(UsageError):
-        Entry.decode(json.dumps({"path": path, "kind": "file", "size_bytes": 1}).encode())
+        TransferEntry.decode(json.dumps({"path": path, "kind": "file", "size_bytes": 1}).encode())
 
 
 @pytest.mark.parametrize(
@@ -74,9 +74,9 @@ def test_a_path_that_leads_out_is_refused(path: str) -> None:
 )  # fmt: skip
 def test_a_malformed_entry_is_refused(table: object) -> None:
     with pytest.raises(UsageError):
-        Entry.decode(json.dumps(table).encode())
+        TransferEntry.decode(json.dumps(table).encode())
 
 
 def test_an_entry_survives_the_way_even_with_a_name_that_is_not_utf8() -> None:
-    entry = Entry("f\udcff/Grüße", "symlink", target="../\udcfe", mtime_ns=7)
-    assert Entry.decode(entry.encode().payload) == entry
+    entry = TransferEntry("f\udcff/Grüße", "symlink", target="../\udcfe", mtime_ns=7)
+    assert TransferEntry.decode(entry.encode().payload) == entry

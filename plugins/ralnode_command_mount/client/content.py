@@ -15,7 +15,7 @@ from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeConnection, NodeRefusal
 from ralnode_command_mount.client.reader import ContentReader
 from ralnode_command_mount.client.staging import DraftLeaves
-from ralnode_command_mount.messages import LEAF_BYTES, STAGED_LEAVES_MAX, Attributes, Entry, StagedLeaf, Written
+from ralnode_command_mount.messages import LEAF_BYTES, STAGED_LEAVES_MAX, Attributes, MountEntry, StagedLeaf, Written
 
 _AHEAD_BYTES_MIN: Final = 256 * 1024
 _AHEAD_BYTES_MAX: Final = 128 * LEAF_BYTES
@@ -44,7 +44,7 @@ class _Need(NamedTuple):
 class EditedContent:
     """The edits of the version `base`, whose root is empty for a new file. The caller orders all calls."""
 
-    def __init__(self, node: NodeConnection, reader: ContentReader, base: Entry) -> None:
+    def __init__(self, node: NodeConnection, reader: ContentReader, base: MountEntry) -> None:
         self.size_bytes = base.size_bytes
         self.leaves = DraftLeaves(node)
         self._node = node

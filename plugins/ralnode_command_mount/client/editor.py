@@ -25,7 +25,7 @@ from ralnode_command_mount.client.inodes import Inode, Inodes, is_same_version, 
 from ralnode_command_mount.client.presentation import Presentation
 from ralnode_command_mount.client.reader import ContentReader
 from ralnode_command_mount.client.reports import Reports
-from ralnode_command_mount.messages import FILE_BYTES_MAX, LEAF_BYTES, Attributes, Entry, Written
+from ralnode_command_mount.messages import FILE_BYTES_MAX, LEAF_BYTES, Attributes, MountEntry, Written
 
 COMMIT_SECONDS: Final = 30.0
 """The longest that changes to an open file stay uncommitted, and the longest pause between two attempts."""
@@ -80,7 +80,7 @@ class Editor:
 
     # --- changes ------------------------------------------------------------------------------------------------------
 
-    async def reserve(self, entry: Entry, target: Target) -> EditedContent:
+    async def reserve(self, entry: MountEntry, target: Target) -> EditedContent:
         """Reserve room for a file's next version, and return its content for `attach`. Raise OSError if refused."""
         content = EditedContent(self._node, self._reader, entry)
         try:
@@ -126,7 +126,7 @@ class Editor:
         with self._changing(inode) as content:
             await content.write(offset, data, self._target(inode))
 
-    async def copy(self, inode: Inode, source: Entry, source_offset: int, offset: int, size_bytes: int) -> int:
+    async def copy(self, inode: Inode, source: MountEntry, source_offset: int, offset: int, size_bytes: int) -> int:
         """Copy the beginning of a range of a stored file, by reference as far as it has whole leaves. Return the number
         of bytes copied. Raise EOPNOTSUPP if the range must be read and written instead.
         """

@@ -24,7 +24,7 @@ from ralnode.api import LocalError
 from ralnode.api.filenames import unescape_name
 from ralnode.api.paths import PATH_BYTES_MAX
 from ralnode_command_mount.client.inodes import Inode, Inodes
-from ralnode_command_mount.messages import Entry
+from ralnode_command_mount.messages import MountEntry
 
 NUMBERS_VARIABLE: Final = "MOUNT_FILE_NUMBERS"
 """The variable with which a share's unit names the table. Unlike an option, earlier releases ignore it."""
@@ -120,11 +120,11 @@ class NumberedInodes(Inodes):
         path = f"{self._folder}/{parent.path(name)}"
         return _hashed(f"@{parent.time_ms}/{path}") if parent.time_ms else self._numbers.number_of(path)
 
-    def add(self, parent: Inode, entry: Entry, time_ms: int | None = None) -> Inode:
+    def add(self, parent: Inode, entry: MountEntry, time_ms: int | None = None) -> Inode:
         (parent.children or {}).pop(entry.name, None)  # the earlier version's number may have moved to another name
         return super().add(parent, entry, time_ms)
 
-    def adopt(self, parent: Inode, entry: Entry, asked_at: float) -> Inode:
+    def adopt(self, parent: Inode, entry: MountEntry, asked_at: float) -> Inode:
         known = (parent.children or {}).get(entry.name)
         inode = super().adopt(parent, entry, asked_at)
         if inode is known and not inode.has_local_changes:  # another mount may have moved an equal file here

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Final
 
 from ralnode.api.filenames import unescape_name
 from ralnode_command_mount.fuse.abi import ROOT_ID
-from ralnode_command_mount.messages import Attributes, Entry
+from ralnode_command_mount.messages import Attributes, MountEntry
 
 if TYPE_CHECKING:
     from ralnode_command_mount.client.content import EditedContent
@@ -107,7 +107,7 @@ class Inode:
         "time_ms",
     )
 
-    def __init__(self, inode_id: int, ino: int, parent: Inode | None, entry: Entry, time_ms: int) -> None:
+    def __init__(self, inode_id: int, ino: int, parent: Inode | None, entry: MountEntry, time_ms: int) -> None:
         self.id = inode_id
         self.ino = ino
         self.parent = parent
@@ -193,7 +193,7 @@ class Inodes:
     """The table of inodes. `invalidate` asks the kernel to drop a name, given the id of its folder."""
 
     def __init__(self, invalidate: Callable[[int, bytes], None]) -> None:
-        self.top = Inode(ROOT_ID, ROOT_ID, None, Entry("", Attributes(stat.S_IFDIR | 0o700, 0)), 0)
+        self.top = Inode(ROOT_ID, ROOT_ID, None, MountEntry("", Attributes(stat.S_IFDIR | 0o700, 0)), 0)
         self.paths = PathLock()
         self._by_id = {ROOT_ID: self.top}
         self._ids = count(ROOT_ID + 1)
@@ -218,7 +218,7 @@ class Inodes:
                 return ino
             text += b"\0"
 
-    def add(self, parent: Inode, entry: Entry, time_ms: int | None = None) -> Inode:
+    def add(self, parent: Inode, entry: MountEntry, time_ms: int | None = None) -> Inode:
         """Create the inode for an entry. One that had its name is superseded, and passes on its `st_ino`."""
         assert parent.children is not None
         before = parent.children.get(entry.name)
@@ -233,7 +233,7 @@ class Inodes:
             self._drop_oldest()
         return inode
 
-    def adopt(self, parent: Inode, entry: Entry, asked_at: float) -> Inode:
+    def adopt(self, parent: Inode, entry: MountEntry, asked_at: float) -> Inode:
         """Return the inode for an entry with which the node has answered a request of the time `asked_at`."""
         known = (parent.children or {}).get(entry.name)
         if known is not None and (known.has_local_changes or known.changed_at > asked_at):
@@ -310,7 +310,7 @@ def _has_uncommitted_content(inode: Inode) -> bool:
     return any(map(_has_uncommitted_content, inode.children.values()))
 
 
-def is_same_version(one: Entry, other: Entry) -> bool:
+def is_same_version(one: MountEntry, other: MountEntry) -> bool:
     """Tell whether two entries have the same type and content, so that one inode can stand for both."""
     return (one.root, _file_type(one), one.attributes.target) == (
         other.root,
@@ -319,5 +319,5 @@ def is_same_version(one: Entry, other: Entry) -> bool:
     )
 
 
-def _file_type(entry: Entry) -> int:
+def _file_type(entry: MountEntry) -> int:
     return stat.S_IFMT(entry.attributes.mode)

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from ralnode_command_mount.messages import Entry
+from ralnode_command_mount.messages import MountEntry
 
 _PLACES_MAX: Final = 20_000
 """The number of paths at which all are forgotten. Each takes up to 1 KB, plus its extended attributes."""
@@ -22,7 +22,7 @@ class _Place:
     """Whether every name that `children` lacks is absent from the pool."""
     is_known: bool = False
     """Whether `entry` is what the node would answer."""
-    entry: Entry | None = None
+    entry: MountEntry | None = None
     children: dict[str, _Place] = field(default_factory=dict)
 
 
@@ -36,7 +36,7 @@ class KnownPaths:
         self._top = _Place()
         self._place_count = 0
 
-    def __getitem__(self, path: str) -> Entry | None:
+    def __getitem__(self, path: str) -> MountEntry | None:
         """Return the entry at a path, or None if the path is absent. Raise KeyError if only the node can tell."""
         place = self._top
         for name in path.split("/"):
@@ -47,14 +47,14 @@ class KnownPaths:
             raise KeyError(path)
         return place.entry
 
-    def note_entry(self, path: str, entry: Entry | None) -> None:
+    def note_entry(self, path: str, entry: MountEntry | None) -> None:
         """Remember the answer to a `Stat`."""
         place = self._walk(path)[-1]
         place.is_known, place.entry = True, entry
         if entry is None:
             place.is_complete, place.children = True, {}
 
-    def note_page(self, folder: str, entries: Sequence[Entry], *, is_whole: bool) -> None:
+    def note_page(self, folder: str, entries: Sequence[MountEntry], *, is_whole: bool) -> None:
         """Remember the answer to a `List`."""
         place = self._walk(folder)[-1]
         for entry in entries:

@@ -19,9 +19,9 @@ from ralnode_command_mount.client.lookups import Lookups
 from ralnode_command_mount.client.presentation import Presentation
 from ralnode_command_mount.fuse import abi
 from ralnode_command_mount.fuse.abi import Request
-from ralnode_command_mount.messages import Attributes, Entry
+from ralnode_command_mount.messages import Attributes, MountEntry
 
-_DOTS = [Entry(name, Attributes(stat.S_IFDIR, 0)) for name in (".", "..")]
+_DOTS = [MountEntry(name, Attributes(stat.S_IFDIR, 0)) for name in (".", "..")]
 _AFTER_ALL_NAMES = "\U0010ffff"
 
 
@@ -32,7 +32,7 @@ class _Listing:
         edited = (each for each in (folder.children or {}).values() if each.edits and each.edits.content)
         self.uncommitted = {each.entry.name: each.entry for each in edited}
         """The files with uncommitted content, which the node may not know. They are listed first."""
-        self.page: Sequence[Entry] = []
+        self.page: Sequence[MountEntry] = []
         self.page_offset = 0
         self.asked_at = 0.0
         self.next_start: str | None = ""

@@ -23,7 +23,7 @@ from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeConnection
 from ralnode_command_mount.client.known_paths import KnownPaths
 from ralnode_command_mount.frames import FrameParser, encode_frame
-from ralnode_command_mount.messages import Entry
+from ralnode_command_mount.messages import MountEntry
 
 TRUST_SECONDS: Final = 3.0
 """The time after an answer for which the memory counts. It is the shortest suspension that a node notices."""
@@ -44,7 +44,7 @@ class Lookups:
         self._change_count = 0
         """The number of notices that have named a change. An answer that such a notice has overtaken may be outdated."""
 
-    async def stat(self, path: str, time_ms: int = 0) -> Entry | None:
+    async def stat(self, path: str, time_ms: int = 0) -> MountEntry | None:
         """Return the entry at a path, or None. Raise OSError."""
         self._read_notices()
         is_node_awake = seconds_since_boot() - self._answered_at < TRUST_SECONDS
@@ -55,18 +55,18 @@ class Lookups:
         found = (await self._node.ask(messages.Stat(path, time_ms))).value
         if path:  # the node answers for the mounted folder itself even while it is behind
             self._answered_at = seconds_since_boot()
-        entry = None if found is None else Entry.from_wire(found)
+        entry = None if found is None else MountEntry.from_wire(found)
         if self._may_remember(change_count, time_ms):
             self._known.note_entry(path, entry)
         return entry
 
-    async def list_page(self, folder: str, start: str = "", time_ms: int = 0) -> tuple[list[Entry], str | None]:
+    async def list_page(self, folder: str, start: str = "", time_ms: int = 0) -> tuple[list[MountEntry], str | None]:
         """Ask for a page of a folder, and return it with the start of the next page, if there is one. Raise OSError."""
         self._read_notices()
         change_count = self._change_count
         page, next_start = (await self._node.ask(messages.List(folder, start, time_ms))).value
         self._answered_at = seconds_since_boot()
-        entries = [Entry.from_wire(each) for each in page]
+        entries = [MountEntry.from_wire(each) for each in page]
         if self._may_remember(change_count, time_ms):
             self._known.note_page(folder, entries, is_whole=not start and next_start is None)
         return entries, next_start

@@ -23,7 +23,7 @@ from ralnode_command_mount.client.lookups import Lookups
 from ralnode_command_mount.client.presentation import Presentation
 from ralnode_command_mount.fuse import abi
 from ralnode_command_mount.fuse.abi import Request
-from ralnode_command_mount.messages import Attributes, Entry, Written
+from ralnode_command_mount.messages import Attributes, MountEntry, Written
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +109,7 @@ class NameHandlers:
         self.editor.note_written(inode, written)
         return self.presentation.entry_out(inode)
 
-    def new_entry(self, request: Request, raw_name: bytes, attributes: Attributes) -> tuple[Inode, Entry]:
+    def new_entry(self, request: Request, raw_name: bytes, attributes: Attributes) -> tuple[Inode, MountEntry]:
         """Return the folder and the entry for something that a program creates. Raise OSError if the name is not allowed."""
         parent, name = self._writable_folder(request.inode_id), escape_name(raw_name)
         path = f"{self.node.folder}/{parent.path(name)}".removeprefix("/")
@@ -122,9 +122,9 @@ class NameHandlers:
         attributes, above = self.presentation.owned(attributes, request.uid, request.gid), parent.entry.attributes
         if above.mode & stat.S_ISGID:
             attributes = replace(attributes, gid=above.gid, mode=attributes.mode | stat.S_ISGID * attributes.is_folder)
-        return parent, Entry(name, self.presentation.with_fixed_owner(attributes), ctime_ns=attributes.mtime_ns)
+        return parent, MountEntry(name, self.presentation.with_fixed_owner(attributes), ctime_ns=attributes.mtime_ns)
 
-    def add_new(self, parent: Inode, entry: Entry) -> Inode:
+    def add_new(self, parent: Inode, entry: MountEntry) -> Inode:
         """Create the inode for an entry from `new_entry`."""
         if (outdated := (parent.children or {}).get(entry.name)) is not None:
             self.inodes.supersede(outdated)

@@ -15,7 +15,7 @@ from ralnode.api._bounded import drop_oldest
 from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeConnection
 from ralnode_command_mount.client.inodes import refusal
-from ralnode_command_mount.messages import LEAF_BYTES, Entry
+from ralnode_command_mount.messages import LEAF_BYTES, MountEntry
 
 _AHEAD_LEAVES_MAX: Final = 8
 _CACHED_LEAVES_MAX: Final = 32
@@ -77,7 +77,7 @@ class ContentReader:
             raise refusal(errno.EIO)
         return data
 
-    async def holes(self, entry: Entry) -> frozenset[int]:
+    async def holes(self, entry: MountEntry) -> frozenset[int]:
         """Return the indexes of the leaves of a stored file that have only zeros. An older node knows of none."""
         if entry.size_bytes <= LEAF_BYTES or messages.HOLES not in self._node.features:
             return frozenset()

@@ -19,7 +19,7 @@ from ralnode_command_mount.client.inodes import SNAPSHOT_LIST, Inode, refusal
 from ralnode_command_mount.client.metadata import MetadataHandlers, fitted
 from ralnode_command_mount.fuse import abi, callers
 from ralnode_command_mount.fuse.abi import Request
-from ralnode_command_mount.messages import Entry
+from ralnode_command_mount.messages import MountEntry
 from ralnode_command_mount.spellings import fold
 
 _REAL_NAME: Final = b"glusterfs.get_real_filename:"
@@ -91,7 +91,7 @@ class SambaHandlers:
         found = [each for each in self._metadata.editor.uncommitted_names(folder) if fold(each) == folded]
         async with self._inodes.paths:
             answer = await self._metadata.node.ask(messages.FindSpellings(folder.path(name), folder.time_ms))
-        entries = map(Entry.from_wire, answer.value)
+        entries = map(MountEntry.from_wire, answer.value)
         return found + [entry.name for entry in entries if self._presentation.shows(entry.attributes)]
 
     # --- attributes ---------------------------------------------------------------------------------------------------

@@ -13,10 +13,10 @@ from typing import Final
 from ralnode.api._wall_clock import wall_ms
 from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeConnection
-from ralnode_command_mount.messages import Attributes, Entry
+from ralnode_command_mount.messages import Attributes, MountEntry
 
 NAME: Final = ".snapshots"
-LIST_ENTRY: Final = Entry(NAME, Attributes(stat.S_IFDIR | 0o555, 0))
+LIST_ENTRY: Final = MountEntry(NAME, Attributes(stat.S_IFDIR | 0o555, 0))
 _FORMAT: Final = "@GMT-%Y.%m.%d-%H.%M.%S"
 
 
@@ -29,13 +29,13 @@ def time_of(name: str) -> int | None:
     return time_ms if 0 < time_ms <= wall_ms() and entry_at(time_ms).name == name else None
 
 
-def entry_at(time_ms: int) -> Entry:
+def entry_at(time_ms: int) -> MountEntry:
     """Return the entry of the snapshot of a time."""
     name = datetime.fromtimestamp(time_ms // 1000, UTC).strftime(_FORMAT)
-    return Entry(name, Attributes(stat.S_IFDIR | 0o555, time_ms * 1_000_000), ctime_ns=time_ms * 1_000_000)
+    return MountEntry(name, Attributes(stat.S_IFDIR | 0o555, time_ms * 1_000_000), ctime_ns=time_ms * 1_000_000)
 
 
-async def list_entries(node: NodeConnection) -> list[Entry]:
+async def list_entries(node: NodeConnection) -> list[MountEntry]:
     """Return the entries of the snapshots that are listed."""
     times = (await node.ask(messages.SnapshotTimes())).value
     return [entry_at(time_ms) for time_ms in times if 0 < time_ms <= wall_ms()]

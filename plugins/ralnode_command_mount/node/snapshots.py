@@ -21,7 +21,7 @@ from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import Kind, Row, folders_above, joined, split
 from ralnode.namespace.query.past_folders import had_content, later_folder_row, rows_born_by, subfolder_names
 from ralnode.namespace.query.queries import ReadTransaction
-from ralnode_command_mount.messages import Attributes, Entry
+from ralnode_command_mount.messages import Attributes, MountEntry
 from ralnode_command_mount.node.attributes import entry_of_row
 
 _CACHE_SECONDS: Final = 5.0
@@ -34,9 +34,9 @@ class Snapshots:
 
     def __init__(self, namespace: NamespaceAccess) -> None:
         self._namespace = namespace
-        self._cache: dict[tuple[str, int], tuple[float, dict[str, Entry]]] = {}
+        self._cache: dict[tuple[str, int], tuple[float, dict[str, MountEntry]]] = {}
 
-    async def stat(self, path: str, time_ms: int) -> Entry | None:
+    async def stat(self, path: str, time_ms: int) -> MountEntry | None:
         """Return the entry that a path had at a time, or None."""
         folder, name = split(path)
         if (cached := self._cached(folder, time_ms)) is not None:
@@ -47,7 +47,7 @@ class Snapshots:
         is_conflict_name = "(from " in name
         return found.get(name) or ((await self.list_folder(folder, time_ms)).get(name) if is_conflict_name else None)
 
-    async def list_folder(self, folder: str, time_ms: int) -> dict[str, Entry]:
+    async def list_folder(self, folder: str, time_ms: int) -> dict[str, MountEntry]:
         """Return the entries that a folder had at a time, sorted by name."""
         if (entries := self._cached(folder, time_ms)) is not None:
             return entries
@@ -60,11 +60,11 @@ class Snapshots:
         self._cache[folder, time_ms] = time.monotonic(), entries
         return entries
 
-    def _cached(self, folder: str, time_ms: int) -> dict[str, Entry] | None:
+    def _cached(self, folder: str, time_ms: int) -> dict[str, MountEntry] | None:
         listed_at, entries = self._cache.get((folder, time_ms), (0.0, None))
         return entries if time.monotonic() - listed_at < _CACHE_SECONDS else None
 
-    async def _list_imported(self, row: Row, folder: str) -> dict[str, Entry]:
+    async def _list_imported(self, row: Row, folder: str) -> dict[str, MountEntry]:
         """List a folder within the directory DAG of a row that was imported by its CID."""
         try:
             directory = await self._namespace.reader.dag(row.content.root, folder[len(row.path) + 1 :], folder)
@@ -75,14 +75,14 @@ class Snapshots:
         return {entry.name: entry for entry in entries}
 
 
-def _entry_of_reading(child: Reading, born_ns: int) -> Entry:
+def _entry_of_reading(child: Reading, born_ns: int) -> MountEntry:
     name, mtime_ns = escape_name(child.name.encode("utf-8", "surrogateescape")), child.mtime_ms * 1_000_000 or born_ns
     if child.kind == "file":
         attributes = Attributes(stat.S_IFREG | (0o755 if child.is_executable else 0o644), mtime_ns)
-        return Entry(name, attributes, child.cid, child.size_bytes, born_ns)
+        return MountEntry(name, attributes, child.cid, child.size_bytes, born_ns)
     target = escape_target(child.target.encode("utf-8", "surrogateescape"))
     mode = stat.S_IFDIR | 0o755 if child.kind == "directory" else stat.S_IFLNK | 0o777
-    return Entry(name, Attributes(mode, mtime_ns, target=target), ctime_ns=born_ns)
+    return MountEntry(name, Attributes(mode, mtime_ns, target=target), ctime_ns=born_ns)
 
 
 def _imported_folder(txn: ReadTransaction, path: str, time_ms: int) -> Row | None:
@@ -92,7 +92,7 @@ def _imported_folder(txn: ReadTransaction, path: str, time_ms: int) -> Row | Non
     return next((row for row in dags if row.born <= time_ms < row.ended), None)
 
 
-def _entries_at(txn: ReadTransaction, folder: str, time_ms: int, only: str = "") -> dict[str, Entry]:
+def _entries_at(txn: ReadTransaction, folder: str, time_ms: int, only: str = "") -> dict[str, MountEntry]:
     """Return the entries of a folder at a time, by name. With `only`, read just the rows of that name."""
     table = txn.table
     by_name = rows_born_by(table, folder, time_ms, only)

@@ -21,7 +21,7 @@ from ralnode.api import LocalError, UsageError
 from ralnode.files.ingest.file_index import join_local, split_local
 from ralnode.internal import reader_protocol as protocol
 from ralnode.internal.grants import ReaderGrant
-from ralnode.internal.reader_protocol import RESTART_REMEDY, Entry, Message, to_bytes, to_text
+from ralnode.internal.reader_protocol import RESTART_REMEDY, EntryStat, Message, to_bytes, to_text
 from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, Item, Stamp
 from ralnode_watch.files import DiskIdentity, MissingError
 from ralnode_watch.model import Reason
@@ -195,12 +195,12 @@ class ReaderFiles:
         """The file systems at the top and at each mount point below it."""
         self._listed: dict[bytes, Message] = {}
         """The entries of the directory that was entered last. They are asked for in batches, to save round trips."""
-        self._examined: dict[bytes, Entry] = {}
+        self._examined: dict[bytes, EntryStat] = {}
         """The entries that `describe` may be called for next."""
 
     def disk(self) -> DiskIdentity:
         self._listed, greeting = {}, self._reader.reconnect()
-        top = Entry(*greeting["entry"])
+        top = EntryStat(*greeting["entry"])
         self._types = {to_bytes(point): kind for point, kind in greeting["types"].items()}
         below = [self._folder / os.fsdecode(point) for point in self._types if point]
         return DiskIdentity(top.device, [top.inode, top.birth_ns], below)
@@ -210,7 +210,7 @@ class ReaderFiles:
 
     def enter(self, directory: bytes) -> tuple[os.stat_result, list[bytes]]:
         answer, _ = self._reader.ask("list", directory)
-        names, entry = answer["names"], Entry(*answer["entry"])
+        names, entry = answer["names"], EntryStat(*answer["entry"])
         self._listed, self._examined = {}, {directory: entry}
         for start in range(0, len(names), protocol.NAMES_MAX):
             self._listed |= self._ask_about(directory, names[start : start + protocol.NAMES_MAX])
@@ -219,7 +219,7 @@ class ReaderFiles:
     def lstat(self, path: bytes) -> os.stat_result:
         directory, name = split_local(path)
         answer = self._listed.pop(path, None) or self._ask_about(directory, [to_text(name)])[path]
-        self._examined = {path: Entry(*unpack(answer)["entry"])}
+        self._examined = {path: EntryStat(*unpack(answer)["entry"])}
         return self._examined[path].status
 
     def _ask_about(self, directory: bytes, names: list[str]) -> dict[bytes, Message]:

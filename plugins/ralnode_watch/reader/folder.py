@@ -15,7 +15,7 @@ from contextlib import ExitStack
 
 from ralnode.files.ingest.file_index import join_local, split_local
 from ralnode.internal.grants import ReaderGrant
-from ralnode.internal.reader_protocol import NAMES_MAX, Entry, Message, to_bytes, to_text
+from ralnode.internal.reader_protocol import NAMES_MAX, EntryStat, Message, to_bytes, to_text
 from ralnode.localfs.birth_time import extended_status
 from ralnode.localfs.excludes import IGNORE_FILE
 from ralnode.localfs.posix_acl import plain_mode
@@ -123,11 +123,11 @@ class ConfinedFolder:
             raise OSError(errno.EACCES, f"its .ralignore may not be read: {error}") from error
 
 
-def describe_entry(name: bytes) -> Entry:
+def describe_entry(name: bytes) -> EntryStat:
     """Describe an entry of the working directory, without following a link. Raises OSError."""
     found = os.lstat(name)
     is_link = stat.S_ISLNK(found.st_mode)
-    return Entry(
+    return EntryStat(
         found.st_mode,
         found.st_ino,
         found.st_dev,

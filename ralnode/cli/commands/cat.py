@@ -10,7 +10,7 @@ import typer
 from ralnode.api import UsageError
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.text import argument
-from ralnode.control.protocol.frames import Entry, Tag
+from ralnode.control.protocol.frames import Tag, TransferEntry
 
 
 def command(
@@ -33,7 +33,7 @@ def command(
     for frame in node_client(ctx).frames("/v1/read", params):
         if frame.tag == Tag.DATA:
             out.write(frame.payload)
-        elif frame.tag == Tag.ENTRY and Entry.decode(frame.payload).kind != "file":
+        elif frame.tag == Tag.ENTRY and TransferEntry.decode(frame.payload).kind != "file":
             raise UsageError(
                 f"{reference!r} is a folder or a link, not a file; fetch it with: ralnode get {argument(reference)}"
             )

@@ -2,7 +2,7 @@
 of `get`. It does no IO.
 
 A frame is one tag byte, a big-endian 32-bit length, and that many bytes. A tree is sent in depth-first order. Each
-entry has an ENTRY frame with the JSON of an `Entry`; for a file, any number of DATA frames and one FILE_END follow. END
+entry has an ENTRY frame with the JSON of a `TransferEntry`; for a file, any number of DATA frames and one FILE_END follow. END
 closes the tree. FAILURE, with the JSON of an error, may replace any frame and ends the stream. A stream without END or
 FAILURE was cut off.
 
@@ -58,7 +58,7 @@ class Frame(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class TransferEntry:
     """A file, directory or symlink. `path` is relative, `/`-separated, and empty for the top itself."""
 
     path: str
@@ -92,7 +92,7 @@ class Entry:
         return Frame(Tag.ENTRY, json.dumps({name: getattr(self, name) for name in self.__slots__}).encode())
 
     @classmethod
-    def decode(cls, payload: bytes) -> Entry:
+    def decode(cls, payload: bytes) -> TransferEntry:
         """Parse an ENTRY payload. Raise UsageError if it is malformed or its path is unsafe (see `check_path`)."""
         try:
             table = json.loads(payload)
@@ -105,7 +105,7 @@ class Entry:
 
 @dataclass(frozen=True, slots=True)
 class Unreadable:
-    """An entry that is missing from a download. `path` is as in `Entry`."""
+    """An entry that is missing from a download. `path` is as in `TransferEntry`."""
 
     path: str
     reason: str
@@ -184,7 +184,7 @@ def check_path(path: str) -> None:
         raise UsageError(f"{path!r} is not a plain relative path")
 
 
-def _check(entry: Entry) -> None:
+def _check(entry: TransferEntry) -> None:
     texts = (entry.path, entry.kind, entry.target, entry.cid, entry.origin, entry.token)
     identity = (entry.inode, entry.ctime_ns, entry.lineage, entry.since_ms, entry.birth_ns)
     numbers = (entry.size_bytes, entry.mtime_ns, entry.offset, *identity)

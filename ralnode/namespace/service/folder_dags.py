@@ -37,7 +37,7 @@ from ralnode.namespace.write.add_rules import NewFile
 from ralnode.namespace.write.batch import WriteBatch
 
 
-class _Entry(NamedTuple):
+class _DirectoryRow(NamedTuple):
     """The fields of a row that a directory block needs. Building full `Row` objects would take most of the time in a
     large folder.
     """
@@ -142,35 +142,35 @@ class FolderDags:
 # --- what is in a folder ----------------------------------------------------------------------------------------------
 
 
-def _entries_now(txn: ReadTransaction, path: str) -> tuple[int, list[_Entry]]:
+def _entries_now(txn: ReadTransaction, path: str) -> tuple[int, list[_DirectoryRow]]:
     """Return the time of the table's latest change, and the folder's entries at that moment."""
     return txn.table.value("clock"), _entries(txn, path, "r.shown", "r.shown IS NOT NULL")
 
 
-def _entries_at(txn: ReadTransaction, path: str, time_ms: int) -> tuple[int, list[_Entry]]:
+def _entries_at(txn: ReadTransaction, path: str, time_ms: int) -> tuple[int, list[_DirectoryRow]]:
     found = _entries(txn, path, "r.name", f"r.born <= {time_ms} AND r.ended > {time_ms}")
     return time_ms, list({(entry.parent, entry.name): entry for entry in found}.values())
 
 
-def _entries(txn: ReadTransaction, path: str, name: str, condition: str) -> list[_Entry]:
+def _entries(txn: ReadTransaction, path: str, name: str, condition: str) -> list[_DirectoryRow]:
     """Return the entries below a folder that meet a condition, at any depth, oldest first."""
     where = f"{condition} AND {BELOW if path else EVERYWHERE} ORDER BY r.born"
     query = f"SELECT {INTACT}, r.parent, {name}, {_COLUMNS} FROM rows r WHERE {where}"
     rows = txn.table.db.execute(query, {"path": path})
-    return [_Entry(*row) for _, *row in rows if path or not joined(row[0], row[1]).startswith(HIDDEN)]
+    return [_DirectoryRow(*row) for _, *row in rows if path or not joined(row[0], row[1]).startswith(HIDDEN)]
 
 
 def root_of(files: Sequence[NewFile], profile: Profile) -> Root:
     """Return the CID that a folder of these files would have. The computation blocks the calling thread."""
     entries = [
-        _Entry("", file.path, each.kind, each.root, each.dag_bytes, each.size_bytes, file.facts)
+        _DirectoryRow("", file.path, each.kind, each.root, each.dag_bytes, each.size_bytes, file.facts)
         for file in files
         if file.path and (each := file.content)
     ]
     return _build("", entries, profile)[0]
 
 
-def _build(path: str, entries: Sequence[_Entry], profile: Profile = V1_2025) -> tuple[Root, list[Block]]:
+def _build(path: str, entries: Sequence[_DirectoryRow], profile: Profile = V1_2025) -> tuple[Root, list[Block]]:
     start, blocks = len(path) + 1 if path else 0, list[Block]()
     builder = TreeBuilder(profile, READ_DEPTH_MAX)
     parted = [(tuple(unescape_path(joined(entry.parent, entry.name)[start:]).split(b"/")), entry) for entry in entries]

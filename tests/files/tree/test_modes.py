@@ -11,7 +11,7 @@ from home_nodes import Home
 from ralnode.api import Facts, PeerError
 from ralnode.cli.download_writer import unpack
 from ralnode.control.downloads import Downloads
-from ralnode.control.protocol.frames import Entry, Frame, FrameReader, Tag
+from ralnode.control.protocol.frames import Frame, FrameReader, Tag, TransferEntry
 from ralnode.dag.tar import write_tar
 from ralnode.engine.encoding import dagcbor
 from ralnode.files.ingest import AddOptions
@@ -19,9 +19,9 @@ from ralnode.namespace.model.rows import decode_facts, encode_facts
 
 MODES = {"d": 0o700, "d/key": 0o600, "d/plain": 0o644, "d/ro": 0o555, "d/ro/run": 0o750, "d/empty": 0o710}
 FRAMES = [
-    Entry("", "directory", mode=0o750).encode(),
-    Entry("ro", "directory", mode=0o500).encode(),
-    Entry("ro/key", "file", 1, mode=0o4600).encode(),
+    TransferEntry("", "directory", mode=0o750).encode(),
+    TransferEntry("ro", "directory", mode=0o500).encode(),
+    TransferEntry("ro/key", "file", 1, mode=0o4600).encode(),
     Frame(Tag.DATA, b"x"),
     Frame(Tag.FILE_END),
 ]
@@ -103,7 +103,7 @@ def test_unpacking_never_opens_a_private_file_to_others(tmp_path):
 
 def test_a_failure_leaves_no_read_only_folder_behind(tmp_path):
     with pytest.raises(PeerError):
-        unpack([*FRAMES, Entry("cut", "file", 1).encode()], tmp_path / "out", lambda _: None)
+        unpack([*FRAMES, TransferEntry("cut", "file", 1).encode()], tmp_path / "out", lambda _: None)
     assert not list(tmp_path.iterdir())
 
 

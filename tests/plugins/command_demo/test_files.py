@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from ralnode.cli.compare import DifferenceError, compare
-from ralnode.control.protocol.frames import Entry, Frame, Tag
+from ralnode.control.protocol.frames import Frame, Tag, TransferEntry
 from ralnode_command_demo.files import make_files
 
 
@@ -24,14 +24,14 @@ def original(tmp_path: Path) -> Path:
 
 def stream(a: bytes = b"abc", target: str = "in/a", without: str = "", extra: str = "") -> list[Frame]:
     parts = {
-        "": [Entry("", "directory").encode()],
-        "empty": [Entry("empty", "file").encode(), Frame(Tag.FILE_END)],
-        "in": [Entry("in", "directory").encode()],
-        "in/a": [Entry("in/a", "file").encode(), *([Frame(Tag.DATA, a)] if a else []), Frame(Tag.FILE_END)],
-        "link": [Entry("link", "symlink", target=target).encode()],
+        "": [TransferEntry("", "directory").encode()],
+        "empty": [TransferEntry("empty", "file").encode(), Frame(Tag.FILE_END)],
+        "in": [TransferEntry("in", "directory").encode()],
+        "in/a": [TransferEntry("in/a", "file").encode(), *([Frame(Tag.DATA, a)] if a else []), Frame(Tag.FILE_END)],
+        "link": [TransferEntry("link", "symlink", target=target).encode()],
     }
     if extra:
-        parts["extra"] = [Entry(extra, "file").encode(), Frame(Tag.FILE_END)]
+        parts["extra"] = [TransferEntry(extra, "file").encode(), Frame(Tag.FILE_END)]
     return [frame for name, part in parts.items() if name != without or not without for frame in part]
 
 
@@ -52,7 +52,7 @@ def test_equal_trees_are_equal(original: Path) -> None:
         (stream(extra="new"), "top/new did not"),
         (stream(extra=".hidden"), "top/.hidden did not"),
         (stream(extra="empty"), "twice"),
-        ([Entry("", "file").encode()], "top did not"),
+        ([TransferEntry("", "file").encode()], "top did not"),
         ([], "top did not"),
     ],
 )

@@ -39,7 +39,7 @@ async def lab():
             await server.listen()
             connection = NodeConnection(lambda: folder / "s.fs", messages.Hello("", is_read_only=False))
             await connection.connect()
-            content = EditedContent(connection, ContentReader(connection), messages.Entry("photo", PLAIN))
+            content = EditedContent(connection, ContentReader(connection), messages.MountEntry("photo", PLAIN))
             await content.write(0, DATA, PHOTO)
             yield SimpleNamespace(node=node, server=server, connection=connection, content=content)
             connection.close()

@@ -13,7 +13,7 @@ from ralnode_command_mount.client.editor import Editor
 from ralnode_command_mount.client.inodes import Inodes
 from ralnode_command_mount.client.presentation import Presentation
 from ralnode_command_mount.client.reports import Reports
-from ralnode_command_mount.messages import Attributes, Entry
+from ralnode_command_mount.messages import Attributes, MountEntry
 
 FILE = Attributes(stat.S_IFREG | 0o644, 1)
 
@@ -43,7 +43,7 @@ class FakeNode:
         leaves = {leaf.index: self.leaves[leaf.cid] for leaf in request.leaves}
         leaves.update(zip(request.attached, data, strict=False))
         self.files[request.path] = b"".join(leaves[index] for index in sorted(leaves)) or data[0]
-        return Reply(messages.Written(Entry(request.path, FILE, b"root"), ()).to_wire(), b"")
+        return Reply(messages.Written(MountEntry(request.path, FILE, b"root"), ()).to_wire(), b"")
 
     async def fetch(self, cid, offset, size_bytes, _draft):
         return self.leaves[cid][offset : offset + size_bytes]
@@ -60,7 +60,7 @@ class Lab:
         self.editor = Editor(self.node, self.inodes, self.node, Reports(self.node, folder / "note"), Presentation(0, 0))
 
     def file(self, name, *stored):
-        inode = self.inodes.add(self.inodes.top, Entry(name, FILE, *stored))
+        inode = self.inodes.add(self.inodes.top, MountEntry(name, FILE, *stored))
         inode.lookup_count = 1
         return inode
 

@@ -29,7 +29,7 @@ def real_name(folder, name):
 def stored_entry(node, path):
     with RawMount(node) as raw:
         raw.ask(messages.Hello("", True))
-        return messages.Entry.from_wire(raw.ask(messages.Stat(path))[1])
+        return messages.MountEntry.from_wire(raw.ask(messages.Stat(path))[1])
 
 
 def test_other_spellings_are_found_among_files_folders_open_files_and_snapshots(home, served):

@@ -25,7 +25,7 @@ from ralnode_command_mount.client.presentation import Presentation
 from ralnode_command_mount.frames import FrameParser, encode_frame
 from ralnode_command_mount.fuse import abi
 from ralnode_command_mount.fuse.session import Session
-from ralnode_command_mount.messages import Attributes, Entry
+from ralnode_command_mount.messages import Attributes, MountEntry
 from ralnode_command_mount.node.server import parse_request
 
 REQUESTS = (*messages.QUERIES, *messages.CHANGES)
@@ -212,6 +212,6 @@ def test_no_wild_request_hits_a_bug_in_the_node_or_stores_what_a_mount_cannot_sh
             assert not code, (folder, value)
             entries, _ = value
             for each in entries:
-                assert Presentation(0, 0).attr(inodes.add(inodes.top, Entry.from_wire(each)))
+                assert Presentation(0, 0).attr(inodes.add(inodes.top, MountEntry.from_wire(each)))
     assert node.is_running and "Traceback" not in node.read_log(), node.read_log()
     assert cid.parse(node.ask("cid")["cid"])

@@ -96,7 +96,7 @@ async def test_random_writes_and_merges_never_leave_an_outdated_answer(scene):
                 paths += {entry.name for entry in page} - set(paths)  # conflict copies
             for path in paths:
                 entry, truth = await scene.stat(path), (await scene.ask(messages.Stat(path))).value
-                assert entry == (truth and messages.Entry.from_wire(truth)), (step, path)
+                assert entry == (truth and messages.MountEntry.from_wire(truth)), (step, path)
     assert scene.request_count < 120 * 7 / 2
 
 

@@ -15,7 +15,7 @@ from ralnode_gossip_swim.local_member import LocalHealth
 from ralnode_gossip_swim.packet_builder import PacketBuilder, RumourQueue
 from ralnode_gossip_swim.packets import Kind, read_packet, with_rumours
 from ralnode_gossip_swim.records import RecordSigner, read_alive, read_left
-from ralnode_gossip_swim.roster import Entry, Roster
+from ralnode_gossip_swim.roster import Roster, RosterEntry
 from ralnode_gossip_swim.sealer import Sealer
 from ralnode_gossip_swim.suspicion import begin
 from ralnode_gossip_swim.timers import Timer, Timers
@@ -173,7 +173,7 @@ def entries(count):
         identity = FakeIdentity(str(number))
         signed = RecordSigner(identity).alive(Member(identity.id, "x", Address("10.0.0.1", 1), 2), (1, 0))
         claim = read_alive(signed.record)
-        made.append(Entry(signed, claim, claim.stamp, claim.host, Liveness.ALIVE, 0.0))
+        made.append(RosterEntry(signed, claim, claim.stamp, claim.host, Liveness.ALIVE, 0.0))
     return made
 
 

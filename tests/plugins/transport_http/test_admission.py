@@ -6,7 +6,7 @@ import pytest
 
 from ralnode.api import limits
 from ralnode_transport_http import bounds
-from ralnode_transport_http.admission import Admission, Gate
+from ralnode_transport_http.admission import Gate, RequestAdmission
 
 
 def test_a_gate_bounds_each_and_all_and_forgets_who_left() -> None:
@@ -27,7 +27,7 @@ def test_a_gate_bounds_each_and_all_and_forgets_who_left() -> None:
 
 @pytest.mark.parametrize("size_bytes", [limits.SYNC_BYTES_MAX, bounds.BODIES_BYTES_MAX])
 def test_bodies_held_at_once_are_bounded_over_all_peers(size_bytes: int) -> None:
-    admission = Admission(Gate(total_max=1000, each_max=1000))
+    admission = RequestAdmission(Gate(total_max=1000, each_max=1000))
     count = bounds.BODIES_BYTES_MAX // size_bytes
     for number in range(count):
         assert admission.enter(b"%d" % number, size_bytes) is None
@@ -40,7 +40,7 @@ def test_bodies_held_at_once_are_bounded_over_all_peers(size_bytes: int) -> None
 
 
 def test_a_refused_request_is_not_counted() -> None:
-    admission = Admission(Gate(total_max=1, each_max=1))
+    admission = RequestAdmission(Gate(total_max=1, each_max=1))
     assert admission.enter(b"a", 10) is None
     assert admission.enter(b"a", 10) is not None
     admission.leave(b"a", 10)

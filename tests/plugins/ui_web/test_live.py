@@ -16,7 +16,7 @@ from waits import LIMIT_SECONDS
 from ralnode.api import ClusterStatus, EventLine, Liveness
 from ralnode_ui_web.bounds import STREAMS_PER_VISITOR_MAX
 from ralnode_ui_web.fragments import View, fragments_of
-from ralnode_ui_web.history import History
+from ralnode_ui_web.history import RecentSamples
 from ralnode_ui_web.pages import Page, make_templates
 
 MANY = 10_000
@@ -128,7 +128,7 @@ def test_the_mark_of_a_folder_changes_only_with_what_is_in_it() -> None:
     before = status(3)
     after = replace(before, entries=(replace(before.entries[0], size_bytes=3), *before.entries[1:]))
     marks = [
-        [fragments_of(make_templates(), Page(each, History()), View("files", name))["mark"] for each in (before, after)]
+        [fragments_of(make_templates(), Page(each, RecentSamples()), View("files", name))["mark"] for each in (before, after)]
         for name in ("", before.entries[0].name, before.entries[1].name)
     ]  # fmt: skip
     assert [old == new for old, new in marks] == [False, False, True]

@@ -15,7 +15,7 @@ from ralnode.engine.health.problem_status import with_problems
 from ralnode.internal.pool_address import PoolAddress
 from ralnode.manual.pages import parse, parser, sections_of
 from ralnode_ui_web.help_topics import TOPICS
-from ralnode_ui_web.history import History
+from ralnode_ui_web.history import RecentSamples
 from ralnode_ui_web.pages import Page, make_templates
 from ralnode_ui_web.repairs import FINDING_TITLES
 
@@ -82,7 +82,7 @@ def help_targets(part, now):
     html = (
         make_templates()
         .get_template(f"parts/{part}.html")
-        .render(page=Page(now, History()), may_change=False, tab="machines")
+        .render(page=Page(now, RecentSamples()), may_change=False, tab="machines")
     )
     return re.findall('class="help" href="/manual/(.*?)"', html)
 

@@ -16,7 +16,7 @@ from ralnode.api.tree_answers import HolderLine, ListingLine
 from ralnode_ui_web import blockmap, filelist, text_format
 from ralnode_ui_web.copies import Copies
 from ralnode_ui_web.filelist import Query, page_of, short, state
-from ralnode_ui_web.history import SAMPLES_MAX, History
+from ralnode_ui_web.history import SAMPLES_MAX, RecentSamples
 from ralnode_ui_web.nodecards import Bar, cards, missing, online_summary
 from ralnode_ui_web.pages import moved
 from ralnode_ui_web.repairs import repairs
@@ -143,7 +143,7 @@ def test_a_page_that_answers_only_its_own_machine_is_no_link_on_others(url: str,
 def test_the_machine_that_lacks_most_comes_first() -> None:
     late = {"planned_count": 120, "missing_count": 20, "missing_bytes": GB}
     nodes = (node("attic", **late), node("cellar", **late | {"missing_bytes": 2 * GB}), node("desk"))
-    shown = Copies(replace(status(500), nodes=nodes), History())
+    shown = Copies(replace(status(500), nodes=nodes), RecentSamples())
     assert shown.sentence == "3.0 GB to copy, about 3 min left."
     assert [(queue.node, queue.left, queue.percent) for queue in shown.queues] == [
         ("cellar", "2.0 GB to copy", 83),
@@ -162,12 +162,12 @@ def test_the_machine_that_lacks_most_comes_first() -> None:
     ],
 )
 def test_copies_are_complete_only_where_that_is_known(health: Health, awaited: tuple[str, ...], said: str) -> None:
-    shown = Copies(replace(status(3), health=health, awaited=awaited), History())
+    shown = Copies(replace(status(3), health=health, awaited=awaited), RecentSamples())
     assert (shown.sentence, shown.is_well) == (said, health is Health.HEALTHY)
 
 
 def test_history_is_bounded_and_forgets_after_an_hour() -> None:
-    history, now = History(), status(3)
+    history, now = RecentSamples(), status(3)
     for second in range(0, 9000, 2):
         history.note(replace(now, unix_ms=NOW_MS + second * 1000, deficit_bytes=second))
     samples = history.samples()
@@ -182,7 +182,7 @@ def test_history_is_bounded_and_forgets_after_an_hour() -> None:
 
 
 def test_a_clock_that_goes_back_begins_the_history_anew() -> None:
-    history, now = History(), status(3)
+    history, now = RecentSamples(), status(3)
     history.note(now)
     history.note(replace(now, unix_ms=now.unix_ms - 10**7))
     assert len(history.samples()) == 1

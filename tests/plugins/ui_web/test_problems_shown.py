@@ -9,14 +9,14 @@ from ralnode.api import Health
 from ralnode.api.problems import CLOCK_WRONG, LEFT_OUT, READ_ONLY, UNREADABLE, Problem
 from ralnode.engine.health.problem_status import with_problems
 from ralnode_ui_web.fragments import View, fragments_of
-from ralnode_ui_web.history import History
+from ralnode_ui_web.history import RecentSamples
 from ralnode_ui_web.pages import Page, make_templates
 from ralnode_ui_web.repairs import repairs
 
 
 def files_tab(health=Health.HEALTHY, **own):
     now = with_problems(replace(status(0), health=health, nodes=(node("attic", **own),)))
-    return fragments_of(make_templates(), Page(now, History()), View("files"))
+    return fragments_of(make_templates(), Page(now, RecentSamples()), View("files"))
 
 
 def test_a_live_update_uncovers_the_headline_of_an_empty_pool():

@@ -97,7 +97,7 @@ class Mount:
 
     async def _stat(self, path):
         entry = await self._ask("Stat", path=path)
-        return entry and messages.Entry.from_wire(entry)
+        return entry and messages.MountEntry.from_wire(entry)
 
     async def _ask(self, request, data=b"", **fields):
         text = json.dumps([request, fields]).encode()
