@@ -13,6 +13,7 @@ from typing import Any, ClassVar, Final
 from urllib.parse import urlencode
 
 from ralnode.api import ClusterStatus, EntryStatus, Health
+from ralnode.api._folders import joined
 from ralnode.api._phrases import counted
 from ralnode.api.damaged import format_unreadable
 from ralnode.api.ordering import STEP_ENTRIES, SortedListing, natural_sort_key
@@ -231,10 +232,6 @@ def row_of(folder: str, line: ListingLine, top: EntryStatus | None = None) -> Ro
         target=line.target,
         is_fixed=line.kind == "directory" and bool(line.cid),
     )
-
-
-def joined(folder: str, name: str) -> str:
-    return f"{folder}/{name}" if folder else name
 
 
 def _damage(line: ListingLine) -> State | None:

@@ -19,11 +19,12 @@ from starlette.routing import Route
 
 from ralnode.access.attempt_limit import AddressLimit
 from ralnode.api import NotFoundError, RalnodeError, Reading, UsageError
+from ralnode.api._folders import joined
 from ralnode.api.access import LockedLinkError
 from ralnode_ui_web import hashing
 from ralnode_ui_web.bounds import LINK_MISSES_PER_MINUTE
 from ralnode_ui_web.content import Contents, read_text, send_folder, send_zip
-from ralnode_ui_web.filelist import Neighbours, Query, joined, neighbours_of, page_of
+from ralnode_ui_web.filelist import Neighbours, Query, neighbours_of, page_of
 from ralnode_ui_web.guard import SHARED
 from ralnode_ui_web.link_passwords import ask_for_password
 from ralnode_ui_web.media import type_of

@@ -17,13 +17,14 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from ralnode.api import NotFoundError, RefusedError, UnavailableError, UsageError
+from ralnode.api._folders import joined
 from ralnode.api.ordering import STEP_ENTRIES
 from ralnode.api.tree_answers import ListingLine
 from ralnode_ui_web.actions import is_ticked
 from ralnode_ui_web.bounds import CHANGED_ENTRIES_MAX
 from ralnode_ui_web.bulk_changes import Outcome, Transfer, delete_all
 from ralnode_ui_web.content import send_zip
-from ralnode_ui_web.filelist import Query, joined, page_of
+from ralnode_ui_web.filelist import Query, page_of
 from ralnode_ui_web.listings import locate_past, read_listing, read_query
 from ralnode_ui_web.replies import ForbiddenError, Replies, error_reply_of, go_to, node_of
 from ralnode_ui_web.selection import Selection

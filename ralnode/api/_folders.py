@@ -1,4 +1,4 @@
-"""Decides whether a path lies in a folder. Rights, locks, quotas and moves all depend on this one rule.
+"""Joins paths, and decides whether a path lies in a folder. Rights, locks, quotas and moves depend on that one rule.
 
 A path is a series of names separated by `/`. A folder has no trailing slash, and the empty folder is the top, which
 contains everything. Paths are compared exactly as they are spelled, so callers first resolve `..`, links and Unicode
@@ -20,3 +20,8 @@ def is_below(path: AnyStr, folder: AnyStr) -> bool:
 def is_within(path: AnyStr, folder: AnyStr) -> bool:
     """Tell whether a path is this folder or lies below it."""
     return path == folder or is_below(path, folder)
+
+
+def joined(folder: str, name: str) -> str:
+    """Return the path of a name in a folder."""
+    return f"{folder}/{name}" if folder else name

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from ralnode.api import Listed, Reading, UnavailableError, UsageError
+from ralnode.api._folders import joined
 from ralnode.api.finding import FolderSize
 from ralnode.api.tree_answers import ListingLine
 from ralnode.blocks.circuit_breaker import bulk_read
@@ -21,7 +22,6 @@ from ralnode.control.tree_frames import TreeWriter, entry_of
 from ralnode.core.config.parsing import parse_query
 from ralnode.dag import cid
 from ralnode.files.tree.name_finder import line_of
-from ralnode.namespace.model.rows import joined
 from ralnode.namespace.query.queries import ReadTransaction
 
 _SENT_AT_ONCE = 500

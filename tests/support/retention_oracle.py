@@ -6,12 +6,13 @@
 from itertools import chain, groupby, pairwise, takewhile
 
 from ralnode.api import Liveness
+from ralnode.api._folders import joined
 from ralnode.namespace.model import conflicts, folder_quotas
 from ralnode.namespace.model.encodings import ENDED_PLAINLY, HELD, HELD_UNINDEXED, LIVE_OR_HELD, REWRITTEN
 from ralnode.namespace.model.hide_markers import marked_row
 from ralnode.namespace.model.mount_marks import is_same_save, mark_of
 from ralnode.namespace.model.policy import Policies
-from ralnode.namespace.model.rows import DAY_MS, HOUR_MS, NEVER, joined, node_of, split
+from ralnode.namespace.model.rows import DAY_MS, HOUR_MS, NEVER, node_of, split
 from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.model.trash import ENDED
 from ralnode.namespace.retention import eviction, mount_history, mount_versions, saves

@@ -14,6 +14,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
+from ralnode.api._folders import joined
 from ralnode.dag.build import make_leaf
 from ralnode.dag.profile import V1_2025
 from ralnode.files.tree.item_rows import version_of
@@ -21,7 +22,7 @@ from ralnode.internal.extension import NodeAccess
 from ralnode.internal.posix_facts import facts_with, xattr_room
 from ralnode.namespace.model.amendments import has_facts
 from ralnode.namespace.model.mount_marks import mark_of
-from ralnode.namespace.model.rows import Content, Kind, Row, joined, split
+from ralnode.namespace.model.rows import Content, Kind, Row, split
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.retention.mount_history import MountHistory, keep_briefly
 from ralnode.namespace.write.batch import WriteBatch

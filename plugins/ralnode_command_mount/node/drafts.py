@@ -20,6 +20,7 @@ from functools import partial
 from typing import Any, Final, Literal, TypeVar
 
 from ralnode.api import Block, Facts, NotFoundError, RalnodeError, Root, UnavailableError
+from ralnode.api._folders import joined
 from ralnode.api.policy import QuotaError
 from ralnode.blocks.finder import WantedBlocks
 from ralnode.dag import cid as cids
@@ -31,7 +32,7 @@ from ralnode.files.write.draft_transaction import DraftTransaction, RetryableDra
 from ralnode.files.write.file_dags import build_tree, hash_small_file
 from ralnode.internal.extension import NodeAccess
 from ralnode.internal.posix_facts import facts_with, xattr_room
-from ralnode.namespace.model.rows import Kind, joined, split
+from ralnode.namespace.model.rows import Kind, split
 from ralnode.namespace.query.published import has_row_with_content
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.retention.mount_history import MountHistory

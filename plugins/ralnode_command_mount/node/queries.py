@@ -6,11 +6,12 @@ import errno
 from functools import partial
 from typing import Any, Final
 
+from ralnode.api._folders import joined
 from ralnode.api.paths import check_path
 from ralnode.files.tree.access import check_not_hidden
 from ralnode.internal.extension import NodeAccess
 from ralnode.namespace.model.encodings import HIDDEN
-from ralnode.namespace.model.rows import Kind, folders_above, joined, split
+from ralnode.namespace.model.rows import Kind, folders_above, split
 from ralnode.namespace.query import by_path, past_folders
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode_command_mount import messages

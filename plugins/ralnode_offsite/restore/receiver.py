@@ -27,7 +27,7 @@ from ralnode.api import (
     UnavailableError,
     UsageError,
 )
-from ralnode.api._folders import is_within
+from ralnode.api._folders import is_within, joined
 from ralnode.api.policy import QuotaError
 from ralnode.control.protocol.jsonable import from_jsonable, to_jsonable
 from ralnode.control.streams import NDJSON, Answer
@@ -37,7 +37,7 @@ from ralnode.files.tree.access import check_not_hidden
 from ralnode.internal.extension import NodeAccess
 from ralnode.internal.posix_facts import attributes_of, facts_with, xattr_room
 from ralnode.namespace.model import folders
-from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts, joined, split
+from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts, split
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.add_rules import AddTarget
 from ralnode.namespace.write.batch import WriteBatch

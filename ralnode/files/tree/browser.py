@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from ralnode.api import ClusterStatus, Keys, Listed, Root
+from ralnode.api._folders import joined
 from ralnode.api.damaged import format_need
 from ralnode.api.tree_answers import FileAnswer, FolderAnswer, HolderLine, ListingLine
 from ralnode.blocks.finder import BlockFinder
@@ -22,7 +23,7 @@ from ralnode.engine.pool_view import PoolView
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.tree.name_finder import line_of, make_cursor, parse_cursor
 from ralnode.files.tree.policies import PathPolicies
-from ralnode.namespace.model.rows import Kind, entry_of, joined
+from ralnode.namespace.model.rows import Kind, entry_of
 from ralnode.namespace.query.paged_walk import Walk, find_step
 from ralnode.namespace.query.patterns import Pattern
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction

@@ -13,6 +13,7 @@ from functools import partial
 from typing import Final
 
 from ralnode.api import RefusedError, Root
+from ralnode.api._folders import joined
 from ralnode.blocks.finder import BlockFinder, WantedBlocks
 from ralnode.blocks.reader import imported_folder_above
 from ralnode.dag import cid as cids
@@ -25,7 +26,6 @@ from ralnode.dag.unixfs import Kind as NodeKind
 from ralnode.dag.walk import Bounds, Dag, enumerate_dag
 from ralnode.files.ingest.publish import new_files
 from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, IngestedFile, Item, Stamp
-from ralnode.namespace.model.rows import joined
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.service.path_resolver import dag_path
 from ralnode.namespace.write.add_rules import NewFile

@@ -31,7 +31,7 @@ from ralnode.api import (
     UsageError,
     joined_etag,
 )
-from ralnode.api._folders import is_within
+from ralnode.api._folders import is_within, joined
 from ralnode.api.limits import MIB
 from ralnode.api.paths import path_argument
 from ralnode.api.tree_answers import MovedAnswer
@@ -64,7 +64,7 @@ from ralnode.files.tree.versions import FileVersions
 from ralnode.files.write.write_path import WritePath
 from ralnode.namespace.model import folders
 from ralnode.namespace.model.attributes import Write, facts_after
-from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts, joined, split
+from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts, split
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query import totals
 from ralnode.namespace.query.queries import ReadTransaction

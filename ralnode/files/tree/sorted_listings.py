@@ -14,12 +14,13 @@ from typing import Final, NamedTuple
 from weakref import WeakValueDictionary
 
 from ralnode.api import OccupiedError, Root
+from ralnode.api._folders import joined
 from ralnode.api.ordering import STEP_ENTRIES, FolderSizes, SortedListing, sort_lines, with_totals
 from ralnode.api.tree_answers import ListingLine
 from ralnode.files.tree.access import NamespaceAccess, check_not_hidden
 from ralnode.files.tree.damaged import DamagedPaths
 from ralnode.files.tree.name_finder import line_of
-from ralnode.namespace.model.rows import Kind, decode_mtime, joined
+from ralnode.namespace.model.rows import Kind, decode_mtime
 from ralnode.namespace.query.paged_walk import Walk, find_step
 from ralnode.namespace.query.patterns import Pattern
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction

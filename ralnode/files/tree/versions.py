@@ -11,10 +11,10 @@ from contextlib import nullcontext
 from itertools import dropwhile, islice
 
 from ralnode.api import ANY, Condition, FileVersion, Item, Root
+from ralnode.api._folders import joined
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.tree.item_rows import check_condition, item_at, item_of, version_of
 from ralnode.files.write.write_path import WritePath
-from ralnode.namespace.model.rows import joined
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.query.timeline import Step, deletion, kept_names, newest_steps, timeline
 from ralnode.namespace.write import version_delete

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any, Final, TypeAlias
 
 from ralnode.api import LocalError
+from ralnode.api._folders import joined
 from ralnode.api.database import database_error, database_uri
 from ralnode.api.disk_errors import is_sqlite_io_failure
 from ralnode.api.files import sync_folder
@@ -39,7 +40,7 @@ from ralnode.namespace.integrity.page_reader import Pages
 from ralnode.namespace.integrity.readability import require_readable
 from ralnode.namespace.integrity.repair_state import DotSet, missing_runs
 from ralnode.namespace.model.encodings import HIDDEN
-from ralnode.namespace.model.rows import NEVER, WRITER_BYTES, Dot, Row, Runs, Writer, entry_of, join, joined, node_of
+from ralnode.namespace.model.rows import NEVER, WRITER_BYTES, Dot, Row, Runs, Writer, entry_of, join, node_of
 from ralnode.namespace.model.table import FILE, Table
 from ralnode.namespace.sync.delta import ChangedRow, Delta, WriterRecord, read_entry, read_row, vector_with
 from ralnode.namespace.sync.merge import is_same_version, merge_salvaged

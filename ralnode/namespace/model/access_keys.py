@@ -11,10 +11,11 @@ from itertools import islice
 from typing import Final
 
 from ralnode.api import Facts, NotFoundError, RefusedError
+from ralnode.api._folders import joined
 from ralnode.api.access import FULL_CONTROL, Grant, User
 from ralnode.engine.events import GivenKey
 from ralnode.namespace.model.encodings import KEYS
-from ralnode.namespace.model.rows import Content, Kind, decode_facts, encode_facts, joined
+from ralnode.namespace.model.rows import Content, Kind, decode_facts, encode_facts
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.model.users import owner_allows, users_in
 from ralnode.namespace.query.queries import ReadTransaction

@@ -27,10 +27,11 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from ralnode.api import Root
+from ralnode.api._folders import joined
 from ralnode.namespace.integrity.checksums import DamagedError
 from ralnode.namespace.model.encodings import HIDDEN, POLICIES
 from ralnode.namespace.model.policy import Policies, path_in
-from ralnode.namespace.model.rows import NEVER, entry_of, joined
+from ralnode.namespace.model.rows import NEVER, entry_of
 from ralnode.namespace.model.table import Table, within
 
 Options: TypeAlias = tuple[int, int]

@@ -10,8 +10,9 @@ from collections.abc import Iterable
 from typing import Final
 
 from ralnode.api import Root
+from ralnode.api._folders import joined
 from ralnode.namespace.model.encodings import CONFLICT_COPY
-from ralnode.namespace.model.rows import folders_above, joined, shown, split
+from ralnode.namespace.model.rows import folders_above, shown, split
 from ralnode.namespace.model.state_index import LIVE, in_states
 from ralnode.namespace.model.table import Table
 

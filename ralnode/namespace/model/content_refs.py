@@ -14,12 +14,13 @@ from operator import attrgetter, itemgetter
 from typing import Any, Final, TypeAlias
 
 from ralnode.api import Root, Source
+from ralnode.api._folders import joined
 from ralnode.api.disk_errors import is_full
 from ralnode.namespace.integrity.checksums import DamagedError
 from ralnode.namespace.model.common_contents import RANK, TOP_NAME, CommonContents, Summary
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.policy import Policies
-from ralnode.namespace.model.rows import Kind, entry_of, joined, node_of
+from ralnode.namespace.model.rows import Kind, entry_of, node_of
 from ralnode.namespace.model.table import Table
 
 Position: TypeAlias = tuple[int, int]

@@ -22,10 +22,11 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from ralnode.api import Facts
+from ralnode.api._folders import joined
 from ralnode.namespace.integrity.repair_state import has_gaps
 from ralnode.namespace.model.conflicts import resolve_one
 from ralnode.namespace.model.encodings import KEYS, USERS
-from ralnode.namespace.model.rows import NEVER, Content, Kind, Row, decode_facts, encode_facts, joined, split
+from ralnode.namespace.model.rows import NEVER, Content, Kind, Row, decode_facts, encode_facts, split
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch

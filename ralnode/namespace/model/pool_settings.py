@@ -12,8 +12,9 @@ from collections.abc import Mapping
 from typing import Final
 
 from ralnode.api import Facts, RefusedError, UsageError
+from ralnode.api._folders import joined
 from ralnode.namespace.model.encodings import SETTINGS
-from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts, encode_facts, joined
+from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts, encode_facts
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 

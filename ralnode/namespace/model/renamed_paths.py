@@ -11,6 +11,7 @@ import hashlib
 from typing import Final
 
 from ralnode.api import Facts
+from ralnode.api._folders import joined
 from ralnode.namespace.model.encodings import RENAMES
 from ralnode.namespace.model.rows import (
     NEVER,
@@ -21,7 +22,6 @@ from ralnode.namespace.model.rows import (
     decode_facts,
     encode_facts,
     folders_above,
-    joined,
 )
 from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.write.batch import WriteBatch

@@ -258,11 +258,6 @@ def split(path: str) -> tuple[str, str]:
     return folder, name
 
 
-def joined(folder: str, name: str) -> str:
-    """Return the path of a name in a folder. The folder "" is the top of the pool."""
-    return f"{folder}/{name}" if folder else name
-
-
 def entry_of(path: str) -> str:
     """Return the first component of a path. The code calls such a top-level name an entry."""
     return path.partition("/")[0]

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from ralnode.api import LocalError
+from ralnode.api._folders import joined
 from ralnode.api.database import checkpoint_old_wal, database_uri
 from ralnode.api.migrations import migrate
 from ralnode.engine.cluster.trusted_time import Ages
@@ -31,7 +32,7 @@ from ralnode.namespace.integrity.verification import (
 )
 from ralnode.namespace.model import link_index, state_index
 from ralnode.namespace.model.change_log import ChangeLog
-from ralnode.namespace.model.rows import KINDS, Content, Dot, Kind, Row, Writer, joined, split
+from ralnode.namespace.model.rows import KINDS, Content, Dot, Kind, Row, Writer, split
 from ralnode.namespace.model.schema import SCHEMA as SCHEMA
 from ralnode.namespace.model.value_lists import value_list
 from ralnode.namespace.model.vector_cache import VectorCache

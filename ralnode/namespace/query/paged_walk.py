@@ -11,8 +11,9 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
+from ralnode.api._folders import joined
 from ralnode.namespace.model.encodings import HIDDEN
-from ralnode.namespace.model.rows import Kind, folders_above, joined, split
+from ralnode.namespace.model.rows import Kind, folders_above, split
 from ralnode.namespace.query.patterns import Pattern
 from ralnode.namespace.query.queries import DirEntry
 from ralnode.namespace.query.views import NameRange, View

@@ -10,7 +10,8 @@ import json
 from collections.abc import Iterable, Iterator, Set
 
 from ralnode.api import Root
-from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, Writer, decode_facts, folders_above, joined
+from ralnode.api._folders import joined
+from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, Writer, decode_facts, folders_above
 from ralnode.namespace.model.table import Table
 
 

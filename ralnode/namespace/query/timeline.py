@@ -13,9 +13,10 @@ from heapq import merge
 from itertools import islice
 from typing import Final, NamedTuple
 
+from ralnode.api._folders import joined
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.hide_markers import DELETION, END, VERSION, hidden_parts, is_hidden_sql, original_of
-from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, joined
+from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.retention.path_versions import last_ended, latest_ended
 

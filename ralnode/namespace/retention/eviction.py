@@ -9,11 +9,11 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from ralnode.api import Root
-from ralnode.api._folders import is_within
+from ralnode.api._folders import is_within, joined
 from ralnode.namespace.model.change_log import Changes
 from ralnode.namespace.model.mount_marks import mark_of
 from ralnode.namespace.model.policy import Policies
-from ralnode.namespace.model.rows import DAY_MS, NEVER, STALE_MS, Row, entry_of, joined, split
+from ralnode.namespace.model.rows import DAY_MS, NEVER, STALE_MS, Row, entry_of, split
 from ralnode.namespace.model.state_index import HELD, WITH_CONTENT
 from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.model.trash import ENDED, count_rows

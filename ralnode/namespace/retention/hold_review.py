@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import NamedTuple
 
+from ralnode.api._folders import joined
 from ralnode.namespace.model import encodings
 from ralnode.namespace.model.change_log import Changes
 from ralnode.namespace.model.policy import Policies
-from ralnode.namespace.model.rows import joined
 from ralnode.namespace.model.state_index import HELD, INTERMEDIATE, MARKED, in_states
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.retention.holds import Hold, hold_of, last_born_ms, without_waiting_markers

@@ -18,6 +18,7 @@ import numpy as np
 import numpy.typing as npt
 
 from ralnode.api import Block, Keys, Root, Storage
+from ralnode.api._folders import joined
 from ralnode.api.filenames import unescape_name, unescape_path
 from ralnode.api.limits import READ_DEPTH_MAX
 from ralnode.blocks.writer import GroupWriter
@@ -29,7 +30,7 @@ from ralnode.engine.blockmap.key_sets import distinct, union, within
 from ralnode.engine.replication.have import decode_response, encode_response
 from ralnode.namespace.integrity.checksums import INTACT
 from ralnode.namespace.model.encodings import HIDDEN
-from ralnode.namespace.model.rows import Kind, decode_facts, joined
+from ralnode.namespace.model.rows import Kind, decode_facts
 from ralnode.namespace.model.table import BELOW, EVERYWHERE
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb

@@ -12,13 +12,14 @@ from contextlib import suppress
 from functools import partial
 
 from ralnode.api import Root
+from ralnode.api._folders import joined
 from ralnode.api.filenames import unescape_name
 from ralnode.api.limits import FORBIDDEN_IN_NAMES
 from ralnode.dag.drive import Get, drive
 from ralnode.dag.errors import DagError
 from ralnode.dag.path import next_link, split_path
 from ralnode.namespace.model import spelling
-from ralnode.namespace.model.rows import Kind, folders_above, joined
+from ralnode.namespace.model.rows import Kind, folders_above
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
 

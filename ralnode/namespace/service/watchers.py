@@ -14,7 +14,8 @@ from collections.abc import Awaitable, Callable, Set
 from contextlib import suppress
 from typing import Final, Protocol, TypeVar
 
-from ralnode.namespace.model.rows import Kind, joined
+from ralnode.api._folders import joined
+from ralnode.namespace.model.rows import Kind
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.store import NamespaceStore
 

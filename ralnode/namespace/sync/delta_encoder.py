@@ -9,12 +9,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
+from ralnode.api._folders import joined
 from ralnode.api.limits import AUTHORS_MAX
 from ralnode.engine.encoding import dagcbor
 from ralnode.engine.version_vector import VersionVector
 from ralnode.namespace.integrity.checksums import ENTRIES, META, WRITERS, DamagedError, digest_of
 from ralnode.namespace.integrity.verification import check_small_table, count_rows, remaining_numbers
-from ralnode.namespace.model.rows import NEVER, Writer, joined
+from ralnode.namespace.model.rows import NEVER, Writer
 from ralnode.namespace.model.table import COLUMNS, Table
 from ralnode.namespace.sync.delta import FRAME_ROWS, FULL_FORM, SHORT_FORM, WriterRecord, batched
 

@@ -15,7 +15,7 @@ from itertools import takewhile
 from typing import Final
 
 from ralnode.api import ChangedError, NodeInfo, OccupiedError, RefusedError, numbered_paths
-from ralnode.api._folders import is_below, is_within
+from ralnode.api._folders import is_below, is_within, joined
 from ralnode.namespace.model import folders
 from ralnode.namespace.model.add_target import AddOutcome as AddOutcome
 from ralnode.namespace.model.add_target import AddTarget as AddTarget
@@ -23,18 +23,7 @@ from ralnode.namespace.model.amendments import has_facts
 from ralnode.namespace.model.attributes import Write, facts_after
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.renamed_paths import current_path
-from ralnode.namespace.model.rows import (
-    NEVER,
-    Content,
-    Dot,
-    Kind,
-    Row,
-    decode_facts,
-    entry_of,
-    folders_above,
-    joined,
-    split,
-)
+from ralnode.namespace.model.rows import NEVER, Content, Dot, Kind, Row, decode_facts, entry_of, folders_above, split
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.query.timeline import newest_steps, steps_after

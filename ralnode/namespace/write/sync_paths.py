@@ -10,8 +10,8 @@ from __future__ import annotations
 from contextlib import closing
 from typing import Final
 
+from ralnode.api._folders import joined
 from ralnode.namespace.model.policy import Policies
-from ralnode.namespace.model.rows import joined
 from ralnode.namespace.write.batch import WriteBatch
 
 _BORN_OR_ENDED: Final = (
