@@ -91,6 +91,10 @@ class GroupWriter:
         return self
 
     async def __aexit__(self, *exc_info: object) -> None:
+        await self.close()
+
+    async def close(self) -> None:
+        """Wait for the groups that are being stored, and give up the blocks that have not been handed to the store."""
         self._budget.held_bytes -= self._group.size_bytes  # of a group that is given up
         # `add` and `finish` raise the first failure.
         await asyncio.shield(asyncio.gather(*self._running, return_exceptions=True))

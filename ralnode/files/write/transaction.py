@@ -14,7 +14,7 @@ import asyncio
 import time
 from array import array
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from itertools import chain
 from typing import TYPE_CHECKING, Final, TypeVar
@@ -101,7 +101,6 @@ class WriteTransaction:
         self._request = SpaceRequest(destination, self._spill, can_link=options.can_link)
         self._reservation: Reservation | None = None
         self._writer: GroupWriter | None = None
-        self._writer_scope = AsyncExitStack()
         self._keys = array("Q")
         self._spooled: list[Record] = []
         self._spooled_counts: UncommittedBlocks | None = None
@@ -330,7 +329,6 @@ class WriteTransaction:
             with_room=None if is_reserved else self._with_room,
             under_way_max=options.under_way_max,
         )
-        self._writer_scope.push_async_exit(self._writer)
         return self._writer
 
     async def _with_room(self, blocks: Sequence[Block], put: Put) -> None:
@@ -353,8 +351,10 @@ class WriteTransaction:
             self._writes.admission.withdraw(self._request)
             self._preloader.cancel()
         self.expires_at = time.monotonic() + UNCOMMITTED_SECONDS
-        self._writer = None
-        await self._writer_scope.pop_all().aclose()  # a writer that is opened meanwhile must stay open
+        writer = self._writer
+        self._writer = None  # a `put` during the following waits opens a new writer
+        if writer is not None:
+            await writer.close()
         if self._reservation is not None:
             await self._reservation.release()
         await self._writes.spiller.deactivate(self._spill)
