@@ -162,3 +162,14 @@ async def test_a_write_that_has_erased_trash_at_the_end_of_its_wait_is_not_refus
         await put(node, "new", data := noise(20))
         assert waited.seconds
         assert await whole(node, "new") == data
+
+
+async def test_a_stream_takes_old_trash_when_the_whole_pool_is_full(tmp_path):
+    home = Home(tmp_path)
+    async with home.node("ann", "40 MB") as ann, home.node("bob", "40 MB") as bob:
+        await until(lambda: know_each_other(ann, bob) and len(ann.engine.active_plan.holders) == 2)
+        await make_trash(ann, 24)
+        film = noise(20)
+        await put(ann, "film", film, is_sized=False)
+        assert ann.engine.content_set.trash_bytes == 0
+        assert await whole(ann, "film") == film
