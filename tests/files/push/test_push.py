@@ -20,7 +20,7 @@ from ralnode.blocks.peer_calls import Method
 from ralnode.dag import cid as cids
 from ralnode.engine.cluster import features
 from ralnode.engine.health.replica_reports import has_disk_problem
-from ralnode.files.push import leases, messages, preloader, pusher, recipients
+from ralnode.files.push import leases, messages, preloader, pusher, recipients, targets
 from ralnode.files.write.sync import SyncCommitter
 from ralnode.files.write.trash import Trash
 from ralnode.namespace.model.encodings import KEYS
@@ -36,6 +36,7 @@ PATIENT = {"node.second_copy_wait_seconds": "30"}
 def patient_calls(monkeypatch):
     monkeypatch.setattr(recipients, "_CALL_SECONDS", NEVER_SECONDS)
     monkeypatch.setattr(pusher, "_HEDGE_SECONDS", NEVER_SECONDS)
+    monkeypatch.setattr(targets, "_GUESS_SECONDS", NEVER_SECONDS)
     monkeypatch.setattr(leases, "SWEEP_SECONDS", 0.05)
 
 
