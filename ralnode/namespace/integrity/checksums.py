@@ -1,9 +1,9 @@
 """Maintains a checksum for each record of `names.db`, and a digest of each table: the XOR of its checksums.
 
 Both are written in the transaction of the change. They are stored in separate tables and maintained by temporary
-triggers, so that release 0.1.0 can still use the file. A write by that release leaves the digest `_FOREIGN` nonzero,
-and all checksums are then recomputed at the next start. `Table` installs the triggers, and verification.py does the
-comparisons.
+triggers, so that release 0.1.0 can still use the file. A write by that release leaves the digest `FOREIGN_WRITES`
+nonzero, and all checksums are then recomputed at the next start. `Table` installs the triggers, and verification.py
+does the comparisons.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class SmallTable(NamedTuple):
         return f"(SELECT sum FROM sums WHERE {self.place(alias)})"
 
 
-_FOREIGN: Final = 0
+FOREIGN_WRITES: Final = 0
 """The number of the pseudo-digest that counts the writes of releases without checksums."""
 ROWS: Final = 1
 """The part number of the table `rows` in `sums` and `digests`."""
@@ -126,8 +126,8 @@ INTACT: Final = f"require({COMPUTED} IS {STORED})"
 TABLES: Final = f"""
 CREATE TABLE sums(part INTEGER, id, number INTEGER, sum INTEGER NOT NULL, local, PRIMARY KEY(part, id, number)) WITHOUT ROWID;
 CREATE TABLE digests(part INTEGER PRIMARY KEY, title TEXT NOT NULL, digest INTEGER NOT NULL);
-CREATE TRIGGER writer_comes AFTER INSERT ON writers BEGIN UPDATE digests SET digest = digest + 1 WHERE part = {_FOREIGN}; END;
-CREATE TRIGGER writer_goes AFTER DELETE ON writers BEGIN UPDATE digests SET digest = digest + 1 WHERE part = {_FOREIGN}; END;
+CREATE TRIGGER writer_comes AFTER INSERT ON writers BEGIN UPDATE digests SET digest = digest + 1 WHERE part = {FOREIGN_WRITES}; END;
+CREATE TRIGGER writer_goes AFTER DELETE ON writers BEGIN UPDATE digests SET digest = digest + 1 WHERE part = {FOREIGN_WRITES}; END;
 """
 """The tables of checksums and digests. Every run of release 0.1.0 that changes anything adds or removes a writer,
 which the two triggers count. `install_triggers` cancels the counts that this release causes.
@@ -169,7 +169,7 @@ def install_triggers(db: sqlite3.Connection) -> None:
     check = f"{refuse} {_row_checksum('old')} IS NOT {_stored('old')};"
     renew = f"{check} UPDATE sums SET sum = {_row_checksum('new')}, local = {_local('new')}"
     same_key = "new.writer = old.writer AND new.number = old.number"
-    ours = f"UPDATE digests SET digest = digest - 1 WHERE part = {_FOREIGN};"
+    ours = f"UPDATE digests SET digest = digest - 1 WHERE part = {FOREIGN_WRITES};"
     triggers = {
         "AFTER INSERT ON main.sums": _xor("new.part", "new.sum"),
         "AFTER DELETE ON main.sums": _xor("old.part", "old.sum"),
@@ -200,7 +200,7 @@ def install_triggers(db: sqlite3.Connection) -> None:
 def are_current(db: sqlite3.Connection) -> bool:
     """Tell whether the file has checksums, and no earlier release has written to it since."""
     has_table = db.execute("SELECT 1 FROM sqlite_master WHERE name = 'digests'").fetchone()
-    return has_table is not None and digest_of(db, _FOREIGN) == 0
+    return has_table is not None and digest_of(db, FOREIGN_WRITES) == 0
 
 
 def _compute_all(db: sqlite3.Connection) -> None:
@@ -212,7 +212,9 @@ def _compute_all(db: sqlite3.Connection) -> None:
         db.execute(
             f"INSERT INTO sums SELECT {part.number}, {part.columns[0]}, 0, {part.checksum('t')}, 0 FROM {part.table} t"
         )
-    titles = {_FOREIGN: "writes of earlier releases", ROWS: "rows"} | {part.number: part.table for part in SMALL_TABLES}
+    titles = {FOREIGN_WRITES: "writes of earlier releases", ROWS: "rows"} | {
+        part.number: part.table for part in SMALL_TABLES
+    }
     digests = dict.fromkeys(titles, 0)
     for number, found in db.execute("SELECT part, sum FROM sums"):
         if found == UNREADABLE:

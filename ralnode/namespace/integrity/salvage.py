@@ -27,6 +27,7 @@ from ralnode.engine.version_vector import EMPTY_VECTOR
 from ralnode.namespace.integrity import loss_wait, repair_state
 from ralnode.namespace.integrity.checksums import (
     ENTRIES,
+    FOREIGN_WRITES,
     META,
     ROWS,
     WRITERS,
@@ -61,8 +62,6 @@ _NUMBERS: Final = ("clock", "expired", "lost", loss_wait.REMAINING, repair_state
 _ROW, _SUM, _PAIR = (False, 19), (False, 5), (False, 2)
 _WRITER, _ENTRY, _DIGEST = (True, 5), (True, 10), (True, 3)
 """The shapes of records, as page_reader.py names them. Pairs are those of `meta`, and of two indexes."""
-_EARLIER_RELEASE_WRITES: Final = 0
-"""The part of the table `digests` that counts the writes of releases which keep no checksums."""
 _Entries: TypeAlias = list[tuple[tuple[str, int, int, str, int, int, int], Writer | None]]
 """Top-level names with their options, as `read_entry` returns them, each with the writer of those options."""
 
@@ -201,7 +200,7 @@ class _IntactRecords:
         for part, sums in self._sums.items():
             sums.digest = digests.get(part)
         has_sums = high_water_mark.digest is not None or any(sums.found or sums.digest for sums in self._sums.values())
-        self._is_checked = has_sums and not digests.get(_EARLIER_RELEASE_WRITES)
+        self._is_checked = has_sums and not digests.get(FOREIGN_WRITES)
         """Whether the file has current checksums. In a file of an earlier release, only malformed records can be
         recognised as damaged.
         """
