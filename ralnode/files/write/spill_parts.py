@@ -13,9 +13,10 @@ import numpy as np
 
 from ralnode.api import Block
 from ralnode.dag import cid as cids
-from ralnode.dag.build import Built, FileBuilder, Leaf, make_leaf
+from ralnode.dag.build import Built, Leaf, make_leaf
 from ralnode.dag.profile import V1_2025
 from ralnode.engine.blockmap.groups import anchor_of
+from ralnode.files.write.file_dags import build_tree
 from ralnode.files.write.group_guess import ArrivingFile
 
 _FILES_MAX: Final = 16
@@ -52,9 +53,6 @@ def build_part(name: str, leaves: Sequence[Leaf]) -> Part:
         first, block = make_leaf(V1_2025, name.encode() + b" " * attempt)
         if np.array_equal(anchor_of(np.concatenate([anchor, cids.short_keys([block.key])])), anchor):
             break
-    builder = FileBuilder(V1_2025)
-    blocks = [block, *builder.add(first)]
-    for leaf in leaves:
-        blocks += builder.add(leaf)
-    built, last = builder.finish()
-    return Part(built, [*blocks, *last], leaves[int(np.argmax(keys == anchor[0]))] if len(anchor) else None)
+    built, interior_nodes = build_tree([first, *leaves])
+    anchor_leaf = leaves[int(np.argmax(keys == anchor[0]))] if len(anchor) else None
+    return Part(built, [block, *interior_nodes], anchor_leaf)
