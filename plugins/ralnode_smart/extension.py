@@ -29,7 +29,7 @@ _PASS_LASTS_MS: Final = 7 * 86_400_000
 """The age at which a good reading counts as unknown. A warning never expires."""
 
 _FINDINGS_CHARS_MAX: Final = 170
-"""The limit leaves room for the remedy in the 300 bytes that a node's record has for a problem."""
+"""The longest text for the disks' warnings. With the remedy, it must fit a problem's 300 bytes in a node's record."""
 
 
 async def smart_disks(node: NodeAccess, params: SmartParams) -> SmartAnswer:

@@ -66,9 +66,9 @@ class Change:
 class PutBlocks(Change):
     """Stores the `offered` blocks as replicas, or as staged blocks.
 
-    `PutAdmission` fills in four attributes. `blocks` are those that must be written. `linked` gives the places of those that
-    exist only in users' files. `damaged` are the keys whose stored bytes are bad. `settled` are the keys whose rows
-    need no update.
+    `PutAdmission` fills in four attributes. `blocks` are those that must be written. `linked` gives the places of those
+    that exist only in users' files. `damaged` are the keys whose stored bytes are bad. `settled` are the keys whose
+    rows need no update.
     """
 
     rank = 0

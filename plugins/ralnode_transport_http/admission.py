@@ -1,5 +1,5 @@
-"""The transport's counters. `Gate` and `RequestAdmission` limit how many handshakes and requests the server handles at once,
-in total and for each peer. `Traffic` counts the bytes exchanged with each peer, for the status.
+"""The transport's counters. `Gate` and `RequestAdmission` limit how many handshakes and requests the server handles at
+once, in total and for each peer. `Traffic` counts the bytes exchanged with each peer, for the status.
 """
 
 from __future__ import annotations

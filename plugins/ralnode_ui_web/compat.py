@@ -1,6 +1,6 @@
 """The routes, form fields and JSON keys that the page had in the first release, kept for old scripts and bookmarks.
 
-That release, the first, called a top-level file or folder a *source*. The guard checks these routes like all others.
+That release called a top-level file or folder a *source*. The guard checks these routes like all others.
 `json_api.py` adds the old status keys, and `actions.py` translates old forms with the functions here.
 """
 

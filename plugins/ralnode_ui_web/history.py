@@ -1,7 +1,7 @@
 """The last hour of the pool's copy backlog and this node's traffic, and the SVG sparklines that show them.
 
-`live.py` passes each status to `RecentSamples.note`, and `copies.py` asks for the sparklines. The samples are kept in memory
-only.
+`live.py` passes each status to `RecentSamples.note`, and `copies.py` asks for the sparklines. The samples are kept in
+memory only.
 """
 
 from __future__ import annotations

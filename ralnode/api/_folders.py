@@ -1,6 +1,6 @@
-"""Joins paths, and decides whether a path lies in a folder. Rights, locks, quotas and moves depend on that one rule.
+"""Joins paths, and decides whether a path lies in a folder. Rights, locks, quotas and moves rely on that decision.
 
-A path is a series of names separated by `/`. A folder has no trailing slash, and the empty folder is the top, which
+A path is a series of names separated by `/`. A folder has no trailing slash, and the folder "" is the top, which
 contains everything. Paths are compared exactly as they are spelled, so callers first resolve `..`, links and Unicode
 forms. The pool's paths are text, and local paths may be bytes.
 """

@@ -1,4 +1,4 @@
-"""Reads this machine's wall clock in the unit that stored and transmitted times have."""
+"""Reads this machine's wall clock in milliseconds, the unit of the times on disk and on the wire."""
 
 import time
 

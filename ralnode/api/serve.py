@@ -120,8 +120,8 @@ class _HeadJoiner:
 
 
 class _HeadLimitedProtocol(HttpConnection):
-    """An HTTP connection that limits the time and size of a request's head. httpserver.py extends it for the first
-    release.
+    """An HTTP connection that limits the time and size of a request's head. httpserver.py extends it for plugins of
+    the first release.
 
     It closes if the client sends nothing or sends a head too slowly. A head that is too large gets status 431 first.
     """

@@ -30,7 +30,8 @@ def file_groups(keys: Keys, leaf_count: int) -> groups.Groups:
 
 
 def planning_rounds(planner: Planner) -> int:
-    """Return how many rounds a plan takes at most: several only for planners of the first release that look at
-    holdings.
+    """Return how many rounds a plan takes at most.
+
+    A planner needs several only if it was written for the first release and looks at what the nodes hold.
     """
     return ROUNDS_MAX if isinstance(planner, PlannerAdapter) and planner.planner.needs_holdings else 1

@@ -32,7 +32,7 @@ def show(unit: str, name: str) -> str:
 def systemctl(*arguments: str, may_fail: bool = False, journal: str = "") -> str:
     """Run `systemctl` and return its output. Raises LocalError with its error message, unless `may_fail` is set.
 
-    The error refers the user to the journal of the unit `journal`, or else of the unit that the arguments name.
+    The error tells the user to read a unit's journal. `journal` names that unit if the arguments do not.
     """
     done = system.run(["systemctl", *arguments])
     if done.returncode and not may_fail:
@@ -43,7 +43,7 @@ def systemctl(*arguments: str, may_fail: bool = False, journal: str = "") -> str
 
 
 def _unit_among(arguments: Sequence[str]) -> str:
-    """Return the unit whose journal may explain a failure: that of a further disk or of SMB, or else the main service."""
+    """Return the unit of a further disk or of SMB if the arguments name one, and otherwise the main service."""
     for word in arguments:
         if word.startswith(("ralnode@", "ralnode-smb-")) and "*" not in word:
             return word

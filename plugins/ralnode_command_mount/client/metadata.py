@@ -94,7 +94,7 @@ class MetadataHandlers:
             attributes = replace(attributes, mode=stat.S_IFMT(attributes.mode) | stat.S_IMODE(mode))
         if valid & abi.SET_MTIME:
             attributes = replace(attributes, mtime_ns=mtime_ns)
-        elif not inode.entry.ctime_ns:  # a folder without times has been shown with the mount's start
+        elif not inode.entry.ctime_ns:  # a folder without times keeps the date that the mount has shown for it
             attributes = replace(attributes, mtime_ns=self.presentation.started_ns)
         return self.presentation.with_fixed_owner(attributes)
 

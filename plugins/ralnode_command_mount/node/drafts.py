@@ -65,7 +65,7 @@ class _Draft:
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     def note_stored(self, blocks: Sequence[Block]) -> None:
-        """Remember blocks that a commit stores, so that they are discarded if a later attempt does not need them."""
+        """Record the blocks that a commit stores. If it is repeated without them, they are then discarded."""
         for block in blocks:
             self.uses.setdefault(block.key, 0)
 

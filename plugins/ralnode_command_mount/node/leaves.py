@@ -87,7 +87,7 @@ async def assemble(
 
 @dataclass(slots=True)
 class _LeafCutter:
-    """Makes the leaves of a commit that are not inherited. Content that is too short for its leaf is padded with zeros."""
+    """Makes the leaves of a commit that are not inherited, and pads short content with zeros."""
 
     commit: Commit
     read_base: ReadRange

@@ -15,7 +15,10 @@ from ralnode_command_mount.smb.share import check_name, covers
 
 
 async def smb_shares(node: NodeAccess, params: SharesParams) -> SharedFolders:
-    """Record this node's shares. Return the folder that each should serve now, and the other machines that share its files."""
+    """Record this node's shares.
+
+    Return the folder that each share should serve now, and the other machines that share its files.
+    """
     _check_shares(params)
     first_folders = {share.name: share.first_folder for share in params.shares}
     served_folders = {share.name: share.folder for share in params.shares}

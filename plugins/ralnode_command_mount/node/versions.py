@@ -94,15 +94,16 @@ class VersionWriter:
         marks |= next_mark(batch, replaced, request.transient, request.draft).as_meta()
         if assembly is not None and assembly.hole_bytes:
             marks[HOLE_BYTES] = str(assembly.hole_bytes)
-        inherited = surviving(replaced, content)
-        with_marks = replace(inherited, etag=inherited.etag or etag, meta={**inherited.meta, **marks})
+        kept_facts = surviving(replaced, content)
+        with_marks = replace(kept_facts, etag=kept_facts.etag or etag, meta={**kept_facts.meta, **marks})
         try:
             facts = facts_with(attributes, with_marks, self.xattr_room_bytes)
         except OSError:
-            # Not everything fits. Without its marks, a quota counts this version in full, and the history keeps it.
+            # The facts are too large, so the marks are dropped. A quota then counts this version in full, and the
+            # history keeps it.
             with_own_xattrs = replace(attributes, xattrs=request.attributes.xattrs)
             facts = facts_with(with_own_xattrs, Facts(etag=etag), self.xattr_room_bytes)
-            if _has_gateway_metadata(inherited):
+            if _has_gateway_metadata(kept_facts):
                 batch.touched.notes.append(f"{path} lost its metadata from WebDAV or S3, which no longer fits")
 
         with self._redeeming_quota(batch, NewVersion(path, content, facts, continues_save)):

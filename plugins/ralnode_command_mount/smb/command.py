@@ -31,7 +31,7 @@ _ANNOUNCERS: Final = (
     (("avahi-daemon",), "Macs and Linux desktops will not list this machine until avahi-daemon is installed and runs."),
     (("wsdd", "wsdd2", "wsdd-server"), "Windows will not list this machine until wsdd or wsdd2 is installed and runs."),
 )
-"""The services that announce the machine, and the advice if none of a kind runs. They need no configuration."""
+"""The services that announce the machine without configuration. Each group has the advice to give if none runs."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,9 +2,9 @@
 of `get`. It does no IO.
 
 A frame is one tag byte, a big-endian 32-bit length, and that many bytes. A tree is sent in depth-first order. Each
-entry has an ENTRY frame with the JSON of a `TransferEntry`; for a file, any number of DATA frames and one FILE_END follow. END
-closes the tree. FAILURE, with the JSON of an error, may replace any frame and ends the stream. A stream without END or
-FAILURE was cut off.
+entry has an ENTRY frame with the JSON of a `TransferEntry`; for a file, any number of DATA frames and one FILE_END
+follow. END closes the tree. FAILURE, with the JSON of an error, may replace any frame and ends the stream. A stream
+without END or FAILURE was cut off.
 
 In an upload, a FILE_END with a payload withdraws its file. An END with a payload says that the client accepts a partial
 result, and lists the paths that the client has left out, each followed by NUL. Paths that do not fit into END come

@@ -17,7 +17,7 @@ _ROW_TYPES: Final = (str, str, int, int, int, bool, int, int, int, int, int, int
 
 
 class SmallFile(NamedTuple):
-    """A file's row in the frame. The fields are those of `TransferEntry`, and the content from `offset` on is in the frame."""
+    """A file's row, with the fields of `TransferEntry`. The frame has the file's content from `offset` on."""
 
     path: str
     origin: str

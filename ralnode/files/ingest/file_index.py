@@ -126,7 +126,10 @@ class IndexEntry(NamedTuple):
         return abs(self.birth_ns)
 
     def with_ended_lineage(self) -> IndexEntry:
-        """Return this entry marked so that no later file counts as an edit of it. The unchanged file is still skipped."""
+        """Return this entry marked so that no later file counts as an edit of it.
+
+        An add still skips the file for as long as it is unchanged.
+        """
         return self._replace(birth_ns=-self.lineage)
 
     def is_continued_by(self, lineage: int) -> bool:

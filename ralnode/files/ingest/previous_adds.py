@@ -211,8 +211,8 @@ class PreviousAdds:
         """Return the newcomers among some files, as `AddTarget.newcomers` lists them. Call this after `compare`. It
         blocks.
 
-        A newcomer replaces no row. Without an index, edits cannot be recognised, so every file is listed, and may
-        replace only a row that was written since its lineage began.
+        A newcomer replaces no row. Without an index, edits cannot be recognised, so every file is listed. Such a file
+        may still replace a row that was written since the file's lineage began.
         """
         has_index = self._was_added_before
         try:
@@ -305,7 +305,7 @@ class PreviousAdds:
         return [entry for entry in entries if indexed.get(entry.path) != entry]
 
     def _find_gone(self, target: AddTarget) -> list[bytes]:
-        """Return the indexed paths that this add has not recorded. A file that the add has only left out keeps its
+        """Return the indexed paths that this add has not recorded. A file that was left out of the add keeps its
         entry, if that entry is still usable.
         """
         hashes = self._recorded_hashes
@@ -338,7 +338,8 @@ class PreviousAdds:
                 yield by_path[path], entry
 
     def _all_entries(self) -> Iterator[IndexEntry]:
-        single = self._index.get(self._key, b"")  # a file that was added alone has the empty path, which no page has
+        # A file that was added alone has the empty path, and the pages begin after that path.
+        single = self._index.get(self._key, b"")
         if single is not None:
             yield single
         after = b""

@@ -585,7 +585,10 @@ class Admission:
         return _stored_bytes(list(absent.values())) + margin_bytes
 
     def _note_refused(self, request: SpaceRequest, *, is_overdue: bool) -> None:
-        """Withdraw a write. Record that its room will soon be free, and whether it waited in vain for an offline machine."""
+        """Withdraw a refused write, and record that its room will soon be free.
+
+        If the write waited in vain for an offline machine, record the time for `_is_stall_known`.
+        """
         if not request.is_withdrawn:
             request.is_withdrawn = True
             self._refused[request.spill.name] = time.monotonic() + _FREEING_SECONDS
@@ -701,7 +704,7 @@ class Admission:
         idle_uploads = await self.upload_evictor.candidates(path)
         trash_bytes = await self.trash.reclaimable_bytes(path)
 
-        # The rest of all open writes must be able to fit, but room is freed only for this write's next step.
+        # Evict only if the remaining bytes of all open writes could then fit, and only for this write's next step.
         demand_bytes = rest_bytes + self._announced_bytes(other_than=spill)
         idle_sizes = [upload.staged_bytes for upload in idle_uploads]
         pool_shortfall = self._shortfall_for(spill, demand_bytes)

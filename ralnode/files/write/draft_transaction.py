@@ -47,7 +47,7 @@ class DraftTransaction(WriteTransaction):
         super().__init__(writes, destination, WriteOptions(), owner)
         self.reserved_room = ReservedRoom(writes.admission, self._request, writes.overdraft)
         self._protection = ExitStack()
-        """Keeps garbage collection from the replicas that `put_last` has stored, until they have their row."""
+        """Protects the replicas that `put_last` has stored from garbage collection, until they have their row."""
 
     async def retarget(self, path: str) -> None:
         """Read the policy again, for a file that may have been renamed while it is open. Raise the errors of
@@ -65,11 +65,12 @@ class DraftTransaction(WriteTransaction):
         return await self.reserved_room.reserve(size_bytes, ahead_bytes, may_wait=may_wait)
 
     async def reclaim(self, keys: Sequence[BlockKey]) -> list[BlockKey]:
-        """Stage leaves again that an earlier transaction of the same owner has left as cache. Return those that are
-        still here; the others may be in that transaction's parts.
+        """Stage the leaves that an earlier transaction of the same owner has left in the cache.
+
+        Return the keys of the leaves that are still here. The others may have spilled to peers.
         """
         if keys:
-            self._spill.part_count += 1  # this stands for the earlier parts
+            self._spill.part_count += 1  # the earlier transaction may have spilled parts, which count as one
         found: list[BlockKey] = []
         for start in range(0, len(keys), _RECLAIMED_LEAVES):
             blocks = await self._read_unpooled(keys[start : start + _RECLAIMED_LEAVES])

@@ -5,7 +5,7 @@
     await transaction.commit(dags, files, change)               # GC guard, quotas, sync
 
 Nothing is visible before the commit, which may come with a later request. An error ends the transaction. The
-mount needs more for its open files, and uses the subclasses in draft_transaction.py.
+mount's open files use the subclasses in draft_transaction.py, one of which stays open after an error.
 """
 
 from __future__ import annotations
@@ -137,7 +137,10 @@ class WriteTransaction:
             await self.fail(error)
 
     async def finish_storing(self) -> None:
-        """Make all blocks durable, and leave the transaction open for its commit. An error goes to `fail` and is raised."""
+        """Make all blocks durable, and leave the transaction open for its commit.
+
+        If storing fails, this calls `fail` and raises the error.
+        """
         try:
             await self.flush()
             await self._preloader.finish()
@@ -149,6 +152,8 @@ class WriteTransaction:
     async def fail(self, error: BaseException) -> None:
         """Stop storing after an error or a cancellation, and end the transaction. Its blocks are discarded unless
         another attempt can resume from them. The cleanup continues if the caller is cancelled.
+
+        A `RetryableDraftTransaction` stays open instead.
         """
         await asyncio.shield(self._end_storing(error))
 
@@ -374,7 +379,8 @@ class WriteTransaction:
         """Turn the blocks of `dags` into replicas and apply `change`, which writes the rows of `files`. The result is
         durable on return.
 
-        Raise any error of `change`, StorageFullError or UnavailableError. The transaction is then aborted.
+        Raise any error of `change`, StorageFullError or UnavailableError. The transaction is then aborted, unless it
+        is a `RetryableDraftTransaction`.
         """
         async with self.committing():
             return await self._commit(dags, files, change)

@@ -74,7 +74,7 @@ class Trash:
         self._unthinned: set[str] = set()
         """The paths whose intermediate versions were held at the last check. A peer may release those holds."""
         self._online_hosts = (-1, 0)
-        """The number of storing hosts that are online, and the date since which that number has been seen."""
+        """The number of storing hosts that are online, and the time at which that number last changed."""
         self._review_cursor = ReviewCursor()
         self._overdue_cursor = eviction.OverdueCursor()
 
@@ -217,7 +217,7 @@ class Trash:
         return releasable
 
     def _note_online_hosts(self, count: int) -> int:
-        """Record how many storing hosts are online, and return the date since which that number has been seen."""
+        """Record how many storing hosts are online, and return the time at which that number last changed."""
         previous_count, since_ms = self._online_hosts
         if count != previous_count:
             since_ms = max(self.clock().unix_ms, self.engine.content_set.latest_ms)

@@ -134,20 +134,20 @@ class WritePath:
         self,
         path: str,
         block: Block,
-        name: Callable[[Content, WriteBatch], T],
+        write_row: Callable[[Content, WriteBatch], T],
         begin: Callable[[], Awaitable[WriteTransaction]] | None = None,
     ) -> T:
-        """Write a file that consists of one raw block. `name` writes its row, and must raise any refusal before it
-        changes anything.
+        """Write a file that consists of one raw block. `write_row` must raise any refusal before it changes anything.
 
         The file is committed in a group with others, unless space must be freed for it or `sync` cannot push it. It
         then needs a transaction, which `begin` may provide.
         """
         self._note_write()
-        size_bytes, began_at = len(block.data), time.monotonic()
+        size_bytes = len(block.data)
+        began_at = time.monotonic()
         content = Content(Kind.FILE, block.key, size_bytes, size_bytes, 1, size_bytes)
         try:
-            result, unconfirmed_copies = await self.group_commit.put(path, block, partial(name, content))
+            result, unconfirmed_copies = await self.group_commit.put(path, block, partial(write_row, content))
         except RalnodeError as error:
             with suppress(RalnodeError):
                 await self.committer.discard(cids.short_keys([block.key]))
@@ -161,7 +161,7 @@ class WritePath:
         async with await begin() as transaction:
             await transaction.put([block])
         dag = single_leaf_dag(block.key, size_bytes)
-        return await transaction.commit([(block.key, dag)], [(path, content)], partial(name, content))
+        return await transaction.commit([(block.key, dag)], [(path, content)], partial(write_row, content))
 
     def _note_write(self) -> None:
         """On a laptop that has handed everything over, record that the oldest waiting write begins now."""
@@ -182,8 +182,8 @@ class WritePath:
         destination = await self.resolve(AddTarget(path))
         write_began_at: float | None = time.monotonic()
         if moved_from is not None and destination.has_sync:
-            before, after = (await self.destinations.resolve(AddTarget(moved_from))).policy, destination.policy
-            if before.sync and before.copies >= after.copies:
+            source = await self.destinations.resolve(AddTarget(moved_from))
+            if source.policy.sync and source.policy.copies >= destination.policy.copies:
                 write_began_at = None
         yield
         if destination.has_sync:
@@ -235,9 +235,9 @@ class WritePath:
             for transaction in [each for each in self.open.values() if each.expires_at < time.monotonic()]:
                 await transaction.abort()
             await self.uploads.expire()
-            with suppress(RalnodeError):  # the disk: it is tried again
+            with suppress(RalnodeError):  # after a disk error, the next round tries again
                 await self.namespace_db.compact()
-            with suppress(RalnodeError):  # the disk: the daily scan frees these blocks
+            with suppress(RalnodeError):  # after a disk error, the daily scan frees these blocks
                 await self.committer.discard_postponed()
             paused_bytes = sum(
                 each.size_bytes for each in self.unfinished() if each.idle_seconds >= _MAINTENANCE_SECONDS // 2
@@ -245,9 +245,9 @@ class WritePath:
             if paused_bytes != self.engine.me.upload_bytes:
                 await announce(paused_bytes)
             if self.admission.interrupted:
-                with suppress(RalnodeError):  # the disk: it is tried again
+                with suppress(RalnodeError):  # after a disk error, the next round tries again
                     has_room = await self.admission.fits_here(self.engine.table.figures().missing_bytes + GROUP_BYTES)
                     await self.admission.drop_interrupted(UNCOMMITTED_SECONDS if has_room else 0)
             if self.uploads.idle() and (missing_bytes := self.engine.table.figures().missing_bytes):
-                with suppress(RalnodeError):  # the disk: it is tried again
+                with suppress(RalnodeError):  # after a disk error, the next round tries again
                     await self.admission.make_room_for_planned(missing_bytes)

@@ -2,6 +2,8 @@
 
 The owner of a file gets a `FileMonitor`, and does all its blocking work within `using`. A failure is reported until
 the owner's `retry` succeeds. Nothing is retried while all is well, so an idle node leaves its disk asleep.
+
+The monitor also locks SQLite's WAL indexes in memory, so that a dead disk cannot crash the node.
 """
 
 from __future__ import annotations

@@ -113,7 +113,10 @@ def close_gaps(batch: WriteBatch, filled_by: Sequence[tuple[Writer, str, int, in
 
 
 def _counter_before_unfilled(gaps: Sequence[tuple[int, int]], peer_counter: int) -> int | None:
-    """Return the number before the first dot in one writer's gaps that a peer has not seen, or None if it has seen all."""
+    """Find the first dot in one writer's gaps that a peer has not seen, and return the number before it.
+
+    Return None if the peer has seen all of these dots.
+    """
     for first, last in gaps:
         if last > peer_counter:
             return max(first - 1, peer_counter)

@@ -282,7 +282,7 @@ class _IntactRecords:
             elif is_same_version(row, self.rows[row.id]):  # the file has two records of this row
                 self.rows[row.id] = join(row, self.rows[row.id])
 
-        # If the digest needs the mismatched rows, then they are intact, and their checksums were damaged.
+        # If the digest is right only with the mismatched rows, they are intact, and their checksums were damaged.
         for candidates in (self.rows, mismatched | self.rows):
             self._digest = _xor(computed_sums[row_id] for row_id in candidates)
             self.is_complete = self._is_digest_of_all_rows(self._digest)
@@ -296,7 +296,10 @@ class _IntactRecords:
             self._expected = [key for key in stored_sums if type(key[1]) is int]
 
     def _is_digest_of_all_rows(self, digest: int) -> bool:
-        """Tell whether the file's checksums are current, and the file or the high-water mark has this digest of the rows."""
+        """Tell whether a digest equals the rows' digest in the file or in the high-water mark.
+
+        No digest matches while the file's checksums are outdated.
+        """
         return self._is_checked and digest in (self._sums[ROWS].digest, self._high_water_mark.digest)
 
     def write(self, table: Table, own_writer: Writer, machine: str) -> None:

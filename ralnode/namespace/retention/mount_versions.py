@@ -62,8 +62,8 @@ def find_superfluous(table: Table, policies: Policies, path: str, now_ms: int) -
 
 
 def _latest_and_hourly(closed: list[Row]) -> set[Dot]:
-    """Return the ids of the versions that keep their content by rule 4c: the latest ten, and each hour's first that is
-    not empty. `closed` lists the oldest version first.
+    """Return the ids of the versions that keep their content by rule 4c: the latest ten, and the first nonempty
+    version of each hour. `closed` lists the oldest version first.
     """
     # Rows that differ only in their attributes count once, so that `touch` cannot push other versions out.
     distinct = _first_of_each_run(closed, key=lambda row: row.content.root)

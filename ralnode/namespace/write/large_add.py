@@ -209,7 +209,10 @@ class _Part(_Add):
         return self._target.path  # `LargeAdd` chooses one path for all parts
 
     def _read_existing_rows(self) -> dict[str, Row]:
-        """Set `paths`, `_folders` and `_unused`, and return only the rows at `paths`."""
+        """Return only the rows at the part's own paths.
+
+        The constructor calls this method, which also sets `paths`, `_folders` and `_unused`.
+        """
         self._folders = self._wanted_folders()
         self.paths = self._folders.union(name for name, _ in self._named)
         self._unused = _unused_among(self._table, self.paths - self._folders)

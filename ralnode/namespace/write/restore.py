@@ -107,7 +107,7 @@ def restore_as_of(
             continue
         in_the_way = _files(txn, place)
         if place in wanted and wanted[place].content.kind is Kind.DAG:
-            # This imported folder was expanded into rows, and comes back whole. Only the files added since then go.
+            # This imported folder was expanded into rows, and comes back whole. Only newer files count as trashed.
             in_the_way = past.created_after(in_the_way, wanted[place].ended)
         elif in_the_way:
             may_trash = trash_later and remnants.isdisjoint(row.path for row in in_the_way.values())

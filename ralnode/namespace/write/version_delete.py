@@ -103,7 +103,8 @@ def delete_versions(batch: WriteBatch, path: str, is_chosen: Callable[[Step], bo
         if row is None:
             continue
         if row.ended != NEVER:
-            to_hide.setdefault(row_id, END)  # a twin ends with the current version, which must not show as a deletion
+            # A twin ends together with the current version. That end must not show as a deletion.
+            to_hide.setdefault(row_id, END)
         elif row_id in to_hide:
             batch.end([row])
             batch.touched.add_roots(resolve_one(table, row.path))
