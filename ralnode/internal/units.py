@@ -36,7 +36,7 @@ def systemctl(*arguments: str, may_fail: bool = False, journal: str = "") -> str
     """
     done = system.run(["systemctl", *arguments])
     if done.returncode and not may_fail:
-        message = " ".join(done.stderr.split())
+        message = " ".join(done.stderr.split()).removesuffix(".")
         unit = journal or _unit_among(arguments)
         raise LocalError(f"systemctl {' '.join(arguments)} failed: {message}. See: journalctl -u {unit} -n 20")
     return done.stdout
