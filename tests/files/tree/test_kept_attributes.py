@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 from home_nodes import Home
 
-from ralnode.api import Facts, NotFoundError, UsageError
+from ralnode.api import Facts, NotFoundError, RefusedError, UsageError
 from ralnode.files.ingest import AddOptions
 from ralnode.namespace.model.amendments import origins_of
 from ralnode.namespace.model.attributes import Write, carry
@@ -141,3 +141,12 @@ async def test_a_copy_of_an_erased_version_leaves_its_target_unchanged(node):
     with pytest.raises(NotFoundError, match="not kept any more"):
         await node.tree.copy(source, "d/f")
     assert await node.tree.stat("d/f") == target
+
+
+async def test_the_whole_pool_cannot_be_copied_or_moved_into_itself(node):
+    top = await node.tree.stat("")
+    with pytest.raises(RefusedError, match="copied into itself"):
+        await node.tree.copy(top, "e")
+    with pytest.raises(RefusedError, match="moved into itself"):
+        await node.tree.move("", "e")
+    assert not await node.tree.is_folder("e")
