@@ -18,7 +18,7 @@ from ralnode.engine.health.problem_status import with_problems
 from ralnode_service_notify.incidents import Incidents
 from ralnode_service_notify.model import NotifyOptions
 from ralnode_ui_web.fragments import View, fragments_of
-from ralnode_ui_web.history import History
+from ralnode_ui_web.history import RecentSamples
 from ralnode_ui_web.pages import Page, make_templates
 
 WORDS_MAX, CHARS_MAX = 20, 160
@@ -87,7 +87,7 @@ def test_the_check_prints_the_details_after_the_sentence_in_its_one_line(problem
 @pytest.mark.parametrize("is_me", [False, True])
 def test_each_tab_shows_a_cause_once_and_not_in_its_headline(problem, tab, is_me):
     now = with_problems(replace(status(1), nodes=(node("cellar", problems=(problem,), is_me=is_me),)))
-    parts = fragments_of(make_templates(), Page(now, History()), View(tab))
+    parts = fragments_of(make_templates(), Page(now, RecentSamples()), View(tab))
     cause = problem.text.partition("`")[0]
     assert cause not in parts["truth"].partition("</h1>")[0]
     assert sum(unescape(str(parts.get(name, ""))).count(cause) for name in ("truth", "warning", "repairs")) == 1

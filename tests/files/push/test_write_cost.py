@@ -21,7 +21,7 @@ from ralnode.files.push.targets import Placement, Targets
 from ralnode.files.write.destination import Destinations
 from ralnode.namespace.service import peer_sync
 from ralnode_planner_rendezvous.rule import Rule
-from ralnode_storage_sqlite.admission import Admission
+from ralnode_storage_sqlite.admission import PutAdmission
 
 pytestmark = pytest.mark.slow
 
@@ -64,7 +64,7 @@ async def test_a_run_of_small_writes_makes_two_calls_each_and_repeats_no_lookup(
     await put(writer, "letters/first")
     count_calls(monkeypatch, counts, Targets, "_owners")
     count_calls(monkeypatch, counts, Destinations, "policies_of")
-    count_calls(monkeypatch, counts, Admission, "_free_bytes", is_fresh=True)
+    count_calls(monkeypatch, counts, PutAdmission, "_free_bytes", is_fresh=True)
     calls_before = writer.pusher.recipients.counts.copy()
     for number in range(10):
         await put(writer, f"letters/{number}")
