@@ -4,6 +4,7 @@ import hashlib
 import shutil
 import sqlite3
 from contextlib import closing
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -86,3 +87,16 @@ def test_the_definition_never_changes_under_its_name():
     """It is put together from other modules' conditions. Stored tables would count as damaged if those were reworded."""
     digest = hashlib.sha256(state_index.STATEMENT.encode()).hexdigest()[:16]
     assert (state_index.NAME, digest) == ("by_state", "606dbbf27a7a5a52")
+
+
+def written_bytes():
+    return int(Path("/proc/thread-self/io").read_text().split()[3])
+
+
+def test_the_index_does_not_make_sqlite_journal_each_row_of_a_large_add(tmp_path):
+    rows = [(f"top/{number}", content(number), b"") for number in range(2017)]
+    with closing(NamespaceStore(Table(tmp_path / FILE), bytes(32), "attic", bytes(4))) as store:
+        before = written_bytes()
+        store.change(lambda batch: batch.put_all_new(rows), 1_800_000_000_000)
+        assert (written_bytes() - before) / len(rows) < 8192
+        assert [(row.path, row.content, row.facts) for row in store.table.all_rows()] == rows

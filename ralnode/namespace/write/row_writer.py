@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import chain
 from typing import Any
 
 from ralnode.api import Root
@@ -25,9 +26,13 @@ RowKey = tuple[int, int]
 Times = tuple[int, int, int, int]
 """A row's columns `born`, `ended`, `until` and `beside`."""
 _FETCHED_AT_ONCE = 1000
-_INSERT = f"INSERT OR FAIL INTO new_rows VALUES({', '.join('?' * 20)})"
-"""The statement that inserts a row. Any error rolls back the whole transaction; without OR FAIL, SQLite would journal
-ten pages per row to undo it alone.
+_INSERTED_AT_ONCE = 50
+_ROW_VALUES = f"({', '.join('?' * 20)})"
+_INSERT = f"INSERT OR FAIL INTO new_rows VALUES {_ROW_VALUES}"
+"""The statement that inserts a row. It need not be undone alone, since any error rolls back the whole transaction."""
+_INSERT_GROUP = _INSERT + f", {_ROW_VALUES}" * (_INSERTED_AT_ONCE - 1)
+"""The statement that inserts a group of rows. The index `by_state` calls SQL functions, which makes SQLite journal the
+pages that each statement changes. One row changes about ten pages, and the rows of a group share most of them.
 """
 
 
@@ -111,10 +116,10 @@ class RowWriter:
         return Dot(self._writer, self._number)
 
     def insert_all_live(self, rows: Iterable[tuple[str, Content, bytes]]) -> None:
-        """Do what `insert_live` does for each path with its content and facts, in one statement."""
+        """Do what `insert_live` does for each path with its content and facts, in few statements."""
         times = (self.clock, NEVER, NEVER, 0)
         records = [self._record(self.next_key(), *row, times, split(row[0])[1]) for row in rows]
-        self.table.db.executemany(_INSERT, records)
+        self._insert_records(records)
 
     def insert_ended(self, path: str, content: Content, facts: bytes, born: int, ended: int, until: int) -> Dot:
         """Insert a row that has already ended, with a new dot, and return that dot."""
@@ -130,10 +135,19 @@ class RowWriter:
             times = (row.born, row.ended, row.until, int(row.is_conflict_copy))
             shown = split(row.path)[1] if row.ended == NEVER else None
             records.append(self._record(key, row.path, row.content, row.facts, times, shown))
-        self.table.db.executemany(_INSERT, records)
+        self._insert_records(records)
 
     def insert(self, row: RowKey, path: str, content: Content, facts: bytes, times: Times, shown: str | None) -> None:
         self.table.db.execute(_INSERT, self._record(row, path, content, facts, times, shown))
+
+    def _insert_records(self, records: Sequence[tuple[Any, ...]]) -> None:
+        """Insert the results of `_record` in their order."""
+        for start in range(0, len(records), _INSERTED_AT_ONCE):
+            group = records[start : start + _INSERTED_AT_ONCE]
+            if len(group) == _INSERTED_AT_ONCE:
+                self.table.db.execute(_INSERT_GROUP, list(chain.from_iterable(group)))
+            else:
+                self.table.db.executemany(_INSERT, group)
 
     def _record(
         self, row: RowKey, path: str, content: Content, facts: bytes, times: Times, shown: str | None
