@@ -1,26 +1,29 @@
-"""Adding and S3 beside the previous release, in turn: one node of each, on the same disk.
+"""Everyday jobs beside the previous release, in turn: one node of each, on the same disk.
 
     python tests/bench/bench_release.py [--factor 1] [--pairs 5] [--json]
 
-Ratios above 1 mean that this checkout is faster. CPU seconds are those of the node and the command line together; they
-hold on a loaded machine, where wall seconds do not. `--factor` scales all sizes and counts.
+Ratios above 1 mean that this checkout is faster. CPU seconds are those of the node, its mount and the command together.
+They hold on a loaded machine, where wall seconds do not. `--factor` scales all sizes and counts.
 """
 
 import os
 import resource
 import shutil
 import statistics
+import subprocess
 import sys
 import time
 from collections import defaultdict
 from functools import partial
 from pathlib import Path
 
-from pairs import IS_SMALL, Figure, options, report, sized
+from pairs import IS_SMALL, Figure, has_programs, options, report, sized
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 
 from interop_gateways import is_open
+from measured import cpu_seconds
+from mounts import Mount
 from releases import RELEASES, Pool, release, write_tree
 from s3_load import Endpoint
 from spawned_node import SOURCE
@@ -40,11 +43,13 @@ class Side:
         secret = machine.client.command("token", {"action": "add", "name": "all", "scopes": ["write"]})["secret"]
         wait_for(lambda: is_open(machine.gateway_url))
         self.s3 = Endpoint(int(machine.gateway_url.rpartition(":")[2]), "all", secret)
+        self.mount = Mount(machine)
 
     def cpu_seconds(self):
-        fields = Path(f"/proc/{self.machine.process.pid}/stat").read_text().rpartition(")")[2].split()
-        commands = resource.getrusage(resource.RUSAGE_CHILDREN)
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK") + commands.ru_utime + commands.ru_stime
+        processes = (self.machine.process, self.mount.process)
+        running_seconds = sum(cpu_seconds(each.pid) for each in processes if each and each.returncode is None)
+        ended = resource.getrusage(resource.RUSAGE_CHILDREN)
+        return running_seconds + ended.ru_utime + ended.ru_stime
 
     def measure(self, what, action):
         cpu, wall = self.cpu_seconds(), time.perf_counter()
@@ -52,36 +57,109 @@ class Side:
         self.seconds[f"{what}, wall"].append(time.perf_counter() - wall)
         self.seconds[f"{what}, CPU"].append(self.cpu_seconds() - cpu)
 
-    def add(self, path):
-        self.machine.run("add", path)
-
     def request(self, method, bucket, files):
         send = self.s3.put if method == "PUT" else self.s3.get
         send([(f"{bucket}/{name}", content) for name, content in files.items()], min(AT_ONCE, len(files)))
 
+    def get(self, name):
+        self.machine.run("get", name, "-o", self.machine.folder / f"got-{name}")
 
-def run_pair(sides, number, mib, count):
-    """Run every case once on both sides, with content that neither has."""
+    def file_count(self):
+        return sum(entry["file_count"] for entry in self.machine.entries())
 
-    def small_files(count):
-        return {f"{at % 10}/{at}": os.urandom(SMALL_BYTES) for at in range(count)}
+    def watch(self, name, file_count):
+        """Move a folder from the machine's own folder into its watched one, and wait until the pool has the files."""
+        expected_count = self.file_count() + file_count
+        (self.machine.folder / name).rename(self.machine.watched / name)
+        wait_for(lambda: self.file_count() == expected_count, pause_seconds=0.2)
 
-    folder, bucket = sides[0].machine.folder / "in", f"bucket{number}"
-    write_tree(folder, {f"large{number}": os.urandom(mib * MIB)})
-    write_tree(folder / f"small{number}", small_files(4 * count))
-    cases = {
-        f"add {mib} MiB": partial(Side.add, path=folder / f"large{number}"),
-        f"add {4 * count} × 4 KiB": partial(Side.add, path=folder / f"small{number}"),
+    def restart(self):
+        self.machine.stop()
+        self.machine.start(self.machine.program)
+        wait_for(lambda: self.machine.status()["health"] != "checking" and is_open(self.machine.gateway_url))
+
+
+def command(*arguments):
+    """Return the job that runs a command of ralnode."""
+    return lambda side: side.machine.run(*arguments)
+
+
+def in_mount(*arguments):
+    """Return the job that runs a program in the top folder of the mount."""
+    return lambda side: subprocess.run(arguments, cwd=side.mount.path, stdout=subprocess.DEVNULL, check=True)
+
+
+def small_files(count):
+    return {f"{at % 10}/{at}": os.urandom(SMALL_BYTES) for at in range(count)}
+
+
+def in_turn(sides, jobs):
+    """Write all prepared files to the disk, and then measure each job on one side after the other."""
+    os.sync()
+    for what, action in jobs.items():
+        for side in sides:
+            side.measure(what, action)
+
+
+def run_commands(sides, folder, mib, count):
+    large, small = f"large-{folder.name}", f"small-{folder.name}"
+    write_tree(folder, {large: os.urandom(mib * MIB)})
+    write_tree(folder / small, small_files(count))
+    jobs = {
+        "nodes": command("nodes"),
+        f"add {mib} MiB": command("add", folder / large),
+        f"get {mib} MiB": partial(Side.get, name=large),
+        f"add {count} × 4 KiB": command("add", folder / small),
+        "add them again": command("add", folder / small),
+        "list them": command("ls", "-R", small),
+        "get them": partial(Side.get, name=small),
+        "rename them": command("mv", small, f"moved-{small}"),
+        "remove them": command("rm", "--yes", f"moved-{small}"),
     }
-    for what, files in ((f"{mib} MiB", {"large": os.urandom(mib * MIB)}), (f"{count} × 4 KiB", small_files(count))):
-        for method in ("PUT", "GET"):
-            cases[f"S3 {method} {what}"] = partial(Side.request, method=method, bucket=bucket, files=files)
+    in_turn(sides, jobs)
+
+
+def run_s3(sides, bucket, mib, count):
     for side in sides:
         side.s3.put([(bucket, b"")], 1)
-    os.sync()
-    for what, action in cases.items():
-        for side in sides[:: 1 if number % 2 else -1]:
-            side.measure(what, action)
+    jobs = {}
+    for what, files in ((f"{mib} MiB", {"large": os.urandom(mib * MIB)}), (f"{count} × 4 KiB", small_files(count))):
+        for method in ("PUT", "GET"):
+            jobs[f"S3 {method} {what}"] = partial(Side.request, method=method, bucket=bucket, files=files)
+    in_turn(sides, jobs)
+
+
+def run_mount(sides, folder, mib, count):
+    """Work through new mounts, in the bucket that `run_s3` has filled. It has the name of the local `folder`."""
+    bucket = folder.name
+    write_tree(folder, {"film": os.urandom(mib * MIB)})
+    write_tree(folder / "papers", small_files(count))
+    jobs = {
+        "mount: list the bucket": in_mount("ls", "-lR", bucket),
+        f"mount: read {mib} MiB": in_mount("cat", f"{bucket}/large"),
+        f"mount: write {mib} MiB": in_mount("cp", folder / "film", bucket),
+        f"mount: cp -a {count} × 4 KiB": in_mount("cp", "-a", folder / "papers", bucket),
+        "mount: remove them": in_mount("rm", "-r", f"{bucket}/papers"),
+    }
+    with sides[0].mount, sides[1].mount:
+        in_turn(sides, jobs)
+
+
+def run_watching(sides, name, count):
+    for side in sides:
+        write_tree(side.machine.folder / name, small_files(count))
+    in_turn(sides, {f"watch {count} × 4 KiB": partial(Side.watch, name=name, file_count=count)})
+
+
+def run_pair(sides, number, mib, count):
+    """Run every job once on both sides, with content that neither has. The sides take turns in going first."""
+    ordered = sides if number % 2 else sides[::-1]
+    folder = sides[0].machine.folder / f"pair{number}"
+    run_commands(ordered, folder, mib, 4 * count)
+    run_s3(ordered, folder.name, mib, count)
+    if has_programs("fusermount3"):
+        run_mount(ordered, folder, mib, max(1, count // 5))
+    run_watching(ordered, f"watched{number}", 2 * count)
     shutil.rmtree(folder)
 
 
@@ -93,7 +171,7 @@ def main():
     mib, count = max(2, int(192 * arguments.factor)), max(1, int(1000 * arguments.factor))
     with Pool() as pool:
         ours, theirs = sides = [
-            Side(pool.machine(name, gateway="s3", joins=False), program, (3 * mib * arguments.pairs + 100) * MIB)
+            Side(pool.machine(name, gateway="s3", joins=False), program, (4 * mib * arguments.pairs + 100) * MIB)
             for name, program in (("new", SOURCE), ("old", release(RELEASES[-1])))
         ]
         if not IS_SMALL:
@@ -102,6 +180,8 @@ def main():
             side.seconds.clear()  # that was to warm up
         for number in range(1, arguments.pairs + 1):
             run_pair(sides, number, mib, count)
+        for _ in range(arguments.pairs):
+            in_turn(sides, {"restart": Side.restart})
     figures = []
     for what, new in ours.seconds.items():
         old = theirs.seconds[what]

@@ -20,6 +20,7 @@ BENCHMARKS = sorted(HERE.glob("bench_*.py"))
 SECONDS_MAX = 540
 MARKS = {
     "bench_watch": pytest.mark.needs_plugin("watch"),
+    "bench_release": pytest.mark.needs_plugin("watch"),
     "bench_years": pytest.mark.needs_plugin("watch"),
     "bench_pool": pytest.mark.needs_plugin("watch"),  # the demo's first node has a sources_dir
     "bench_libp2p": pytest.mark.needs_plugin("import"),
