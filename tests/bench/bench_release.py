@@ -2,8 +2,9 @@
 
     python tests/bench/bench_release.py [--factor 1] [--pairs 5] [--json]
 
-Ratios above 1 mean that this checkout is faster. CPU seconds are those of the node, its mount and the command together.
-They hold on a loaded machine, where wall seconds do not. `--factor` scales all sizes and counts.
+Ratios above 1 mean that this checkout is faster. CPU seconds are those of the node, its mount and the command together,
+until the node is quiet again. They hold on a loaded machine, where wall seconds do not.
+`--factor` scales all sizes and counts.
 """
 
 import os
@@ -30,6 +31,7 @@ from spawned_node import SOURCE
 from waits import wait_for
 
 MIB, SMALL_BYTES, AT_ONCE = 1 << 20, 4096, 4
+QUIET_SECONDS = sized(0.3, 0.02)
 BAR = 0.95
 """Equal speed, less the noise between runs."""
 
@@ -55,7 +57,13 @@ class Side:
         cpu, wall = self.cpu_seconds(), time.perf_counter()
         action(self)
         self.seconds[f"{what}, wall"].append(time.perf_counter() - wall)
+        wait_for(self.is_quiet)
         self.seconds[f"{what}, CPU"].append(self.cpu_seconds() - cpu)
+
+    def is_quiet(self):
+        before = self.cpu_seconds()
+        time.sleep(QUIET_SECONDS)
+        return self.cpu_seconds() - before < QUIET_SECONDS / 20
 
     def request(self, method, bucket, files):
         send = self.s3.put if method == "PUT" else self.s3.get
