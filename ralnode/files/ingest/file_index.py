@@ -62,6 +62,11 @@ _PRAGMAS: Final = (
     "journal_size_limit = 0",
     "secure_delete = ON",
 )
+_DEPARTED_INODES: Final = (
+    "SELECT value FROM json_each(?) WHERE EXISTS "
+    f"(SELECT 1 FROM files INDEXED BY by_inode WHERE inode = value AND {_DEPARTED_BIRTH} >= '')"
+)
+"""Selects those of a JSON list of inodes that a departed entry of any folder has."""
 _COLUMNS: Final = "parent, name, kind, stamp, digest, writer, number, presence"
 _FOLDER: Final = "folder = (SELECT id FROM folders WHERE key = ?)"
 _INODE_MASK: Final = (1 << 63) - 1
@@ -204,7 +209,7 @@ class FileIndex:
         where = f"inode IN (SELECT value FROM json_each(?)) AND {_DEPARTED_BIRTH} IS NULL"
         return self._select(folder, where, listed, source="files INDEXED BY by_inode")
 
-    def departed_matches(self, folder: str, files: Iterable[tuple[Stamp, int]]) -> list[IndexEntry]:
+    def departed_matches(self, folder: str, files: Collection[tuple[Stamp, int]]) -> list[IndexEntry]:
         """Return the departed entries that may describe these files, which are given by their stamps and birth times.
 
         Such an entry has the file's inode and birth time. If the birth time is coarse, the size and date must match too.
@@ -212,10 +217,15 @@ class FileIndex:
         where = f"inode = ? AND {_DEPARTED_BIRTH} = ? AND {_DEPARTED_STAMP} BETWEEN ? AND ?"
         query = f"SELECT {_COLUMNS} FROM files INDEXED BY by_inode WHERE {_FOLDER} AND {where}"
         found: set[IndexEntry] = set()
+        listed = json.dumps([stamp.inode & _INODE_MASK for stamp, _ in files])
         with self._connected() as db:
+            departed_inodes = {inode for (inode,) in db.execute(_DEPARTED_INODES, (listed,))}
             for stamp, birth_ns in files:
+                inode = stamp.inode & _INODE_MASK
+                if inode not in departed_inodes:
+                    continue
                 prefix = f"{stamp.size_bytes} {stamp.mtime_ns} " if is_coarse(birth_ns) else ""
-                values = (folder, stamp.inode & _INODE_MASK, str(birth_ns), prefix, f"{prefix}~")
+                values = (folder, inode, str(birth_ns), prefix, f"{prefix}~")
                 found.update(map(_entry, db.execute(query, values)))
         return sorted(found)
 
