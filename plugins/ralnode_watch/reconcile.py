@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from itertools import groupby
 from typing import NamedTuple
 
 from ralnode.api import RalnodeError, with_remark
@@ -17,7 +18,7 @@ from ralnode.files.tree.item_rows import checked_facts
 from ralnode.namespace.model import folders
 from ralnode.namespace.model.attributes import Write, facts_after
 from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, decode_facts, entry_of, folders_above, split
-from ralnode.namespace.write.add_rules import NewFile
+from ralnode.namespace.write.add_rules import NewFile, put_all_if_unused
 from ralnode.namespace.write.add_wins import note_added
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.keep_both import free_path, has_content, move_aside
@@ -89,7 +90,11 @@ class Reconciler:
     def apply(self, files: Sequence[LocalFile]) -> list[Dot | RalnodeError]:
         """Return for each file the row that has its content, or why it was refused."""
         new_tops = [top for top in {entry_of(each.file.path) for each in files} if not self._table.exists(top)]
-        results = list(map(self._attempt, files))
+        results: list[Dot | RalnodeError] = []
+        for are_new, run in groupby(files, self._is_new_file):
+            group = list(run)
+            written = put_all_if_unused(self._batch, [each.file for each in group]) if are_new else None
+            results += written or map(self._attempt, group)
         for folder in sorted(self._vacated, reverse=True):
             is_folder = self._table.kind_at(folder) in (None, Kind.FOLDER) and self._table.exists(folder)
             if is_folder and not folders.has_content(self._table, folder):
@@ -102,6 +107,12 @@ class Reconciler:
             more = f"; likewise for {len(self._notes) - 1:,} more" if len(self._notes) > 1 else ""
             self._batch.touched.notes.append(next(iter(self._notes.values())) + more)
         return results
+
+    def _is_new_file(self, local: LocalFile) -> bool:
+        """Tell whether this is a file or link that has no past, neither under this name nor under another."""
+        if local.file.content.kind is Kind.FOLDER or local.before is not None or local.move is not None:
+            return False
+        return not (self._is_adopting and self._table.has_rows_at(local.file.path))
 
     def _attempt(self, local: LocalFile) -> Dot | RalnodeError:
         try:

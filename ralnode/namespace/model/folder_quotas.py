@@ -10,7 +10,7 @@ not be evicted yet is *exempt* from the quota, up to the quota's own size.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
 from ralnode.api import Root
@@ -22,7 +22,7 @@ from ralnode.namespace.model import patches
 from ralnode.namespace.model.encodings import USERS
 from ralnode.namespace.model.name_sizes import NAME_ALLOWANCE_BYTES, NAME_BYTES_SQL, name_bytes
 from ralnode.namespace.model.policy import Policies
-from ralnode.namespace.model.rows import NEVER, Content, Row, decode_facts
+from ralnode.namespace.model.rows import NEVER, Content, Row, decode_facts, entry_of
 from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.model.trash import count_rows, trash_advice
 from ralnode.namespace.retention.eviction import Victim, find_victims
@@ -114,7 +114,7 @@ def room_in_quotas(
     found, bounds, having_content = list[Row](), table.usage_bounds, list[str]()
     for folder, settings in reversed(policies.along(path).items()):
         quota_bytes, size_bytes = settings.get("quota_bytes", 0), content.size_bytes
-        free_bytes = quota_bytes - bounds.get(folder, NEVER) - reserved_bytes(table, folder)
+        free_bytes = _surely_free_bytes(table, folder, quota_bytes)
         if quota_bytes and size_bytes + new_name_bytes > free_bytes:
             if content.root and count_rows(table, content.root, folder, 1):
                 having_content.append(folder)
@@ -127,6 +127,28 @@ def room_in_quotas(
     for folder in bounds.keys() & having_content:
         bounds[folder] -= content.size_bytes
     return found
+
+
+def surely_fit(table: Table, policies: Policies, rows: Sequence[tuple[str, Content, bytes]]) -> bool:
+    """Tell whether new files together fit every quota above them, judging only by the cached upper bounds of usage.
+
+    Each file is given by its path, content and facts.
+    """
+    for entry in {entry_of(path) for path, _, _ in rows}:
+        for folder, settings in policies.in_entry(entry).items():
+            quota_bytes = settings.get("quota_bytes", 0)
+            if not quota_bytes:
+                continue
+            inside = [row for row in rows if is_within(row[0], folder)]
+            size_bytes = sum(content.size_bytes + name_bytes(path, facts) for path, content, facts in inside)
+            if inside and size_bytes > _surely_free_bytes(table, folder, quota_bytes):
+                return False
+    return True
+
+
+def _surely_free_bytes(table: Table, folder: str, quota_bytes: int) -> int:
+    """Return a lower bound of the room in a quota. It is negative while the folder's usage is unknown."""
+    return quota_bytes - table.usage_bounds.get(folder, NEVER) - reserved_bytes(table, folder)
 
 
 class _Charge(NamedTuple):

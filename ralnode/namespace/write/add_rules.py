@@ -14,9 +14,9 @@ from dataclasses import dataclass, replace
 from itertools import takewhile
 from typing import Final
 
-from ralnode.api import ChangedError, NodeInfo, OccupiedError, RefusedError, numbered_paths
+from ralnode.api import BadNameError, ChangedError, NodeInfo, OccupiedError, RefusedError, numbered_paths
 from ralnode.api._folders import is_below, is_within, joined
-from ralnode.namespace.model import folders
+from ralnode.namespace.model import folder_quotas, folders
 from ralnode.namespace.model.add_target import AddOutcome as AddOutcome
 from ralnode.namespace.model.add_target import AddTarget as AddTarget
 from ralnode.namespace.model.amendments import has_facts
@@ -365,3 +365,25 @@ def _check(batch: WriteBatch, target: AddTarget, before: dict[str, bytes], named
         f"{target.path} {whence}. Nothing was changed. To keep both: --name {target.path}-2; to replace it: --replace (what is there now "
         "goes to the trash)"
     )
+
+
+def put_all_if_unused(batch: WriteBatch, files: Sequence[NewFile]) -> list[Dot] | None:
+    """Write files to unused paths together, which is faster than one by one, and return their dots.
+
+    Write none of them and return None if anything is in the way of one, or if one may be refused.
+    """
+    table = batch.table
+    rows = [(file.path, file.content, file.facts) for file in files]
+    paths = {file.path for file in files}
+    one_per_folder = {split(path)[0]: path for path in paths}
+    above = {folder for path in one_per_folder.values() for folder in folders_above(path)}
+    if len(paths) < len(files) or paths & above:
+        return None
+    if any(table.kind_at(folder) not in (None, Kind.FOLDER) for folder in above):
+        return None
+    if not all(map(table.is_unused, paths)) or not folder_quotas.surely_fit(table, batch.policies, rows):
+        return None
+    try:
+        return batch.put_all_new(rows)
+    except (BadNameError, OccupiedError):  # Files that surely fit are all checked before the first is written.
+        return None

@@ -218,24 +218,22 @@ class WriteBatch:
         if (row is None or row.content.kind is Kind.FOLDER) and (facts := with_folder_mode(before, mode)) != before:
             self.put(path, Content(Kind.FOLDER), facts, keeps=True, may_amend=True)
 
-    def put_new(self, path: str, content: Content, facts: bytes = b"") -> None:
+    def put_new(self, path: str, content: Content, facts: bytes = b"") -> Dot:
         """Write a row without checking what is there. The caller must know that the path is unused and no ancestor is a
         file. Raises QuotaError.
         """
         self._admit(path, content, facts)
-        self.rows.insert_live(path, content, facts)
+        return self.rows.insert_live(path, content, facts)
 
-    def put_all_new(self, rows: Sequence[tuple[str, Content, bytes]]) -> None:
+    def put_all_new(self, rows: Sequence[tuple[str, Content, bytes]]) -> list[Dot]:
         """Do what `put_new` does for each path with its content and facts. Raises BadNameError and QuotaError."""
-        if any(map(self.policies.in_entry, {entry_of(path) for path, _, _ in rows})):
-            for row in rows:  # a quota must count each row before it admits the next
-                self.check_name(row[0])
-                self.put_new(*row)
-            return
+        for path, _, _ in rows:
+            self.check_name(path)
+        if not folder_quotas.surely_fit(self.table, self.policies, rows):
+            return [self.put_new(*row) for row in rows]  # a quota must count each row before it admits the next
         for row in rows:
-            self.check_name(row[0])
             self._admit(*row)
-        self.rows.insert_all_live(rows)
+        return self.rows.insert_all_live(rows)
 
     def _admit(self, path: str, content: Content, facts: bytes) -> None:
         """Apply the policy of a path to a file that is about to be written there. Raises BadNameError and QuotaError."""

@@ -115,11 +115,13 @@ class RowWriter:
         self.insert(self.next_key(), path, content, facts, (self.clock, NEVER, NEVER, 0), split(path)[1])
         return Dot(self._writer, self._number)
 
-    def insert_all_live(self, rows: Iterable[tuple[str, Content, bytes]]) -> None:
+    def insert_all_live(self, rows: Iterable[tuple[str, Content, bytes]]) -> list[Dot]:
         """Do what `insert_live` does for each path with its content and facts, in few statements."""
         times = (self.clock, NEVER, NEVER, 0)
+        first_number = self.next_dot.number
         records = [self._record(self.next_key(), *row, times, split(row[0])[1]) for row in rows]
         self._insert_records(records)
+        return [Dot(self._writer, number) for number in range(first_number, self._number + 1)]
 
     def insert_ended(self, path: str, content: Content, facts: bytes, born: int, ended: int, until: int) -> Dot:
         """Insert a row that has already ended, with a new dot, and return that dot."""
