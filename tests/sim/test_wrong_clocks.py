@@ -56,7 +56,7 @@ def test_a_machine_with_a_wrong_clock_is_named_and_changes_no_row(hosts, offset_
             c.crash(node.name)
             c.restart(node.name)
     c.run(70)
-    assert "clock" in wrong[0].engine.status(wrong[0].now).sentence
+    assert "clock" in words_of(wrong[0].engine.status(wrong[0].now))
     c.heal()
     c.run(70)
     assert not wrong[0].remove("plan")
