@@ -95,8 +95,10 @@ async def test_storing_a_file_takes_no_steps_for_the_files_that_had_its_inode(
     if not has_birth_times:
         monkeypatch.setattr("ralnode_watch.files.birth_ns", lambda _place: 0)
     await lab.store({"log": b"0"})
+    inode = (lab.path / "log").stat().st_ino
+    await seed_departed(lab, 1, inode, int(has_birth_times))  # An inode without any departed file saves one lookup.
     new_steps = await count_steps(lab, lab.store({"log": b"1"}))
-    await seed_departed(lab, 1000, (lab.path / "log").stat().st_ino, int(has_birth_times))
+    await seed_departed(lab, 1000, inode, int(has_birth_times))
     if is_of_old_release:
         lab.node.file_index._db.executescript("DROP INDEX by_inode; CREATE INDEX by_inode ON files(inode);")
         lab.node.file_index._disconnect()
