@@ -35,7 +35,7 @@ run_part() { # PYTEST_ARGUMENT...
         check_types
         ;;
     build) set_up_once build ;;
-    quick) run_some_tests .venv quick --part quick "$@" ;;
+    quick) run_some_tests .venv quick --part=quick "$@" ;;
     python-*) test_python "${part#python-}" "$@" ;;
     deb-*) sh packaging/deb-test "${part#deb-}" ;;
     systemd-readme) for suite in trixie bookworm; do RALNODE_SUITE=$suite test_systemd readme; done ;;
@@ -44,7 +44,7 @@ run_part() { # PYTEST_ARGUMENT...
         [ "$mode" = release ] || set -- --tier release "$@"
         case " $needs " in *" build "*) use_executables ;; esac
         [ "$part" != arm64 ] || export RALNODE_FROZEN_ARM64="$PWD/dist/arm64"
-        run_some_tests .venv "$part" --part "$part" "$@"
+        run_some_tests .venv "$part" --part="$part" "$@" # pytest would take a lone `plugins` for the folder
         ;;
     esac
 }

@@ -100,7 +100,7 @@ def summary_of(part, done):
 def test_the_benchmarks_get_the_programs_that_they_are_compared_with(check):
     done, calls = check("--release", "--part", "benchmarks")
     assert done.returncode == 0
-    assert calls.index("install s3-peer") < calls.index("install mount-peers") < calls.index("--part benchmarks")
+    assert calls.index("install s3-peer") < calls.index("install mount-peers") < calls.index("--part=benchmarks")
 
 
 def test_the_quick_check_installs_nothing_and_keeps_its_times(check, tmp_path):
@@ -119,9 +119,9 @@ def test_a_path_runs_all_its_tests(check):
 def test_the_release_check_runs_every_test_and_every_other_step(check):
     done, calls = check("--release")
     assert done.returncode == 0
-    assert sorted(re.findall(r"--part (\S+)", calls)) == sorted(release_parts.NAMES)
-    assert not re.search(r"--part .*--tier|--fork-commands", calls)
-    from_source = {name for name in release_parts.NAMES if f"--part {name} (frozen)" not in calls}
+    assert sorted(re.findall(r"--part=(\S+)", calls)) == sorted(release_parts.NAMES)
+    assert not re.search(r"--part=.*--tier|--fork-commands", calls)
+    from_source = {name for name in release_parts.NAMES if f"--part={name} (frozen)" not in calls}
     assert from_source == {"quick", "simulator", *release_parts.numbered("sweep")}
     for step in ("mypy", "lint-imports", "packaging/build \n", "--arch arm64", "deb-test bookworm", "deb-test trixie"):
         assert calls.count(step) == 1, step
@@ -140,7 +140,7 @@ def test_the_release_check_has_all_parts_of_the_tests_and_ci_runs_what_release_o
 
     assert chosen("release") >= set(release_parts.NAMES)
     assert chosen("release") - chosen("release-only") == {"style", "build", "quick", "deb-bookworm"}
-    assert "--part simulator --tier release" in check("--release-only", "--part", "simulator")[1]
+    assert "--part=simulator --tier release" in check("--release-only", "--part", "simulator")[1]
     _, ci = check("--all")
     for step in ("mypy", "packaging/build \n", "--tier quick\n", "--tier slow", "deb-test bookworm", "install ci"):
         assert step in ci
@@ -158,7 +158,7 @@ def test_the_list_of_parts_sets_nothing_up(check, tmp_path):
 @pytest.mark.slow
 def test_a_part_does_only_its_own_set_up(check):
     _, calls = check("--release", "--part", "sweep-2")
-    assert [line.split()[-1] for line in calls.splitlines() if "check_times" not in line] == ["basic", "sweep-2"]
+    assert [line.split()[-1] for line in calls.splitlines() if "check_times" not in line] == ["basic", "--part=sweep-2"]
 
 
 @pytest.mark.slow
@@ -181,7 +181,7 @@ def test_a_build_is_reused_until_a_source_or_a_built_file_changes(check, tmp_pat
 def test_a_failed_set_up_fails_each_part_that_needs_it_and_is_tried_once(check):
     done, calls = check("--release", "--part=node", "--part=simulator", "--part=deb-trixie", failing="packaging/build")
     assert (done.returncode, done.stderr.splitlines()[-1]) == (1, "FAILED: node, deb-trixie")
-    assert re.findall(r"packaging/build|--part \w+|deb-test", calls) == ["packaging/build", "--part simulator"]
+    assert re.findall(r"packaging/build|--part=\w+|deb-test", calls) == ["packaging/build", "--part=simulator"]
 
 
 @pytest.mark.slow
@@ -238,7 +238,7 @@ def test_a_later_failure_shows_until_the_whole_part_passes_again(check, commit):
     summary = summary_of("simulator", check("--release", "--part", "simulator", "-k", "rare")[0])
     assert summary.startswith(f"due {first}") and f"then FAILED on {first}" in summary
     done, calls = check("--release", "--continue")
-    assert "--part simulator" in calls and "deb-test" not in calls
+    assert "--part=simulator" in calls and "deb-test" not in calls
     assert "then" not in summary_of("simulator", done)
 
 
@@ -261,7 +261,7 @@ def test_after_a_mend_earlier_passes_count_only_from_the_named_commit_on(check, 
     second = commit()
     assert check("--release", "--continue", "--since", first)[1] == "packaging/deb-test trixie\n"
     calls = check("--release", "--continue", "--since", second)[1]
-    assert "--part simulator" in calls and "deb-test" not in calls
+    assert "--part=simulator" in calls and "deb-test" not in calls
 
 
 def test_a_mistyped_option_runs_no_part_and_records_no_failure(check, tmp_path):
