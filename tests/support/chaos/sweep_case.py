@@ -34,7 +34,8 @@ _QUIET_SECONDS = 0.03
 _HANG_SETTING = 'disk_timeout = "1s"'
 _REASONS = re.compile(
     "Input/output error|Too many open files|Cannot allocate memory|Permission denied|No space left|"
-    "disk I/O error|unable to open database|disk is full|out of memory|readonly database|does not answer|has not answered"
+    "disk I/O error|unable to open database|disk is full|out of memory|readonly database|does not answer|has not answered|"
+    "cannot be read properly"
 )
 _BUG = re.compile("Traceback|a bug|Fatal Python error")
 _REPAIR = r"rebuilt|reading all blocks again|started anew|rows were saved|(were|was) lost|list of files is missing"
