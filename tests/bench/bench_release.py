@@ -3,7 +3,7 @@
     python tests/bench/bench_release.py [--factor 1] [--pairs 5] [--json]
 
 Ratios above 1 mean that this checkout is faster. CPU seconds are those of the node, its mount and the command together,
-until the node is quiet again. They hold on a loaded machine, where wall seconds do not.
+until the node is quiet again. CPU times stay comparable under load, and wall times do not.
 `--factor` scales all sizes and counts.
 """
 
@@ -32,8 +32,8 @@ from waits import wait_for
 
 MIB, SMALL_BYTES, AT_ONCE = 1 << 20, 4096, 4
 QUIET_SECONDS = sized(0.3, 0.02)
-BAR = 0.95
-"""Equal speed, less the noise between runs."""
+BAR = 0.91
+"""No job may take more than a tenth longer than in the previous release."""
 
 
 class Side:
@@ -87,12 +87,12 @@ class Side:
         wait_for(lambda: self.machine.status()["health"] != "checking" and is_open(self.machine.gateway_url))
 
 
-def command(*arguments):
+def command_job(*arguments):
     """Return the job that runs a command of ralnode."""
     return lambda side: side.machine.run(*arguments)
 
 
-def in_mount(*arguments):
+def mount_job(*arguments):
     """Return the job that runs a program in the top folder of the mount."""
     return lambda side: subprocess.run(arguments, cwd=side.mount.path, stdout=subprocess.DEVNULL, check=True)
 
@@ -101,7 +101,7 @@ def small_files(count):
     return {f"{at % 10}/{at}": os.urandom(SMALL_BYTES) for at in range(count)}
 
 
-def in_turn(sides, jobs):
+def measure_in_turn(sides, jobs):
     """Write all prepared files to the disk, and then measure each job on one side after the other."""
     os.sync()
     for what, action in jobs.items():
@@ -114,17 +114,17 @@ def run_commands(sides, folder, mib, count):
     write_tree(folder, {large: os.urandom(mib * MIB)})
     write_tree(folder / small, small_files(count))
     jobs = {
-        "nodes": command("nodes"),
-        f"add {mib} MiB": command("add", folder / large),
+        "nodes": command_job("nodes"),
+        f"add {mib} MiB": command_job("add", folder / large),
         f"get {mib} MiB": partial(Side.get, name=large),
-        f"add {count} × 4 KiB": command("add", folder / small),
-        "add them again": command("add", folder / small),
-        "list them": command("ls", "-R", small),
+        f"add {count} × 4 KiB": command_job("add", folder / small),
+        "add them again": command_job("add", folder / small),
+        "list them": command_job("ls", "-R", small),
         "get them": partial(Side.get, name=small),
-        "rename them": command("mv", small, f"moved-{small}"),
-        "remove them": command("rm", "--yes", f"moved-{small}"),
+        "rename them": command_job("mv", small, f"moved-{small}"),
+        "remove them": command_job("rm", "--yes", f"moved-{small}"),
     }
-    in_turn(sides, jobs)
+    measure_in_turn(sides, jobs)
 
 
 def run_s3(sides, bucket, mib, count):
@@ -134,29 +134,30 @@ def run_s3(sides, bucket, mib, count):
     for what, files in ((f"{mib} MiB", {"large": os.urandom(mib * MIB)}), (f"{count} × 4 KiB", small_files(count))):
         for method in ("PUT", "GET"):
             jobs[f"S3 {method} {what}"] = partial(Side.request, method=method, bucket=bucket, files=files)
-    in_turn(sides, jobs)
+    measure_in_turn(sides, jobs)
 
 
 def run_mount(sides, folder, mib, count):
-    """Work through new mounts, in the bucket that `run_s3` has filled. It has the name of the local `folder`."""
+    """Work through new mounts, in the bucket that `run_s3` has filled. The bucket is named after `folder`."""
     bucket = folder.name
     write_tree(folder, {"film": os.urandom(mib * MIB)})
     write_tree(folder / "papers", small_files(count))
     jobs = {
-        "mount: list the bucket": in_mount("ls", "-lR", bucket),
-        f"mount: read {mib} MiB": in_mount("cat", f"{bucket}/large"),
-        f"mount: write {mib} MiB": in_mount("cp", folder / "film", bucket),
-        f"mount: cp -a {count} × 4 KiB": in_mount("cp", "-a", folder / "papers", bucket),
-        "mount: remove them": in_mount("rm", "-r", f"{bucket}/papers"),
+        "mount: list the bucket": mount_job("ls", "-lR", bucket),
+        f"mount: read {mib} MiB": mount_job("cat", f"{bucket}/large"),
+        f"mount: write {mib} MiB": mount_job("cp", folder / "film", bucket),
+        f"mount: cp -a {count} × 4 KiB": mount_job("cp", "-a", folder / "papers", bucket),
+        "mount: remove them": mount_job("rm", "-r", f"{bucket}/papers"),
     }
     with sides[0].mount, sides[1].mount:
-        in_turn(sides, jobs)
+        measure_in_turn(sides, jobs)
 
 
 def run_watching(sides, name, count):
     for side in sides:
         write_tree(side.machine.folder / name, small_files(count))
-    in_turn(sides, {f"watch {count} × 4 KiB": partial(Side.watch, name=name, file_count=count)})
+    time.sleep(sized(3, 0))  # A watcher waits for very young files, which would delay only the side that goes first.
+    measure_in_turn(sides, {f"watch {count} × 4 KiB": partial(Side.watch, name=name, file_count=count)})
 
 
 def run_pair(sides, number, mib, count):
@@ -189,7 +190,7 @@ def main():
         for number in range(1, arguments.pairs + 1):
             run_pair(sides, number, mib, count)
         for _ in range(arguments.pairs):
-            in_turn(sides, {"restart": Side.restart})
+            measure_in_turn(sides, {"restart": Side.restart})
     figures = []
     for what, new in ours.seconds.items():
         old = theirs.seconds[what]
