@@ -44,7 +44,7 @@ run_part() { # PYTEST_ARGUMENT...
         [ "$mode" = release ] || set -- --tier release "$@"
         case " $needs " in *" build "*) use_executables ;; esac
         [ "$part" != arm64 ] || export RALNODE_FROZEN_ARM64="$PWD/dist/arm64"
-        run_some_tests .venv "$part" --part="$part" "$@" # pytest would take a lone `plugins` for the folder
+        run_some_tests .venv "$part" --part="$part" "$@" # Without `=`, pytest reads `plugins` as a path.
         ;;
     esac
 }

@@ -93,8 +93,11 @@ class Reconciler:
         results: list[Dot | RalnodeError] = []
         for are_new, run in groupby(files, self._is_new_file):
             group = list(run)
-            written = put_all_if_unused(self._batch, [each.file for each in group]) if are_new else None
-            results += written or map(self._attempt, group)
+            dots = put_all_if_unused(self._batch, [each.file for each in group]) if are_new else None
+            if dots is None:
+                results += map(self._attempt, group)
+            else:
+                results += dots
         for folder in sorted(self._vacated, reverse=True):
             is_folder = self._table.kind_at(folder) in (None, Kind.FOLDER) and self._table.exists(folder)
             if is_folder and not folders.has_content(self._table, folder):
@@ -109,7 +112,7 @@ class Reconciler:
         return results
 
     def _is_new_file(self, local: LocalFile) -> bool:
-        """Tell whether this is a file or link that has no past, neither under this name nor under another."""
+        """Tell whether a file or link is new to the index and was not moved. In an adoption, its path must have no rows."""
         if local.file.content.kind is Kind.FOLDER or local.before is not None or local.move is not None:
             return False
         return not (self._is_adopting and self._table.has_rows_at(local.file.path))

@@ -1,10 +1,11 @@
-"""New files that are written together get what they would get one by one, or none of them is written."""
+"""Writing new files together gives the same rows as writing them singly, or writes no file."""
 
 from contextlib import closing
 
 import pytest
 from name_tables import Tables, content
 
+from ralnode.api import OccupiedError
 from ralnode.api.policy import QuotaError
 from ralnode.namespace.integrity.verification import check_all
 from ralnode.namespace.write.add_rules import NewFile, put_all_if_unused
@@ -63,3 +64,29 @@ def test_files_that_each_fit_a_quota_do_not_exceed_it_together(node):
         node.put_all_new([(file.path, file.content, file.facts) for file in too_many])
     node.put("top/counted again", content("counted again"))
     assert len(put_together(node, new_files(60))) == 60
+
+
+def test_a_leftover_copy_count_is_compared_with_that_of_the_new_top_folder(node):
+    node.put("gone/sub/file", content(0))
+    node.set_policy("gone/sub", {"copies": 2})
+    node.delete("gone")
+
+    def add_with_three_copies(batch):
+        batch.claim("gone", copies=3)
+        batch.put_all_new([("gone/a", content(1), b""), ("gone/sub/b", content(2), b"")])
+
+    node.change(add_with_three_copies)
+    assert node.policy("gone/sub/b").copies == 3
+
+
+def test_a_second_spelling_does_not_escape_the_settings_of_a_folder_that_is_replaced(node):
+    composed, decomposed = "top/\xe9", "top/e\u0301"
+    node.put(f"{composed}/old", content(0))
+    node.set_policy(composed, {"copies": 3})
+
+    def replace_folder(batch):
+        batch.unlink(composed)
+        batch.put_all_new([(f"{composed}/a", content(1), b""), (f"{decomposed}/b", content(2), b"")])
+
+    with pytest.raises(OccupiedError):
+        node.change(replace_folder)

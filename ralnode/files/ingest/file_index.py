@@ -66,7 +66,7 @@ _DEPARTED_INODES: Final = (
     "SELECT value FROM json_each(?) WHERE EXISTS "
     f"(SELECT 1 FROM files INDEXED BY by_inode WHERE inode = value AND {_DEPARTED_BIRTH} >= '')"
 )
-"""Selects those of a JSON list of inodes that a departed entry of any folder has."""
+"""Given a JSON list of inodes, selects each that has a departed entry in any folder. `>= ''` means "is not NULL"."""
 _COLUMNS: Final = "parent, name, kind, stamp, digest, writer, number, presence"
 _FOLDER: Final = "folder = (SELECT id FROM folders WHERE key = ?)"
 _INODE_MASK: Final = (1 << 63) - 1

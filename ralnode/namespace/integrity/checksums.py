@@ -161,8 +161,7 @@ def install_triggers(db: sqlite3.Connection) -> None:
     """Install the triggers by which this connection maintains the checksums, and refuses to change or delete a damaged
     record.
 
-    New rows are inserted into the view `new_rows` with their checksum, because a function call in a trigger would make
-    SQLite journal each insert.
+    New rows are inserted into the view `new_rows` with their checksum, so that no trigger has to call Python for them.
     """
     columns = ("writer", "number", "entry", *ROW_FIELDS[1:], "shown")
     refuse = f"SELECT RAISE(FAIL, '{_MISMATCH}') WHERE"

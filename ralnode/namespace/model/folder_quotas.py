@@ -129,10 +129,10 @@ def room_in_quotas(
     return found
 
 
-def surely_fit(table: Table, policies: Policies, rows: Sequence[tuple[str, Content, bytes]]) -> bool:
+def are_surely_within_quotas(table: Table, policies: Policies, rows: Sequence[tuple[str, Content, bytes]]) -> bool:
     """Tell whether new files together fit every quota above them, judging only by the cached upper bounds of usage.
 
-    Each file is given by its path, content and facts.
+    Each file is given by its path, content and facts. False means that an exact check is needed.
     """
     for entry in {entry_of(path) for path, _, _ in rows}:
         for folder, settings in policies.in_entry(entry).items():
@@ -147,7 +147,7 @@ def surely_fit(table: Table, policies: Policies, rows: Sequence[tuple[str, Conte
 
 
 def _surely_free_bytes(table: Table, folder: str, quota_bytes: int) -> int:
-    """Return a lower bound of the room in a quota. It is negative while the folder's usage is unknown."""
+    """Return the bytes of a quota that are certainly free. The result is negative if the usage is not cached."""
     return quota_bytes - table.usage_bounds.get(folder, NEVER) - reserved_bytes(table, folder)
 
 

@@ -16,7 +16,7 @@ from typing import Final
 
 from ralnode.api import BadNameError, ChangedError, NodeInfo, OccupiedError, RefusedError, numbered_paths
 from ralnode.api._folders import is_below, is_within, joined
-from ralnode.namespace.model import folder_quotas, folders
+from ralnode.namespace.model import folders
 from ralnode.namespace.model.add_target import AddOutcome as AddOutcome
 from ralnode.namespace.model.add_target import AddTarget as AddTarget
 from ralnode.namespace.model.amendments import has_facts
@@ -370,20 +370,21 @@ def _check(batch: WriteBatch, target: AddTarget, before: dict[str, bytes], named
 def put_all_if_unused(batch: WriteBatch, files: Sequence[NewFile]) -> list[Dot] | None:
     """Write files to unused paths together, which is faster than one by one, and return their dots.
 
-    Write none of them and return None if anything is in the way of one, or if one may be refused.
+    Return None and write no file if any path is taken, or if any file might be refused.
     """
     table = batch.table
     rows = [(file.path, file.content, file.facts) for file in files]
     paths = {file.path for file in files}
-    one_per_folder = {split(path)[0]: path for path in paths}
-    above = {folder for path in one_per_folder.values() for folder in folders_above(path)}
-    if len(paths) < len(files) or paths & above:
+    sample_by_parent = {split(path)[0]: path for path in paths}
+    ancestors = {folder for path in sample_by_parent.values() for folder in folders_above(path)}
+    is_file_also_folder = not paths.isdisjoint(ancestors)
+    if len(paths) < len(files) or is_file_also_folder:
         return None
-    if any(table.kind_at(folder) not in (None, Kind.FOLDER) for folder in above):
+    if any(table.kind_at(folder) not in (None, Kind.FOLDER) for folder in ancestors):
         return None
-    if not all(map(table.is_unused, paths)) or not folder_quotas.surely_fit(table, batch.policies, rows):
+    if not all(map(table.is_unused, paths)) or not batch.can_admit_together(rows):
         return None
     try:
         return batch.put_all_new(rows)
-    except (BadNameError, OccupiedError):  # Files that surely fit are all checked before the first is written.
+    except (BadNameError, OccupiedError):  # No file is written yet, because the rows are admitted together.
         return None

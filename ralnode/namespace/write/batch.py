@@ -226,14 +226,27 @@ class WriteBatch:
         return self.rows.insert_live(path, content, facts)
 
     def put_all_new(self, rows: Sequence[tuple[str, Content, bytes]]) -> list[Dot]:
-        """Do what `put_new` does for each path with its content and facts. Raises BadNameError and QuotaError."""
+        """Do what `put_new` does for each path with its content and facts, and return the dots.
+
+        Raises BadNameError, OccupiedError and QuotaError. Earlier rows may then be written, unless `can_admit_together`.
+        """
         for path, _, _ in rows:
             self.check_name(path)
-        if not folder_quotas.surely_fit(self.table, self.policies, rows):
-            return [self.put_new(*row) for row in rows]  # a quota must count each row before it admits the next
+        if not self.can_admit_together(rows):
+            return [self.put_new(*row) for row in rows]
         for row in rows:
             self._admit(*row)
         return self.rows.insert_all_live(rows)
+
+    def can_admit_together(self, rows: Sequence[tuple[str, Content, bytes]]) -> bool:
+        """Tell whether all these new rows can be checked before the first one is written.
+
+        They cannot if one row could change the answer for the next, by filling a quota or creating a path with settings.
+        """
+        paths_with_settings = {where for path, _, _ in rows for where in self.policies.along(path)}
+        if not all(map(self.table.exists, paths_with_settings)):
+            return False
+        return folder_quotas.are_surely_within_quotas(self.table, self.policies, rows)
 
     def _admit(self, path: str, content: Content, facts: bytes) -> None:
         """Apply the policy of a path to a file that is about to be written there. Raises BadNameError and QuotaError."""

@@ -29,7 +29,7 @@ _FETCHED_AT_ONCE = 1000
 _INSERTED_AT_ONCE = 50
 _ROW_VALUES = f"({', '.join('?' * 20)})"
 _INSERT = f"INSERT OR FAIL INTO new_rows VALUES {_ROW_VALUES}"
-"""The statement that inserts a row. It need not be undone alone, since any error rolls back the whole transaction."""
+"""The statement that inserts a row. OR FAIL is safe because any error rolls back the whole transaction."""
 _INSERT_GROUP = _INSERT + f", {_ROW_VALUES}" * (_INSERTED_AT_ONCE - 1)
 """The statement that inserts a group of rows. The index `by_state` calls SQL functions, which makes SQLite journal the
 pages that each statement changes. One row changes about ten pages, and the rows of a group share most of them.
@@ -116,7 +116,7 @@ class RowWriter:
         return Dot(self._writer, self._number)
 
     def insert_all_live(self, rows: Iterable[tuple[str, Content, bytes]]) -> list[Dot]:
-        """Do what `insert_live` does for each path with its content and facts, in few statements."""
+        """Do what `insert_live` does for each path with its content and facts, and return the dots in order."""
         times = (self.clock, NEVER, NEVER, 0)
         first_number = self.next_dot.number
         records = [self._record(self.next_key(), *row, times, split(row[0])[1]) for row in rows]

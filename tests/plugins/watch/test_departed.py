@@ -96,7 +96,7 @@ async def test_storing_a_file_takes_no_steps_for_the_files_that_had_its_inode(
         monkeypatch.setattr("ralnode_watch.files.birth_ns", lambda _place: 0)
     await lab.store({"log": b"0"})
     inode = (lab.path / "log").stat().st_ino
-    await seed_departed(lab, 1, inode, int(has_birth_times))  # An inode without any departed file saves one lookup.
+    await seed_departed(lab, 1, inode, int(has_birth_times))  # Both measurements then include the lookup.
     new_steps = await count_steps(lab, lab.store({"log": b"1"}))
     await seed_departed(lab, 1000, inode, int(has_birth_times))
     if is_of_old_release:
