@@ -32,8 +32,8 @@ from waits import wait_for
 
 MIB, SMALL_BYTES, AT_ONCE = 1 << 20, 4096, 4
 QUIET_SECONDS = sized(0.3, 0.02)
-BAR = 0.91
-"""No job may take more than a tenth longer than in the previous release."""
+BAR = 0.95
+"""Equal speed, less the noise between runs."""
 
 
 class Side:
