@@ -26,7 +26,7 @@ from ralnode.api import LocalError, UnavailableError
 from ralnode.api.files import atomic_write
 from ralnode.cli import system
 from ralnode.cli.text import clean_lines
-from ralnode_offsite.variables import hide_secrets
+from ralnode_offsite.variables import hide_secrets, is_local_path
 
 _UNREAD_FILES: Final = 3
 """restic's exit code when the snapshot lacks files."""
@@ -157,7 +157,7 @@ def _run(*arguments: str, cwd: Path | None = None) -> list[dict[str, Any]]:
 def _stream(*arguments: str, cwd: Path | None = None) -> Iterator[dict[str, Any]]:
     """Yield the JSON objects that restic prints, without those on progress. Raises LocalError if it failed."""
     environ = system.environment()
-    is_local = ":" not in environ.get("RESTIC_REPOSITORY", "")
+    is_local = is_local_path(environ.get("RESTIC_REPOSITORY", ""))
     for name in (*_PATHS, *["RESTIC_REPOSITORY"] * is_local):  # `cwd` would change what they mean
         if environ.get(name):
             environ[name] = str(Path(environ[name]).absolute())

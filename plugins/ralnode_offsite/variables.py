@@ -85,7 +85,18 @@ def load_variables(files: SetupFiles) -> list[str]:
 
 def _repository_in(variables: Mapping[str, str]) -> list[str]:
     """Return the values that name the repository, in a form in which they can be compared."""
-    return [variables.get(name, "").rstrip("/") for name in REPOSITORY_VARIABLES]
+    values = []
+    for name in REPOSITORY_VARIABLES:
+        value = variables.get(name, "")
+        if is_local_path(value):
+            value = os.path.realpath(value)
+        values.append(value.rstrip("/"))
+    return values
+
+
+def is_local_path(repository: str) -> bool:
+    """Tell whether a repository is named by a plain path. A name with a colon counts as an address, like `s3:host/pool`."""
+    return bool(repository) and ":" not in repository
 
 
 def export_variables(files: SetupFiles, target: Path) -> None:

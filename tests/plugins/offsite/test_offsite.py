@@ -313,8 +313,7 @@ def test_the_status_says_what_is_wrong_with_the_repository_and_its_path_may_be_r
             assert said in owner.attempt(nas, f"{setting} ralnode offsite run").stderr
             assert nas.status()["offsite"]["failure"] == reason
         done = owner.attempt(nas, "RESTIC_REPOSITORY=repository ralnode offsite run")
-        warning = f"Warning: {tmp_path}/etc/offsite.env names another repository, so it is not used.\n"
-        assert (done.returncode, done.stderr) == (0, warning)
+        assert (done.returncode, done.stderr) == (0, "")
 
 
 @pytest.mark.release(reason="it is a long run, and CI has a similar test of the feature")

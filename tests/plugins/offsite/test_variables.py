@@ -136,3 +136,12 @@ def test_files_for_another_repository_are_not_left_out_in_silence(files, capsys)
     assert f"{files.settings} names another repository, so it is not used" in capsys.readouterr().err
     os.environ["RESTIC_REPOSITORY"] = "s3:host/pool/"
     assert load_variables(files) == [] and os.environ["KEY"] == "file"
+
+
+def test_a_relative_path_to_the_same_repository_loads_the_settings(files, tmp_path, monkeypatch, capsys):
+    files.settings.write_text(f"RESTIC_REPOSITORY={tmp_path}/pool\nKEY=file\n")
+    monkeypatch.chdir(tmp_path)
+    os.environ["RESTIC_REPOSITORY"] = f"../{tmp_path.name}/pool"
+    assert load_variables(files) == []
+    assert capsys.readouterr().err == ""
+    assert os.environ["KEY"] == "file"
