@@ -120,7 +120,7 @@ class SharedLinks:
         )
         reader, row = self._namespace.reader, found.entry.row
         if row is not None and found.rest:
-            opened: Reading = await reader.dag(row.content.root, found.rest, found.rest)
+            opened: Reading = await reader.dag(row.content.root, found.rest, found.rest, searches_caches=True)
             opened.name = split(found.rest)[1]
         else:
             opened = await reader.opened(_SharedRows(self._namespace.db, link), found.entry)

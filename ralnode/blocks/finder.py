@@ -68,6 +68,10 @@ class WantedBlocks:
     """The path of the file that is read, for error messages. The name in `source` may be that of another file with the
     same content.
     """
+    searches_caches: bool = False
+    """Whether to search the peers' caches for raw blocks that have left the pool. A file that was opened by its name needs
+    this, since its version may expire while it is read. A request by CID must not use it to reach deleted files.
+    """
 
 
 @dataclass(slots=True, eq=False)
@@ -126,13 +130,15 @@ class BlockFinder:
         author = self._author_of(wanted.source)
 
         async def from_others(keys: Sequence[BlockKey]) -> Blocks:
-            return {} if wanted.is_local_only else await self._from_others(dict.fromkeys(keys, author))
+            if wanted.is_local_only:
+                return {}
+            return await self._from_others(dict.fromkeys(keys, author), searches_caches=wanted.searches_caches)
 
         return await self._get(wanted, self._stored, from_others)
 
     async def get_file(self, key: BlockKey, path: str = "") -> bytes:
-        """Return a file of one raw block, or raise as `get` does. Concurrent calls share their store lookups and their
-        requests to peers.
+        """Return a file of one raw block, or raise as `get` does. The peers' caches are searched too. Concurrent calls
+        share their store lookups and their requests to peers.
         """
         if self.small_blocks is not None and (data := await self.small_blocks.get(key)) is not None:
             return data
@@ -256,10 +262,12 @@ class BlockFinder:
         return self.engine.author_of(source.root) if source else None
 
     async def _files_from_others(self, keys: Sequence[BlockKey]) -> list[bytes | None]:
-        found = await self._from_others({key: self.engine.author_of(key) for key in keys})
+        found = await self._from_others({key: self.engine.author_of(key) for key in keys}, searches_caches=True)
         return [found[key] for key in keys]
 
-    async def _from_others(self, authors: Mapping[BlockKey, Peer | None]) -> Mapping[BlockKey, bytes | None]:
+    async def _from_others(
+        self, authors: Mapping[BlockKey, Peer | None], *, searches_caches: bool
+    ) -> Mapping[BlockKey, bytes | None]:
         """Fetch blocks from peers, with None for those not found. `authors` maps each block to the node that added its
         file.
         """
@@ -272,7 +280,7 @@ class BlockFinder:
         found.update(await self._search(_Search(holders)))
         missing = [key for key in authors if found[key] is None]
         if missing:
-            holding = await self._ask_all_peers(missing)
+            holding = await self._ask_all_peers(missing, searches_caches=searches_caches)
             found.update(await self._search(_Search(dict(zip(holding, self._ranked(holding.values()), strict=True)))))
         return found
 
@@ -285,16 +293,24 @@ class BlockFinder:
                 orders[nodes] = self.ranking.order(peers)
             yield orders[nodes]
 
-    async def _ask_all_peers(self, keys: Sequence[BlockKey]) -> Mapping[BlockKey, Sequence[Peer]]:
-        """Return the peers that may have each block. Have requests cover only leaves, so every responding peer is a
-        candidate for a possible interior node.
+    async def _ask_all_peers(
+        self, keys: Sequence[BlockKey], *, searches_caches: bool
+    ) -> Mapping[BlockKey, Sequence[Peer]]:
+        """Return the peers that may have each block.
+
+        Peers do not report interior nodes, or leaves that have left the pool. Every responding peer is therefore a
+        candidate for an unreported block that may be an interior node. With `searches_caches`, that holds for leaves too.
         """
         short = np.unique(cids.short_keys(keys))
         responses = await self.who_has(short)
         peers = {node: self.engine.peer(node) for node in responses}
         at = {key: int(np.searchsorted(short, cids.short_key(key))) for key in keys}
         found = {key: [peers[node] for node, answer in responses.items() if answer.there[at[key]]] for key in keys}
-        return {key: found[key] or ([] if cids.codec_of(key) == cids.RAW else list(peers.values())) for key in keys}
+        for key in keys:
+            may_be_interior = cids.codec_of(key) != cids.RAW
+            if not found[key] and (may_be_interior or searches_caches):
+                found[key] = list(peers.values())
+        return found
 
     async def _search(self, search: _Search) -> Mapping[BlockKey, bytes]:
         """Request each block from its candidates in turn, with one request to each peer for all its blocks.

@@ -117,7 +117,7 @@ class Reader:
             above = await self._namespace_db.read(partial(ReadTransaction.stat, path=folder))
             if above is not None:
                 if above.row is not None and above.row.content.kind is Kind.DAG:
-                    return await self.dag(above.row.content.root, path[len(folder) + 1 :], path)
+                    return await self.dag(above.row.content.root, path[len(folder) + 1 :], path, searches_caches=True)
                 break
         return None
 
@@ -166,14 +166,16 @@ class Reader:
         facts = decode_facts(row.facts)
         if row.content.kind is Kind.LINK:
             return LinkReading(dir_entry, facts)
-        found = await self.dag(row.content.root, "", dir_entry.path, file=dir_entry.path)
+        found = await self.dag(row.content.root, "", dir_entry.path, file=dir_entry.path, searches_caches=True)
         found.name, found.mode = dir_entry.name, facts.mode
         if row.facts:  # otherwise the DAG's own metadata applies
             found.mtime_ms, found.is_executable = facts.mtime_ms, facts.is_executable
         return found
 
     async def content(self, root: Root, start: int, size_bytes: int, path: str = "") -> AsyncGenerator[bytes, None]:
-        """Read a range of a file. With its `path`, an UnavailableError names the last whole version."""
+        """Read a range of a file whose root comes from the namespace. With its `path`, an UnavailableError names the last
+        whole version.
+        """
         if cids.codec_of(root) == cids.RAW:
             data = self.recent.get(root)
             if data is None:
@@ -182,18 +184,24 @@ class Reader:
                 self.recent.put(root, data)
             yield data[start : start + size_bytes]
             return
-        file = await self.dag(root, "", cids.to_text(root), file=path)
+        file = await self.dag(root, "", cids.to_text(root), file=path, searches_caches=True)
         async with aclosing(file.read(start, size_bytes)) as contents:
             async for content in contents:
                 yield content
 
-    async def _get(self, path: str, root: Root, source: Source | None, keys: Sequence[bytes]) -> list[bytes]:
-        async with self.fallbacks.advising(path, root):
-            return await self._finder.get(WantedBlocks(source, keys, path=path))
+    async def dag(
+        self, root: Root, rest: str, reference: str, *, file: str = "", searches_caches: bool = False
+    ) -> DagReading:
+        """Open the path `rest` in a DAG. `file` is the path of the file that has this root, if any.
+        `searches_caches` is only for a root that comes from the namespace; `WantedBlocks` explains it.
+        """
+        source = self._source_of(root)
 
-    async def dag(self, root: Root, rest: str, reference: str, *, file: str = "") -> DagReading:
-        """Open the path `rest` in a DAG. `file` is the path of the file that has this root, if any."""
-        get = partial(self._get, file, root, self._source_of(root))
+        async def get(keys: Sequence[bytes]) -> list[bytes]:
+            wanted = WantedBlocks(source, keys, path=file, searches_caches=searches_caches)
+            async with self.fallbacks.advising(file, root):
+                return await self._finder.get(wanted)
+
         try:
             path = dag_path(await resolve_in_dag(root, rest, get))
             found = await drive(resolve(root, path), get)

@@ -62,14 +62,16 @@ class FakeTransport:
         self.waiting_count = 0
         self.asked: dict[NodeId, int] = {ANN: 0, BOB: 0}
         self.have_request_count = 0
+        self.unreported_keys: set[BlockKey] = set()
+        """Cached blocks of content that has left the pool."""
 
     async def sync(self, peer: Peer, body: bytes) -> tuple[NodeId, Address, bytes]:
-        """Answer a have request. Like a real node, report only leaves."""
+        """Answer a have request. Like a real node, report only the leaves of the pool's contents."""
         assert peer.id
         self.have_request_count += 1
         if peer.id in self.down:
             raise UnavailableError("it does not answer")
-        leaves = [key for key in self.held[peer.id] if cids.codec_of(key) == cids.RAW]
+        leaves = [key for key in self.held[peer.id].keys() - self.unreported_keys if cids.codec_of(key) == cids.RAW]
         has = np.isin(decode_request(body).keys, cids.short_keys(leaves))
         return peer.id, peer.addresses[0], encode_response(HaveResponse(has, has))
 
@@ -237,6 +239,22 @@ async def test_a_cid_works_like_a_name_and_may_have_a_path(cluster: Cluster) -> 
 async def test_a_leaf_that_is_no_source_is_found_by_asking_everybody(cluster: Cluster) -> None:
     key = cluster.leaves[0]
     assert await cluster.read(cids.to_text(key)) == cluster.blocks[key]
+
+
+@pytest.mark.parametrize("path", ["film.bin", "deep/er/x.txt"], ids=["many leaves", "one leaf"])
+async def test_a_version_that_leaves_the_pool_stays_readable_where_it_is_open_but_not_by_its_cid(cluster, path):
+    data, blocks = TREE[path], {}
+    root = build_file(blocks, data, SMALL).cid
+    download = await cluster.reader.open(f"stuff/{path}")
+    cluster.engine.planned.clear()
+    cluster.transport.unreported_keys = set(cluster.blocks)
+
+    assert b"".join([part async for part in download.read(0, None)]) == data
+    assert b"".join([part async for part in cluster.reader.content(root, 0, len(data))]) == data
+    with pytest.raises(UnavailableError):
+        await cluster.read(cids.to_text(root))
+    with pytest.raises(UnavailableError):
+        await cluster.finder.get(finding.WantedBlocks(None, list(blocks)))  # This is how a gateway asks.
 
 
 async def test_a_folder_lists_its_entries(cluster: Cluster) -> None:

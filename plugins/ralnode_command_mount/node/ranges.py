@@ -80,7 +80,7 @@ class Ranges:
         return interior
 
     async def _block(self, root: Root, cid: bytes) -> bytes:
-        wanted = WantedBlocks(self._node.engine.content_set.get(root), [cids.to_key(cid)])
+        wanted = WantedBlocks(self._node.engine.content_set.get(root), [cids.to_key(cid)], searches_caches=True)
         return (await self._node.writes.finder.get(wanted))[0]
 
 

@@ -3,6 +3,8 @@
 import errno
 import mmap
 import os
+import sqlite3
+from contextlib import closing
 
 import pytest
 from memory_dags import file_of, folder_of
@@ -26,6 +28,7 @@ from waits import wait_for
 
 from ralnode.dag import cid
 from ralnode.dag.profile import V1_2025
+from ralnode.namespace.model.encodings import HIDDEN_ROW
 from ralnode_command_mount import messages
 
 pytestmark = [pytest.mark.slow, needs_fuse]
@@ -141,6 +144,26 @@ def test_an_edit_is_kept_although_its_base_was_thinned_out_before_a_pin_could_ke
     assert set(contents(home.there / name).values()) == {patched(old, 0, b"3"), patched(old, 0, b"1") + b"\0"}
 
 
+def test_a_version_that_was_evicted_before_its_pin_is_read_and_edited_from_the_cache_of_a_peer(home, name):
+    path, writer, reader = f"{name}/file", home.here.node, home.there.node
+    writer.ask("set", path=name, settings={"keep_seconds": 0, "copies": 1})
+    old = os.urandom(16 * MIB)  # With one copy, about half of these leaves never reach the reader.
+    writer.add("file", old, "--to", name)
+    base = cid.parse(writer.ask("cid", path=path)["cid"])
+    new = write(home, home.here, path, b"replaced")
+    for node in (writer, reader):
+        wait_for(lambda: [each["size_bytes"] for each in versions(node, path)] == [len(new)])  # noqa: B023
+    with RawMount(reader) as raw:
+        raw.ask(messages.Hello("", False))
+        for offset in range(0, len(old), MIB):
+            code, answer = raw.ask(messages.Read(base, offset, 10))
+            assert not code, answer
+        longer = messages.Commit(0, path, messages.Attributes(0o100644, 1), len(old) + 1, base, len(old))
+        code, answer = raw.ask(longer)
+        assert not code, answer
+    assert set(contents(home.there / name).values()) == {new, old + b"\0"}
+
+
 def test_an_edit_of_an_erased_version_fails_at_close_and_brings_nothing_back(home, name):
     path = f"{name}/file"
     write(home, home.here, path, os.urandom(3 * MIB))
@@ -152,8 +175,24 @@ def test_an_edit_of_an_erased_version_fails_at_close_and_brings_nothing_back(hom
     assert not contents(home.here / name)
 
 
+def is_pinned(node, root):
+    with closing(sqlite3.connect(f"file:{node.data}/names.db?mode=ro", uri=True)) as database:
+        pins = database.execute(f"SELECT 1 FROM rows r WHERE {HIDDEN_ROW} AND r.root = ?", (root,))
+        return bool(pins.fetchall())
+
+
+def test_an_open_file_pins_its_replaced_version_until_it_is_closed(home, name):
+    path, node = f"{name}/file", home.here.node
+    write(home, home.there, path, os.urandom(3 * MIB))
+    root = cid.parse(node.ask("cid", path=path)["cid"])
+    with opened(home.here / path):
+        write(home, home.there, path, b"replaced")
+        wait_for(lambda: is_pinned(node, root))
+    wait_for(lambda: not is_pinned(node, root))
+
+
 @pytest.mark.release
-def test_an_open_file_pins_its_version_where_no_history_is_kept_until_it_is_closed(home, name):
+def test_an_open_file_keeps_its_version_where_no_history_is_kept(home, name):
     path, node = f"{name}/file", home.here.node
     node.ask("set", path=name, settings={"keep_seconds": 0})
     old = write(home, home.there, path, os.urandom(3 * MIB))
