@@ -68,7 +68,7 @@ def _summarize(watcher: FolderWatcher) -> FolderSummary:
     return FolderSummary(
         path=escape_path(watcher.folder.local(b"")),
         to=watcher.folder.to,
-        state="; ".join(phrases) or "up to date",
+        state="; ".join(phrases) or "all changes noticed",
         is_up_to_date=not phrases,
         skipped_count=sum(
             count

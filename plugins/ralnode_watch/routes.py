@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import os
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -21,6 +22,7 @@ from ralnode.control.app import read_params
 from ralnode.control.peer_user import is_owner
 from ralnode.control.protocol.jsonable import to_jsonable
 from ralnode.core.config.parsing import parse_request
+from ralnode.engine.blockmap.block_rows import LINKED
 from ralnode.internal.extension import NodeAccess
 from ralnode_watch.messages import FolderLine, FoldersAnswer, LinkedAnswer, UnlinkParams, UnwatchParams, WatchParams
 from ralnode_watch.registry import FolderRegistry
@@ -34,7 +36,8 @@ def folder_routes(node: NodeAccess, registry: FolderRegistry) -> list[Route]:
     """Return the four `/v1/folders` routes of a node."""
 
     async def show(request: Request) -> Response:
-        lines = sorted(map(_describe, node.watchers), key=lambda line: line.path)
+        lines = [await _describe_with_uncopied(node, watcher) for watcher in list(node.watchers)]
+        lines.sort(key=lambda line: line.path)
         return _answer(FoldersAnswer(tuple(lines), is_owner(request), os.getpid(), registry.reader is not None))
 
     async def add(request: Request) -> Response:
@@ -66,6 +69,16 @@ def _check_owner(request: Request) -> None:
 def _answer(value: object) -> Response:
     """Return a JSON response. It is encoded as ASCII, in which a path that is not UTF-8 survives."""
     return Response(json.dumps(to_jsonable(value)), media_type="application/json")
+
+
+async def _describe_with_uncopied(node: NodeAccess, watcher: FolderWatcher) -> FolderLine:
+    """Describe a folder. It is not up to date while the pool can read one of its files only from the original."""
+    line = _describe(watcher)
+    has_no_links = node.engine.is_listed() and not node.engine.table.count(LINKED)
+    if line.state != "up to date" or has_no_links:
+        return line
+    uncopied_count = await watcher.count_uncopied()
+    return replace(line, state="storing", waiting_count=uncopied_count) if uncopied_count else line
 
 
 def _describe(watcher: FolderWatcher) -> FolderLine:

@@ -72,6 +72,23 @@ def test_a_folder_is_added_changed_moved_and_removed(machine):
     assert set(machine.read("Pictures")) == {"a", ".env", "big", "x.tmp", "b"}
 
 
+def test_a_folder_is_not_up_to_date_while_it_has_the_only_bytes_of_a_file(machine):
+    machine.config.write_text(machine.config.read_text().replace("400 MB", "10 MB"))
+    files = {"film": os.urandom(12_000_000)}
+    ask(machine.start(), "add", write_tree(machine.folder / "films", files))
+    wait_for(lambda: machine.entries() and machine.status()["health"] == "no room", explain=machine.status)
+    wait_for(lambda: all(each["is_up_to_date"] for each in machine.client.command("left_out")["folders"]))
+    line = folders(machine)["films"]
+    assert (line["state"], line["waiting_count"]) == ("storing", 1)
+    assert b"up to date" not in machine.run("watch", "left-out")
+
+    machine.stop()
+    machine.config.write_text(machine.config.read_text().replace("10 MB", "400 MB"))
+    settled(machine.start())
+    shutil.rmtree(machine.folder / "films")
+    assert machine.read("films") == files
+
+
 def test_bad_requests_change_nothing(machine):
     photos, other = write_tree(machine.folder / "home/photos", {"2026/a": b"a"}), machine.folder / "other"
     (machine.folder / "link").symlink_to(photos)
