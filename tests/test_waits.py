@@ -1,6 +1,9 @@
 """A wait ends with the error of the task or node that it depends on, instead of running into its limit."""
 
 import asyncio
+import subprocess
+import sys
+from pathlib import Path
 
 import pytest
 from cli_process import CliNode
@@ -53,3 +56,11 @@ async def test_every_wait_ends_with_the_log_of_a_spawned_node_that_has_died(tmp_
     assert node.wait() != 0
     answers = iter([False, True])
     assert wait_for(lambda: next(answers))
+
+
+@pytest.mark.slow
+def test_two_processes_never_get_the_same_port():
+    command = [sys.executable, "-c", "import waits; print(*(waits.free_port() for _ in range(250)))"]
+    support = Path(__file__).parent / "support"
+    first, second = (subprocess.check_output(command, cwd=support).split() for _ in range(2))
+    assert len({*first, *second}) == 500

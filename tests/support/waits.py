@@ -6,13 +6,14 @@ or with the error of a watched task or process that has died.
 
 import asyncio
 import inspect
-import itertools
+import os
 import random
 import signal
 import socket
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
+from pathlib import Path
 from typing import Any
 
 from ralnode.api import RalnodeError
@@ -24,8 +25,8 @@ while the other workers start theirs."""
 NEVER_SECONDS = 3600
 """The value for a time-out of the product that must not expire during a test. It outlasts every wait."""
 
-_PORTS = itertools.cycle(random.SystemRandom().sample(range(12_000, 20_000), 8_000))
-"""The ports that `free_port` tries. The order is random so that parallel test processes rarely try the same port."""
+_PORTS = random.Random(os.getuid()).sample(range(12_000, 20_000), 8_000)
+"""The ports that `free_port` tries, in an order that all test processes of one user share."""
 _WATCHED_TASKS: list[asyncio.Task[Any]] = []
 _WATCHED_PROCESSES: dict[Any, Callable[[], str]] = {}
 """Each watched process, with the function that returns its name and its log."""
@@ -196,14 +197,21 @@ def _summarize(status: Mapping[str, Any] | None) -> str:
 
 
 def free_port() -> int:
-    """Return a loopback port that is free for TCP and UDP, and that this process has not handed out recently.
+    """Return a loopback port that is free for TCP and UDP, and that no test process has handed out recently.
 
     The server that was given an earlier port may not have started yet, so ports are not repeated. They lie below the
     range of the demo plugin's `free_ports`, and below the range that the kernel assigns to outgoing connections, so no
     connection takes the port of a node while that node is down.
     """
     while True:
-        address = "127.0.0.1", next(_PORTS)
+        address = "127.0.0.1", _next_port()
         with suppress(OSError), socket.create_server(address), socket.socket(type=socket.SOCK_DGRAM) as udp:
             udp.bind(address)
             return address[1]
+
+
+def _next_port() -> int:
+    """Take the next of `_PORTS`. The counter is the length of a shared file, since processes append to it atomically."""
+    with Path(f"/tmp/ralnode-test-ports-{os.geteuid()}").open("ab", buffering=0) as counter:
+        counter.write(b".")
+        return _PORTS[counter.tell() % len(_PORTS)]
