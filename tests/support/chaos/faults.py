@@ -98,7 +98,9 @@ def damage_database(name, how, trial, node, dice):
         if file.is_file():
             shutil.copy(file, kept)
     node.is_index_suspect = name == "index.db"
-    node.is_table_suspect |= name == "names.db"
+    if name == "names.db":
+        node.is_table_suspect = True
+        node.changes_before_damage.update(node.disk.version_vector().items())
     yield f"{node.name}, {how(node.data / name, dice)}"
     yield from _restart(trial, [node])
     if node.is_index_suspect:  # a wrong row shows only when its block is read, so this stands for the monthly scrub

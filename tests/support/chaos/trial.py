@@ -146,6 +146,24 @@ class Trial:
         self._cause(Fault("names.db: bit flip", 0, "process", act, is_lasting=False), node)
         self._settle()
 
+    def lose_an_unreplicated_change(self):
+        """Cause one fault: a node loses the WAL of its names, with a change that it made while its peers were off."""
+
+        def act(trial, node, dice):
+            peers = [each for each in self.nodes if each is not node]
+            for peer in peers:
+                peer.kill()
+            node.client.command("token", {"action": "add", "name": "unreplicated", "scopes": ["write"]})
+            steps = damage_database("names.db", damage.lose_wal, trial, node, dice)
+            description = next(steps)
+            for peer in peers:
+                peer.launch()
+            yield description
+            yield from steps
+
+        self._cause(Fault("names.db: lost WAL", 0, "process", act, is_lasting=False), self.nodes[0])
+        self._settle()
+
     def interrupt_pushes(self):
         """Cause one fault for each of the cases in pushes.py that this seed selects. Three seeds cover them all."""
         for folder in ("docs", SYNC_FOLDER):
@@ -223,13 +241,40 @@ class Trial:
         self._until(lambda: not self._active, "a node does not come back")
         self._next_request_at = float("inf")
         self._check_pool()
-        self._until(self._is_settled, "the pool does not settle")
+
+        def has_settled():
+            self._accept_proven_losses()
+            return self._is_settled()
+
+        self._until(has_settled, "the pool does not settle")
         since = time.monotonic() - DISK_SECONDS  # a round can end before a node has met the failure
         self._disk_faults_seen = {name: at for name, at in self._disk_faults_seen.items() if at > since}
         for node in self.nodes:
             node.is_table_suspect = False
+            node.changes_before_damage.clear()
         self._history.check()
         self.note("all green")
+
+    def _accept_proven_losses(self):
+        """Run `verify --accept-loss`, as the manual tells the owner to, if a fault has destroyed a change that had
+        reached no other machine. The node rightly warns until then. The auditor still demands every promised file.
+        """
+        for node in self.nodes:
+            if not (node.changes_before_damage and self._reports_missing_names(node)):
+                continue
+            vector = node.disk.version_vector()
+            if not vector or any(each.disk.version_vector() != vector for each in self.nodes):
+                continue  # A peer may still have the change.
+            is_lost = any(number > vector.get(writer, 0) for writer, number in node.changes_before_damage)
+            if is_lost and node.ask("verify", action="accept-loss") is not None:
+                self.note(f"accepted the loss of a change that only {node.name} had")
+                self.auditor.counts["losses of unreplicated changes accepted"] += 1
+                node.changes_before_damage.clear()
+
+    def _reports_missing_names(self, node):
+        status = self.auditor.statuses[node.name] or {"nodes": ()}
+        own_lines = [each for each in status["nodes"] if each["name"] == node.name]
+        return any(problem["kind"] == "names missing" for each in own_lines for problem in each["problems"])
 
     def _is_settled(self):
         return self.auditor.is_all_well and all(
