@@ -99,6 +99,12 @@ class HttpTransport:
 
     async def stop(self) -> None:
         """Stop listening, and end all outgoing requests. Their callers get UnavailableError or PeerError."""
+        try:
+            await self._end_requests()
+        finally:  # The node cancels a stop that takes too long.
+            await self._stop_listening()
+
+    async def _end_requests(self) -> None:
         dialer, self._dialer = self._dialer, None
         if dialer is not None:
             for cancel in list(self._running):
@@ -108,6 +114,8 @@ class HttpTransport:
                 await self._channels.popitem()[1].close()
             await asyncio.to_thread(_finish, (self._control, self._streams, self._calls))
             dialer.close_idle()
+
+    async def _stop_listening(self) -> None:
         if self._accepting is not None:
             self._accepting.cancel()
             await asyncio.wait([self._accepting])

@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import asyncio
 from pathlib import Path
 
 import pytest
@@ -29,5 +30,13 @@ class TestHttpTransport(TransportContract):
         await until(lambda: connection.task is None)
         connection.close()
         await them.transport.stop()
+        with pytest.raises(UnavailableError):
+            await us.transport.sync(them.peer, b"")
+
+    async def test_a_stop_that_runs_out_of_time_still_closes_the_port(self, us, them):
+        stopping = asyncio.create_task(them.transport.stop())
+        await asyncio.sleep(0)
+        assert stopping.cancel()
+        await asyncio.wait([stopping])
         with pytest.raises(UnavailableError):
             await us.transport.sync(them.peer, b"")
