@@ -37,7 +37,10 @@ class Networks:
 
     def connect(self, number, device, server_address, address):
         """Lay a cable from the server's `device` to a machine, which thereby leaves the LAN."""
-        pid = self.lan.spawn(number, ["sleep", "infinity"])
+        # The pid names the machine's network only after the process has entered it.
+        ready = self.folder / f"ready-{device}"
+        pid = self.lan.spawn(number, ["sh", "-c", "echo ready; exec sleep infinity"], out=ready)
+        wait_for(lambda: ready.read_text() == "ready\n")
         self.shell(SERVER, f"ip link add {device} type veth peer name eth1 netns {pid}")
         self.shell(SERVER, f"ip addr add {server_address} dev {device}; ip link set {device} up")
         self.shell(number, f"ip link set eth0 down; ip addr add {address} dev eth1; ip link set eth1 up")
