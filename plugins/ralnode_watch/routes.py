@@ -22,7 +22,7 @@ from ralnode.control.app import read_params
 from ralnode.control.peer_user import is_owner
 from ralnode.control.protocol.jsonable import to_jsonable
 from ralnode.core.config.parsing import parse_request
-from ralnode.engine.blockmap.block_rows import LINKED
+from ralnode.engine.blockmap.block_rows import ABSENT, LINKED
 from ralnode.internal.extension import NodeAccess
 from ralnode_watch.messages import FolderLine, FoldersAnswer, LinkedAnswer, UnlinkParams, UnwatchParams, WatchParams
 from ralnode_watch.registry import FolderRegistry
@@ -74,8 +74,9 @@ def _answer(value: object) -> Response:
 async def _describe_with_uncopied(node: NodeAccess, watcher: FolderWatcher) -> FolderLine:
     """Describe a folder. It is not up to date while the pool can read one of its files only from the original."""
     line = _describe(watcher)
-    has_no_links = node.engine.is_listed() and not node.engine.table.count(LINKED)
-    if line.state != "up to date" or has_no_links:
+    table = node.engine.table
+    stores_every_block = node.engine.is_listed() and not table.count(LINKED) and not table.count(ABSENT)
+    if line.state != "up to date" or stores_every_block:
         return line
     uncopied_count = await watcher.count_uncopied()
     return replace(line, state="storing", waiting_count=uncopied_count) if uncopied_count else line

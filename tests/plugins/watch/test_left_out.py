@@ -9,7 +9,9 @@ import pytest
 from waits import in_background, until
 from watch_lab import watch_lab
 
+from ralnode.engine.blockmap.block_rows import LINKED
 from ralnode_watch.folder import FolderWatcher
+from ralnode_watch.routes import _describe_with_uncopied
 
 pytestmark = pytest.mark.slow
 
@@ -149,6 +151,14 @@ async def test_a_file_that_is_deleted_before_its_first_copy_is_named_until_it_is
         await lab.remove_in_pool("twin")
         await lab.settle()
         assert not lab.left_out()
+
+
+async def test_a_folder_is_not_up_to_date_after_the_links_to_an_uncopied_file_were_dropped(tmp_path):
+    async with watch_lab(tmp_path, "10 MB") as lab:
+        await lab.store({"film": random.Random(1).randbytes(12_000_000)})
+        await lab.node.store.unlink_folder(lab.path, lab.node.note_unlinked)
+        await until(lambda: lab.node.engine.is_listed() and not lab.node.engine.table.count(LINKED))
+        assert (await _describe_with_uncopied(lab.node, lab.watcher)).state == "storing"
 
 
 async def test_a_quota_keeps_out_only_what_does_not_fit(lab):
