@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 from ralnode.api.filenames import escape_path
 from ralnode.api.left_out import FolderSummary, LeftOutFile, LeftOutPage
 from ralnode.api.problems import WATCH_FAILED, WATCH_MISSING
+from ralnode.engine.blockmap.block_rows import LINKED
 from ralnode.internal.extension import NodeAccess
 from ralnode_watch.model import Reason
 from ralnode_watch.problems import problems_of
@@ -52,7 +53,8 @@ async def left_out(node: NodeAccess, params: LeftOutParams) -> LeftOutPage:
         if (params.all or each.reason.is_problem or each.reason.is_withheld)
         and (path := watcher.folder.local(each.path)) >= start
     )
-    folders, files, size = tuple(map(_summarize, node.watchers)), list[LeftOutFile](), 0
+    folders = tuple(_summarize(node, watcher) for watcher in node.watchers)
+    files, size = list[LeftOutFile](), 0
     for path, each in heapq.nsmallest(params.limit + 1, dict(found).items(), key=itemgetter(0)):
         if len(files) == params.limit or size > _PAGE_CHARACTERS_MAX:
             return LeftOutPage(folders, tuple(files), path.hex())
@@ -61,14 +63,16 @@ async def left_out(node: NodeAccess, params: LeftOutParams) -> LeftOutPage:
     return LeftOutPage(folders, tuple(files))
 
 
-def _summarize(watcher: FolderWatcher) -> FolderSummary:
+def _summarize(node: NodeAccess, watcher: FolderWatcher) -> FolderSummary:
     phrases = [
         each.text if each.kind in (WATCH_MISSING, WATCH_FAILED) else each.summary for each in problems_of(watcher)
     ]
+    # A linked file may have no copy yet, and this answer cannot wait for the peers that would know.
+    state_without_problems = "all changes noticed" if node.engine.table.count(LINKED) else "up to date"
     return FolderSummary(
         path=escape_path(watcher.folder.local(b"")),
         to=watcher.folder.to,
-        state="; ".join(phrases) or "all changes noticed",
+        state="; ".join(phrases) or state_without_problems,
         is_up_to_date=not phrases,
         skipped_count=sum(
             count

@@ -85,6 +85,7 @@ def test_a_folder_is_not_up_to_date_while_it_has_the_only_bytes_of_a_file(machin
     machine.stop()
     machine.config.write_text(machine.config.read_text().replace("10 MB", "400 MB"))
     settled(machine.start())
+    assert {each["state"] for each in machine.client.command("left_out")["folders"]} == {"up to date"}
     shutil.rmtree(machine.folder / "films")
     assert machine.read("films") == files
 
