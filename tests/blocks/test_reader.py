@@ -257,6 +257,14 @@ async def test_a_version_that_leaves_the_pool_stays_readable_where_it_is_open_bu
         await cluster.finder.get(finding.WantedBlocks(None, list(blocks)))  # This is how a gateway asks.
 
 
+async def test_a_download_of_a_file_with_its_own_row_searches_the_caches_of_peers(cluster, attic):
+    note = Content(Kind.FILE, build_file({}, b"hello", SMALL).cid, 5, 0, 1, 5, 0)
+    await attic.namespace_db.change(lambda batch: batch.put("note", note))
+    cluster.engine.planned.clear()
+    cluster.transport.unreported_keys = set(cluster.blocks)
+    assert await cluster.read("note") == b"hello"
+
+
 async def test_a_folder_lists_its_entries(cluster: Cluster) -> None:
     assert [entry.name async for entry in (await cluster.reader.open("")).entries()] == ["stuff"]
     opened = await cluster.reader.open("stuff")
