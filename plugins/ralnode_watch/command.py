@@ -319,8 +319,14 @@ def _check_folder(path: str) -> None:
         raise UsageError(f"cannot watch {path}: {error.strerror}. Nothing was changed") from None
 
 
-def _folders(ctx: typer.Context) -> FoldersAnswer:
-    return from_jsonable(FoldersAnswer, node_client(ctx).post("/v1/folders/list", {}, {}))
+def _folders(ctx: typer.Context, *, count_uncopied: bool = True) -> FoldersAnswer:
+    """List the watched folders.
+
+    To count the files that have no copy yet, the node reads each folder's index and waits for its peers. Without that
+    count a folder may wrongly be `up to date`, so the caller must not show its state.
+    """
+    query = {} if count_uncopied else {"count_uncopied": "false"}
+    return from_jsonable(FoldersAnswer, node_client(ctx).post("/v1/folders/list", query, {}))
 
 
 def _folders_to_change(ctx: typer.Context) -> FoldersAnswer:
@@ -330,7 +336,7 @@ def _folders_to_change(ctx: typer.Context) -> FoldersAnswer:
     if global_options(ctx).node:
         raise RefusedError("watched folders are changed on their own machine; leave --node out")
     with suppress(RefusedError):
-        if (known := _folders(ctx)).may_change:
+        if (known := _folders(ctx, count_uncopied=False)).may_change:
             return known
     raise RefusedError(
         f"the node runs as another user. Nothing was changed. Run: sudo ralnode {shlex.join(sys.argv[1:])}"

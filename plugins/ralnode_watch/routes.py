@@ -36,7 +36,11 @@ def folder_routes(node: NodeAccess, registry: FolderRegistry) -> list[Route]:
     """Return the four `/v1/folders` routes of a node."""
 
     async def show(request: Request) -> Response:
-        lines = [await _describe_with_uncopied(node, watcher) for watcher in list(node.watchers)]
+        watchers = list(node.watchers)
+        if request.query_params.get("count_uncopied") == "false":
+            lines = [_describe(watcher) for watcher in watchers]
+        else:
+            lines = [await _describe_with_uncopied(node, watcher) for watcher in watchers]
         lines.sort(key=lambda line: line.path)
         return _answer(FoldersAnswer(tuple(lines), is_owner(request), os.getpid(), registry.reader is not None))
 
