@@ -101,7 +101,7 @@ class HttpTransport:
         """Stop listening, and end all outgoing requests. Their callers get UnavailableError or PeerError."""
         try:
             await self._end_requests()
-        finally:  # The node cancels a stop that takes too long.
+        finally:  # Close the port even if the node cancels a slow stop.
             await self._stop_listening()
 
     async def _end_requests(self) -> None:

@@ -40,7 +40,7 @@ def folder_routes(node: NodeAccess, registry: FolderRegistry) -> list[Route]:
         if request.query_params.get("count_uncopied") == "false":
             lines = [_describe(watcher) for watcher in watchers]
         else:
-            lines = [await _describe_with_uncopied(node, watcher) for watcher in watchers]
+            lines = [await _describe_after_checking_copies(node, watcher) for watcher in watchers]
         lines.sort(key=lambda line: line.path)
         return _answer(FoldersAnswer(tuple(lines), is_owner(request), os.getpid(), registry.reader is not None))
 
@@ -75,7 +75,7 @@ def _answer(value: object) -> Response:
     return Response(json.dumps(to_jsonable(value)), media_type="application/json")
 
 
-async def _describe_with_uncopied(node: NodeAccess, watcher: FolderWatcher) -> FolderLine:
+async def _describe_after_checking_copies(node: NodeAccess, watcher: FolderWatcher) -> FolderLine:
     """Describe a folder. It is not up to date while the pool can read one of its files only from the original."""
     line = _describe(watcher)
     table = node.engine.table

@@ -67,7 +67,7 @@ def test_no_promise_is_broken_by_a_kill_between_the_steps_of_a_push():
 
 @pytest.mark.release
 @pytest.mark.needs_plugin("watch")
-def test_a_change_that_is_lost_before_it_reaches_a_peer_is_reported_and_accepting_that_breaks_no_promise():
+def test_accepting_the_loss_of_an_unreplicated_change_breaks_no_promise():
     tally = campaign.run([campaign.Plan(0, "plain", 1, script="lose_an_unreplicated_change")], 1)
     assert not tally.complaints, "\n".join(tally.complaints)
     assert tally.audit["losses of unreplicated changes accepted"] == 1

@@ -37,7 +37,7 @@ class Networks:
 
     def connect(self, number, device, server_address, address):
         """Lay a cable from the server's `device` to a machine, which thereby leaves the LAN."""
-        # The pid names the machine's network only after the process has entered it.
+        # Wait until the process has entered the network namespace, or `netns PID` selects the wrong one.
         ready = self.folder / f"ready-{device}"
         pid = self.lan.spawn(number, ["sh", "-c", "echo ready; exec sleep infinity"], out=ready)
         wait_for(lambda: ready.read_text() == "ready\n")

@@ -90,7 +90,7 @@ def test_a_folder_is_not_up_to_date_while_it_has_the_only_bytes_of_a_file(machin
     assert machine.read("films") == files
 
 
-def test_changing_the_list_does_not_count_the_copies_of_other_folders(machine):
+def test_adding_or_removing_a_folder_does_not_count_the_copies_of_other_folders(machine):
     cannot_count = (
         "import runpy; from ralnode_watch.folder import FolderWatcher; "
         "del FolderWatcher.count_uncopied; runpy.run_module('ralnode', run_name='__main__')"
@@ -98,7 +98,7 @@ def test_changing_the_list_does_not_count_the_copies_of_other_folders(machine):
     machine.config.write_text(machine.config.read_text().replace("400 MB", "10 MB"))
     machine.start([sys.executable, "-c", cannot_count]).program = CURRENT
     ask(machine, "add", write_tree(machine.folder / "films", {"film": os.urandom(12_000_000)}))
-    wait_for(lambda: machine.attempt("watch", "list").returncode != 0)
+    wait_for(lambda: machine.attempt("watch", "list").returncode != 0)  # It fails once it calls the deleted method.
 
     notes = write_tree(machine.folder / "notes", {"note": b"n"})
     assert machine.json("watch", "add", notes)["to"] == "notes"

@@ -74,7 +74,7 @@ class Node(Machine):
         self.is_table_suspect = False
         """The table of names was damaged, and the pool has not been green since."""
         self.changes_before_damage = set()
-        """The writer and number of each writer's last change before the table of names was damaged in this round."""
+        """The (writer, change number) pairs of the version vector, saved before each damage to names.db in this round."""
         self._library, self._layout, self._code = library, layout, code
         peers = [f"127.0.0.1:{_ports(index)[0]}" for index, name in enumerate(layout.names) if name != self.name]
         self._node_table = f"""

@@ -147,7 +147,7 @@ class Trial:
         self._settle()
 
     def lose_an_unreplicated_change(self):
-        """Cause one fault: a node loses the WAL of its names, with a change that it made while its peers were off."""
+        """Cause one fault: a node makes a change while its peers are off, and then loses the WAL of names.db."""
 
         def act(trial, node, dice):
             peers = [each for each in self.nodes if each is not node]
@@ -242,11 +242,11 @@ class Trial:
         self._next_request_at = float("inf")
         self._check_pool()
 
-        def has_settled():
+        def accept_losses_and_check_settled():
             self._accept_proven_losses()
             return self._is_settled()
 
-        self._until(has_settled, "the pool does not settle")
+        self._until(accept_losses_and_check_settled, "the pool does not settle")
         since = time.monotonic() - DISK_SECONDS  # a round can end before a node has met the failure
         self._disk_faults_seen = {name: at for name, at in self._disk_faults_seen.items() if at > since}
         for node in self.nodes:
