@@ -67,8 +67,9 @@ def _summarize(node: NodeAccess, watcher: FolderWatcher) -> FolderSummary:
     phrases = [
         each.text if each.kind in (WATCH_MISSING, WATCH_FAILED) else each.summary for each in problems_of(watcher)
     ]
-    # A linked file may have no copy yet, and this answer cannot wait for the peers that would know.
-    state_without_problems = "all changes noticed" if node.engine.table.count(LINKED) else "up to date"
+    # Only peers know whether a linked file has a copy. Asking them could outlast the caller's timeout.
+    has_links = node.engine.table.count(LINKED) > 0
+    state_without_problems = "scanned; `ralnode watch list` tells whether all is copied" if has_links else "up to date"
     return FolderSummary(
         path=escape_path(watcher.folder.local(b"")),
         to=watcher.folder.to,

@@ -76,11 +76,11 @@ def _answer(value: object) -> Response:
 
 
 async def _describe_after_checking_copies(node: NodeAccess, watcher: FolderWatcher) -> FolderLine:
-    """Describe a folder. It is not up to date while the pool can read one of its files only from the original."""
+    """Describe a folder. It is still `storing` while the pool can read one of its files only from the original."""
     line = _describe(watcher)
     table = node.engine.table
     stores_every_block = node.engine.is_listed() and not table.count(LINKED) and not table.count(ABSENT)
-    if line.state != "up to date" or stores_every_block:
+    if line.state not in ("up to date", "incomplete") or stores_every_block:
         return line
     uncopied_count = await watcher.count_uncopied()
     return replace(line, state="storing", waiting_count=uncopied_count) if uncopied_count else line

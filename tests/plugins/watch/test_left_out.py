@@ -161,6 +161,15 @@ async def test_a_folder_is_not_up_to_date_after_the_links_to_an_uncopied_file_we
         assert (await _describe_after_checking_copies(lab.node, lab.watcher)).state == "storing"
 
 
+async def test_a_file_that_is_left_out_does_not_hide_an_uncopied_one(tmp_path):
+    async with watch_lab(tmp_path, "10 MB") as lab:
+        os.mkfifo(lab.path / "pipe")
+        await lab.store({"film": random.Random(1).randbytes(12_000_000)})
+        await until(lambda: lab.node.engine.is_listed() and lab.node.engine.table.count(LINKED))
+        line = await _describe_after_checking_copies(lab.node, lab.watcher)
+        assert (line.state, line.waiting_count, line.left_out_count) == ("storing", 1, 1)
+
+
 async def test_a_quota_keeps_out_only_what_does_not_fit(lab):
     await lab.store({"q/first": b"1"})
     await lab.node.policies.prepare("q", {"quota_bytes": 1_000_000})
