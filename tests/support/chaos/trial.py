@@ -274,7 +274,9 @@ class Trial:
     def _reports_missing_names(self, node):
         status = self.auditor.statuses[node.name] or {"nodes": ()}
         own_lines = [each for each in status["nodes"] if each["name"] == node.name]
-        return any(problem["kind"] == "names missing" for each in own_lines for problem in each["problems"])
+        # The status of an old release has no list of problems.
+        problems = [problem for each in own_lines for problem in each.get("problems", ())]
+        return any(problem["kind"] == "names missing" for problem in problems)
 
     def _is_settled(self):
         return self.auditor.is_all_well and all(
