@@ -26,7 +26,7 @@ from ralnode.core.config.effective import Config
 from ralnode.core.plugins.host import PluginSet
 from ralnode.core.plugins.selection import choose
 from ralnode.dag import cid
-from ralnode.identity.data_dir import LOCK_FILE, DataDir
+from ralnode.identity.data_dir import LOCK_FILE, DataDir, Standing
 from ralnode.identity.identity import KEY_FILE, SECRET_BYTES, SECRET_FILE
 from ralnode.identity.join_source import find_join_code
 from ralnode.internal.offline_store import open_offline_store
@@ -71,6 +71,9 @@ async def restore(
             )
         moved_to = _move_aside(folder) if _entries(folder) else ""
         _write_files(folder, contents)
+    with DataDir(folder) as data:
+        if data.standing() is not Standing.JOINING:
+            data.declare_standing(Standing.MEMBER)  # it may have met other machines since the backup was made
     async with open_offline_store(config, plugins, environ) as (_identity, storage):
         await storage.save_state(contents.state)
     if contents.names:  # else the first start upgrades a catalogue of format 1

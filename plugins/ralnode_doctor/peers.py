@@ -17,6 +17,7 @@ from typing import Final
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from ralnode.api import Address, ClusterStatus, Liveness, RalnodeError
+from ralnode.api._joining import join_fault
 from ralnode.api.checks import Finding
 from ralnode.api.machines import listed, unit_of_copies
 from ralnode.cli.text import clean, count
@@ -39,7 +40,8 @@ def check(target: Target) -> Iterator[Finding]:
     if target.status is not None:
         live = (Liveness.ALIVE, Liveness.SUSPECT)
         online_ids = {node.id for node in target.status.nodes if node.is_me or node.liveness in live}
-        yield _judge_online_peers(target.status, online_ids)
+        if join_fault(target.status) is None:  # problems.py reports a node that has not joined
+            yield _judge_online_peers(target.status, online_ids)
     identity = identity_of(target)
     addresses = list(dict.fromkeys(_addresses(target)))[:DIALLED_MAX]
     if identity is not None and addresses:
@@ -118,9 +120,7 @@ def dial(address: Address, identity: NodeIdentity, online_ids: Set[str] | None, 
         ):
             node = cid.peer_id(identity.node_of_certificate(secured.getpeercert(True) or b""))
     except ssl.SSLCertVerificationError:
-        remedy = (
-            "on a node of the right pool: ralnode invite; on the wrong one, with a new data folder: ralnode join CODE"
-        )
+        remedy = "on a node of the right pool: ralnode invite; on the wrong one: ralnode join CODE"
         return bad("peers", f"{at} belongs to another pool: it has another secret", remedy)
     except TimeoutError:
         remedy = "is that machine on? does its firewall let this TCP port through?"

@@ -8,11 +8,13 @@ from collections.abc import Iterator
 from typing import Final
 
 from ralnode.api import ClusterStatus, Health, Liveness
+from ralnode.api._joining import NOT_JOINED, OTHER_POOL
 from ralnode.api._status_text import problem_remedy
 from ralnode.api.checks import Finding
 from ralnode.api.problems import CLOCK_WRONG, DISK_KINDS, NAMES_BEHIND
 from ralnode_doctor.finding import Target, bad, ok, warning
 
+_SUBJECTS: Final = {"planners differ": "planner", NOT_JOINED: "peers", OTHER_POOL: "peers"}
 _REMEDIES: Final = {
     Health.TOO_FEW_MACHINES: "switch on or add a machine, or ask for fewer copies: ralnode set PATH --copies N",
     Health.REPAIRING: "wait, or switch on the machines that are offline",
@@ -38,7 +40,7 @@ def check(target: Target) -> Iterator[Finding]:
                 yield warning(problem.kind, found, problem.advice)
     if target.status:
         for each in target.status.findings:
-            yield warning("planner" if each.kind == "planners differ" else "files", each.found, each.remedy)
+            yield warning(_SUBJECTS.get(each.kind, "files"), each.found, each.remedy)
         yield from _check_files(target.status)
 
 

@@ -13,7 +13,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from ralnode.api import Address, LocalError, NodeStatus, RefusedError, UnavailableError, UsageError
+from ralnode.api import Address, ClusterStatus, LocalError, NodeStatus, RefusedError, UnavailableError, UsageError
+from ralnode.api._joining import join_fault
 from ralnode.api.filesystem import file_system_type
 from ralnode.api.quantities import format_size
 from ralnode.core.config.host import default_host
@@ -105,7 +106,11 @@ def _ask_main(main: Disk) -> _Pool:
     if not nodes:
         raise UnavailableError(
             "the main node must run, so that the disk can join its pool. Nothing was changed. Start it: "
-            "sudo systemctl start ralnode"
+            "sudo systemctl enable --now ralnode"
+        )
+    if fault := join_fault(main.client.ask(ClusterStatus, "status")):
+        raise RefusedError(
+            f"add the disk once this machine has joined. Nothing was changed. {fault.found} {fault.remedy}"
         )
     me = next(node for node in nodes if node.is_me)
     return _Pool(main, me, nodes, JoinCode.decode(main.client.command("invite")["code"]))

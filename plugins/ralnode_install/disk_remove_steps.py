@@ -74,7 +74,9 @@ def _check_removable(disk: Disk, main: Disk, *, is_lost: bool) -> None:
             "disk, set data_dir and run sudo ralnode install; to retire the machine, use ralnode drain"
         )
     if main.status() is None:
-        raise UnavailableError("the main node must run. Nothing was changed. Start it: sudo systemctl start ralnode")
+        raise UnavailableError(
+            "the main node must run. Nothing was changed. Start it: sudo systemctl enable --now ralnode"
+        )
     is_running = disk.status() is not None
     if is_lost and is_running:
         raise RefusedError(

@@ -42,7 +42,7 @@ _STAYING: Final = frozenset({KEY_FILE, LOCK_FILE, *_SPARE_FILES, data_dir_record
 _NODE_ENTRIES: Final = (
     "segments", "index.db*", "index.old*", "index.new*", "index.broken*", "storage.lock", "names.db*", "names-damaged-*",
     "cluster.secret", "cluster.next", "cluster.yielding", PENDING_KEY_FILE, "node.json", "boot.json", "lists.json",
-    "mounted", "smart-dismissed.txt",
+    "before-join-*", "mounted", "smart-dismissed.txt",
     "page.json", "pins.sqlite*", "pinning.token", "gateway-ipfs.pem", "restored-ralnode.toml", "before-restore-*",
     "files.db*", "watched.json", "names.witness", "block-lists.*", "https-authority.pem", "https-certificate.pem",
 )  # fmt: skip

@@ -297,7 +297,7 @@ class PoolFinding:
     """A fault that belongs to no single node, with its remedy."""
 
     kind: str
-    """`data unavailable`, `no room`, `planner at fault` or `planners differ`. Later releases may add others."""
+    """`data unavailable`, `no room`, `planner at fault`, `planners differ`, `not joined` or `other pool`. Later releases may add others."""
     found: str
     """A sentence that says what is wrong."""
     remedy: str

@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import os
 import socket
 from collections.abc import Generator, Iterable, Iterator, Mapping
 from contextlib import closing
@@ -34,9 +33,6 @@ Ctrl-C.
 
 LINE_BYTES_MAX: Final = 64 << 20
 """The longest JSON line that is accepted. The status of 10,000 files on 50 nodes is about 10 MB."""
-
-_UNIT_FILES: Final = ("/etc/systemd/system/ralnode.service", "/lib/systemd/system/ralnode.service")
-"""The service's unit, as `ralnode install` and the Debian package install it."""
 
 
 class NodeClient:
@@ -137,9 +133,15 @@ class NodeClient:
             except OSError:
                 continue
         searched = " or ".join(map(str, self._sockets))
-        has_service = SYSTEM_SOCKET in self._sockets and any(map(os.path.exists, _UNIT_FILES))
-        advice = "Start the service: sudo systemctl start ralnode" if has_service else "Start one: ralnode run"
+        advice = self._advice_if_stopped()
         raise UnavailableError(f"no node is running here (looked at {searched}). {advice}")
+
+    def _advice_if_stopped(self) -> str:
+        from ralnode.cli import systemd_service
+
+        if SYSTEM_SOCKET in self._sockets and systemd_service.is_installed():
+            return systemd_service.advice_if_stopped()
+        return "Start one: ralnode run"
 
     def _refuse_other_node(self) -> None:
         if self._node:

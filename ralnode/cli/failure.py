@@ -1,5 +1,5 @@
 """Turns an exception that ends a command into one line on standard error and an exit code. main.py imports this module
-only after a failure. The traceback is printed only with `--debug`.
+only after a failure. The error's notes follow on lines of their own. The traceback is printed only with `--debug`.
 """
 
 from __future__ import annotations
@@ -25,10 +25,13 @@ def report(error: Exception, line: CommandLine) -> int:
     if "--debug" in line.options:
         traceback.print_exception(error)
     message, code, kind = describe(error, line.word)
+    notes = getattr(error, "__notes__", [])
     if "--json" in line.options:
+        message = "\n".join([message, *notes])
         text = json.dumps({"error": message, "exit_code": code, "class": kind}, ensure_ascii=False)
     else:
         text = f"ralnode: {clean(' '.join(filter(None, map(str.strip, message.splitlines()))))}"
+        text = "\n".join([text, *map(clean, notes)])
     if sys.stdout:
         sys.stdout.flush()
     typer.echo(text, err=True)

@@ -1,4 +1,4 @@
-"""Restarts this machine's systemd service after `ralnode join` has changed its data folder."""
+"""Starts this machine's systemd service for `ralnode join`, and explains to any command why the service is not running."""
 
 from __future__ import annotations
 
@@ -18,23 +18,70 @@ _OVERRIDES: Final = ("RALNODE_CONFIG", "RALNODE_DATA_DIR", "RALNODE_SOCKET", "ST
 
 _SYSTEMD_RUNS: Final = Path("/run/systemd/system")
 _START_SECONDS_MAX: Final = 100.0
+_UNIT_FILES: Final = (f"/etc/systemd/system/{UNIT}", f"/lib/systemd/system/{UNIT}")
+"""The service's unit, as `ralnode install` and the Debian package install it."""
+_START_COMMAND: Final = "sudo systemctl enable --now ralnode"
+
+
+def is_installed() -> bool:
+    return any(map(os.path.exists, _UNIT_FILES))
+
+
+def is_default_node(environ: Mapping[str, str]) -> bool:
+    """Tell whether systemd has the service, and the environment names no other node."""
+    if any(environ.get(name) for name in _OVERRIDES) or not _SYSTEMD_RUNS.is_dir():
+        return False
+    return _show("LoadState") == "loaded"
 
 
 def start(environ: Mapping[str, str]) -> bool:
-    """Restart the service and return True. Return False if there is no service, the user is not root, or the
-    environment names another node. Raise LocalError if it does not start.
+    """Start the service now and at every boot, and return True. Return False if there is no service, the user is not
+    root, or the environment names another node. Raise LocalError if it does not start.
     """
-    if os.geteuid() != 0 or any(environ.get(name) for name in _OVERRIDES) or not _SYSTEMD_RUNS.is_dir():
+    if os.geteuid() != 0 or not is_default_node(environ):
         return False
-    if _systemctl("cat", UNIT).returncode:
-        return False
+    enable()
+    _systemctl("reset-failed", UNIT)  # systemd refuses a sixth start within five minutes
     done = _systemctl("restart", UNIT)
     if done.returncode:
-        reason = " ".join(done.stderr.split()) or f"exit code {done.returncode}"
-        raise LocalError(
-            f"the pool's secret is saved, but the service does not start: {reason}. See: journalctl -u ralnode -n 20"
-        )
+        raise LocalError(f"the pool's secret is saved, but the service does not start. {advice_if_stopped()}")
     return True
+
+
+def enable() -> None:
+    """Let the service start at every boot. Raise LocalError if systemd refuses."""
+    if _show("UnitFileState") == "enabled":
+        return
+    done = _systemctl("enable", UNIT)
+    if done.returncode:
+        raise LocalError(f"the pool's secret is saved, but the service cannot be enabled: {done.stderr.strip()}")
+
+
+def advice_if_stopped() -> str:
+    """Say how to start the installed service, and why its last start has failed if it has."""
+    if not _SYSTEMD_RUNS.is_dir():
+        return f"Start the service: {_START_COMMAND}"
+    if _show("Result") not in ("", "success"):
+        reason = _last_error() or "`sudo journalctl -u ralnode -n 20` says why"
+        return f"The service has failed: {reason}. To start it again: sudo systemctl reset-failed ralnode && {_START_COMMAND}"
+    if _show("ActiveState") == "activating":
+        return "The service is starting; try again in a moment"
+    for unit in _show("Requires").split():
+        name = unit.strip('"').replace("\\\\", "\\")  # systemd quotes a name that has an escaped character
+        if name.endswith(".mount") and _show("ActiveState", name) != "active":
+            return f"The service needs {_show('Where', name)}, which is not mounted. Connect that disk, then run: {_START_COMMAND}"
+    return f"Start the service: {_START_COMMAND}"
+
+
+def _last_error() -> str:
+    """Return the last error that the service's latest run has logged, or "" if this user cannot read the journal."""
+    run = f"_SYSTEMD_INVOCATION_ID={_show('InvocationID')}"
+    lines = system.run(["journalctl", "--quiet", "--output=cat", "--lines=1", run]).stdout
+    return lines.strip().removeprefix("ralnode: ").removesuffix(".")
+
+
+def _show(name: str, unit: str = UNIT) -> str:
+    return _systemctl("show", "--value", f"--property={name}", "--", unit).stdout.strip()
 
 
 def chown_to_folder_owner(folder: Path) -> None:

@@ -16,6 +16,7 @@ import stat
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
+from enum import StrEnum
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -58,6 +59,18 @@ _HINTS_MAX: Final = 64
 
 _FILE_BYTES_MAX: Final = 64 * 1024
 
+
+class Standing(StrEnum):
+    """A node's relation to the pool whose secret it has."""
+
+    FOUNDER = "founder"
+    """The node has created the secret, and has met no other node."""
+    JOINING = "joining"
+    """The node was given the secret, and has met no member."""
+    MEMBER = "member"
+    """The node has met another member."""
+
+
 _VALIDATORS: Final[Mapping[str, Callable[[Any], bool]]] = {
     "capacity_bytes": lambda value: type(value) is int and CAPACITY_BYTES_MIN <= value <= INT_MAX,
     "configured_bytes": lambda value: value is None or type(value) is int,
@@ -69,6 +82,7 @@ _VALIDATORS: Final[Mapping[str, Callable[[Any], bool]]] = {
     "sources": lambda value: type(value) is str and value[:1] in ("", "/") and "\0" not in value,
     "pool": lambda value: type(value) is list and all(type(each) is str for each in value),
     "new_pool": lambda value: type(value) is bool,
+    "standing": lambda value: value in list(Standing),
     "hints": lambda value: type(value) is list and all(map(_is_address, value)),
 }
 """The test for each value of node.json. A value that fails is ignored, so that it cannot keep the node from
@@ -269,6 +283,18 @@ class DataDir:
         """Return the fingerprint of the secret to which the saved node records belong. A rotation leaves two."""
         return list(self._values.get("pool", []))
 
+    def has_state_of_other_secret(self, fingerprint: str) -> bool:
+        """Tell whether the saved state is known to belong to another secret than the one with this fingerprint."""
+        fingerprints = self.pool_fingerprints()
+        return bool(fingerprints) and fingerprint not in fingerprints
+
+    def standing(self) -> Standing | None:
+        """Return the node's standing, or None if it has never run or only under a release up to 0.5.0."""
+        return Standing(self._values["standing"]) if "standing" in self._values else None
+
+    def declare_standing(self, standing: Standing) -> None:
+        self._write(standing=standing.value)
+
     def is_new_pool(self, fingerprint: str) -> bool:
         """Tell whether this node has created that secret, and has not completed a start since."""
         return bool(self._values.get("new_pool", False)) and fingerprint in self.pool_fingerprints()
@@ -293,6 +319,9 @@ class DataDir:
         merged = list(dict.fromkeys([*addresses, *self.hints()]))[:_HINTS_MAX]
         if merged != self.hints():
             self._write(hints=[[address.host, address.port] for address in merged])
+
+    def forget_hints(self) -> None:
+        self._write(hints=[])
 
     def _in_use_message(self) -> str:
         owner = (self.path / LOCK_FILE).read_text(encoding="utf-8").strip() or "?"
@@ -344,6 +373,14 @@ class DataDir:
             raise LocalError(
                 f"cannot write {path}: {error.strerror}. The file that was there is unchanged. {_remedy(error)}"
             ) from error
+
+
+def read_standing(folder: Path) -> Standing | None:
+    """Return the standing of a node that may be running, or None if its node.json names none."""
+    try:
+        return Standing(json.loads((folder / NODE_FILE).read_bytes())["standing"])
+    except (OSError, ValueError, LookupError, TypeError):
+        return None
 
 
 def _remedy(error: OSError) -> str:

@@ -61,6 +61,10 @@ class DataDirRecord:
             if found is None or cid.peer_id(found) != record["node"]:
                 raise LocalError(self._refusal(record, place / FOLDER / self._name, is_empty=found is None))
 
+    def files(self) -> list[Path]:
+        """List the record's files, of which each state folder may have one."""
+        return [place / FOLDER / self._name for place in dict.fromkeys(self._places) if self._read(place)]
+
     def save(self, node: NodeId, folder: Path | None = None) -> None:
         """Record that `node` is in the data folder, or delete a record that is not needed. Errors are ignored, so that
         the node still runs. `folder` is the records' folder as `hold_folder` yields it.

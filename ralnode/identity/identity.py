@@ -63,7 +63,7 @@ class NodeIdentity:
     @property
     def pool_fingerprint(self) -> str:
         """Return a name for the cluster's secret that reveals nothing about it."""
-        return self.derive("pool-fingerprint-v1", length=8).hex()
+        return fingerprint_of(self._secret)
 
     def with_secret(self, secret: bytes) -> NodeIdentity:
         """Return this node's identity with another cluster secret."""
@@ -112,6 +112,11 @@ class NodeIdentity:
         return context
 
 
+def fingerprint_of(secret: bytes) -> str:
+    """Return a name for a cluster's secret that reveals nothing about it."""
+    return HKDF(SHA256(), 8, None, b"pool-fingerprint-v1").derive(secret).hex()
+
+
 def open_identity(data_dir: Path, secret: bytes | None = None, *, joins: bool = True) -> NodeIdentity:
     """Load the node's key and the cluster's secret, and create whichever is missing.
 
@@ -142,6 +147,16 @@ def stored_id(data_dir: Path) -> NodeId | None:
     """
     raw = secret_file.read_secret(data_dir / KEY_FILE, _KEY_BYTES)
     return Ed25519PrivateKey.from_private_bytes(raw).public_key().public_bytes_raw() if raw else None
+
+
+def stored_secret(data_dir: Path) -> bytes | None:
+    """Return the cluster's secret from a data folder, or None if none is stored there."""
+    return secret_file.read_secret(data_dir / SECRET_FILE, SECRET_BYTES)
+
+
+def was_configured(data_dir: Path, secret: bytes) -> bool:
+    """Tell whether a node without a stored secret has been started with this one."""
+    return sha256(secret).hexdigest() in _superseded_digests(data_dir)
 
 
 def _secret_from_outside(data_dir: Path, *, joins: bool) -> bytes:
@@ -192,7 +207,7 @@ def use_next(data_dir: Path, current: bytes | None) -> None:
 
 
 def replace_secret(data_dir: Path, secret: bytes) -> None:
-    """Replace the stored secret of a node that has missed a rotation, for `ralnode join --again`."""
+    """Store a secret in place of any other, for a node that has missed a rotation or leaves its pool."""
     current = secret_file.read_secret(data_dir / SECRET_FILE, SECRET_BYTES)
     if current != secret:
         keep_next(data_dir, secret)
@@ -231,9 +246,9 @@ def _check_secret(data_dir: Path, secret: bytes, found: bytes | None) -> None:
     if found is not None and found != secret:
         raise ConfigError(
             f"cannot use the pool's secret that was given: {data_dir / SECRET_FILE} holds another one, so this node "
-            "belongs to another pool. Nothing was changed. If it is the same pool, whose code was changed by `ralnode "
-            "rotate`: ralnode join CODE --again. Else give this pool its own data_dir, or remove that file if the node "
-            "shall leave the old pool."
+            "belongs to another pool. Nothing was changed. If it has never run, or has missed a `ralnode rotate`: "
+            "ralnode join CODE --again. Otherwise start it without the new code, and run `ralnode join CODE`, which "
+            "prints the steps that keep its files."
         )
 
 

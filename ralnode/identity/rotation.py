@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import ssl
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from itertools import count
@@ -23,10 +22,10 @@ from ralnode.api import Address, LocalError, NodeInfo, UnavailableError
 from ralnode.core.limits import STOP_DELAY_SECONDS
 from ralnode.core.process.logs import logger
 from ralnode.engine.pool_view import PoolView
-from ralnode.identity.data_dir import DataDir
+from ralnode.identity.data_dir import DataDir, Standing
+from ralnode.identity.handshake import Handshake, try_handshake
 from ralnode.identity.identity import SECRET_BYTES, NodeIdentity, keep_next, next_secret, use_next
 
-_DIAL_SECONDS_MAX: Final = 3.0
 _DIALLED_MAX: Final = 64
 """The most addresses that are tried in one round, which is more than a home has."""
 _EAGER_ROUNDS: Final = 60
@@ -98,7 +97,8 @@ class Rotation:
         tls = self._identity.with_secret(secret).client_tls()
         for rounds in count():
             addresses = self._others()[:_DIALLED_MAX]
-            if any(await asyncio.gather(*(_accepts_secret(address, tls) for address in addresses))):
+            handshakes = await asyncio.gather(*(try_handshake(address, tls) for address in addresses))
+            if Handshake.ACCEPTED in handshakes:
                 try:
                     if await asyncio.shield(self._use(secret, expected=secret)):
                         return
@@ -120,27 +120,25 @@ class Rotation:
                 return False
             if secret != expected:
                 await asyncio.to_thread(keep_next, path, secret)
-            await asyncio.to_thread(self._data.remember_hints, self._others())
-            fingerprints = [self._identity.pool_fingerprint, self._identity.with_secret(secret).pool_fingerprint]
-            await asyncio.to_thread(self._data.declare_pool, fingerprints)
+            await asyncio.to_thread(self._note_new_secret, secret, self._others())
             await asyncio.to_thread(use_next, path, self._identity.cluster_secret)
         logger("node").warning("this pool has a new secret; restarting with it")
         asyncio.get_running_loop().call_later(STOP_DELAY_SECONDS, self._reopen)
         return True
 
+    def _note_new_secret(self, secret: bytes, peers: Sequence[Address]) -> None:
+        """Write to node.json that the node's state also belongs to the new secret, and where its peers are."""
+        data = self._data
+        fingerprints = [self._identity.pool_fingerprint]
+        if data.has_state_of_other_secret(self._identity.pool_fingerprint):
+            fingerprints = data.pool_fingerprints()
+        if not peers:  # nobody else gets the new secret, so the node has no pool left to look for
+            data.forget_hints()
+        if data.standing() is Standing.JOINING:
+            data.declare_standing(Standing.FOUNDER)
+        data.remember_hints(peers)
+        data.declare_pool([*fingerprints, self._identity.with_secret(secret).pool_fingerprint])
+
     def _others(self) -> list[Address]:
         mine = self._engine.me
         return [address for node in self._engine.nodes() if node.id != mine.id for address in node.addresses]
-
-
-async def _accepts_secret(address: Address, tls: ssl.SSLContext) -> bool:
-    """Tell whether the node at an address has a certificate from the same secret as `tls`. The handshake reveals no
-    secret.
-    """
-    try:
-        async with asyncio.timeout(_DIAL_SECONDS_MAX):
-            _reader, writer = await asyncio.open_connection(address.host, address.port, ssl=tls)
-    except (OSError, ValueError):  # ValueError: a peer may have sent an invalid host name
-        return False
-    writer.transport.abort()
-    return True

@@ -107,6 +107,8 @@ from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.write.batch import WriteRules
 from ralnode.node import founding
 from ralnode.node.effects import Dispatcher
+from ralnode.node.joining.first_contact import FirstContact
+from ralnode.node.joining.former_pool import leave_former_pool
 from ralnode.node.metrics.meters import Meters
 from ralnode.node.metrics.rates import Rates
 from ralnode.node.planner_switch import PlannerSwitch
@@ -125,6 +127,8 @@ async def open_node(node: Node, stack: AsyncExitStack, on_open: OnOpen | None) -
     build_plugins(node)
     await open_store(node, stack)
     await _fit_capacity(node)
+    await leave_former_pool(node)
+    node.first_contact = FirstContact(node)
     await _open_network(node, stack)
     names, repairs = await open_namespace(node, stack)
     await node.admin.write_data_folder(node.data.refill_ballast)
@@ -138,6 +142,8 @@ async def open_node(node: Node, stack: AsyncExitStack, on_open: OnOpen | None) -
     _on_close(stack, "the last words", partial(_stop_engine, node), limits.GOODBYE_SECONDS)
     _start_tasks(node, is_loading=is_loading)
     await founding.activate_in_new_pool(node)
+    await node.first_contact.start()
+    _on_close(stack, "the node's standing", node.first_contact.save, limits.GOODBYE_SECONDS)
     await node.history.load()
     node.core_tasks.spawn("history", node.history.run())
     await _start_services(node, stack)
@@ -261,6 +267,7 @@ async def _open_network(node: Node, stack: AsyncExitStack) -> None:
         own_vector=lambda: node.engine.version_vector() if node.is_open else EMPTY_VECTOR,
     )
     node.exchanges = PeerExchanges(node.transport, node.inbox, node.tasks, node.peer_vectors)
+    node.exchanges.check_peer = node.first_contact.check_outgoing
     _on_close(stack, "the gossip socket", node.udp.close, limits.TASKS_STOP_SECONDS)
     await node.udp.open(node.settings.dual_stack_host, node.settings.gossip_port)
     _on_close(stack, "the running tasks", node.tasks.close, limits.TASKS_STOP_SECONDS)
@@ -452,13 +459,12 @@ async def _start_engine(node: Node, names: NamespaceStore, repairs: Sequence[str
                 return replace(names.outline(), sources=tuple(sources)), False
         return names.outline(), True
 
-    stored = await node.storage.load_state(b"catalogue/")
+    saved = await node.storage.load_state(b"catalogue/")
     try:
         node.catch_up.contact.load(await node.storage.load_state(last_contact.DOCUMENT))
     except ValueError as error:
         node.log_event("warning", f"ignored the damaged record of the last contact with other machines: {error}")
     initial, is_loading = await asyncio.to_thread(read_initial_names)
-    saved = await founding.leave_former_pool(node, stored, has_files=bool(initial.entries))
     effects = node.engine.start(saved, initial, node.storage.usage(), clock(), is_loading=is_loading)
     if not node.engine.planner_choice.name:  # only now is it certain that a table for an unknown planner is a typo
         check_tables(node.plugins, node.config)

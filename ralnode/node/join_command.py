@@ -5,7 +5,9 @@ peers.
 from __future__ import annotations
 
 import os
+import re
 import sys
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -15,29 +17,25 @@ import typer
 from rich.text import Text
 
 from ralnode.api import RefusedError, UnavailableError
-from ralnode.api.machines import by_host, unit_of_copies
+from ralnode.api._phrases import join_words
 from ralnode.api.quantities import format_size
-from ralnode.cli.client import NodeClient
 from ralnode.cli.commands.capacity import parse_capacity
-from ralnode.cli.commands.stop import wait_until_gone
 from ralnode.cli.commands.storage import FULL_ACCESS
 from ralnode.cli.context import data_dir, global_options, load_config, node_client
 from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import show
 from ralnode.cli.secret_arguments import read_secret
-from ralnode.cli.text import clean, count, files
-from ralnode.control.protocol.answers import NodesAnswer
+from ralnode.cli.text import clean
+from ralnode.control.protocol.socket_path import SYSTEM_SOCKET
 from ralnode.internal.layout import Layout
 from ralnode.internal.node_room import NodeRoom, ask_room, describe_room, describe_shortage, measure_room
 
 if TYPE_CHECKING:
-    from ralnode.identity.data_dir import DataDir
     from ralnode.identity.join_code import JoinCode
+    from ralnode.node.joining.leaving_steps import Invocation
 
-_STORES_ALREADY: Final = (
-    "this machine is a member already, and may have copies that the pool needs. Nothing was changed. "
-    "Leave --no-storage out, and run `ralnode storage off` while its node is online"
-)
+_SIZE_UNIT: Final = re.compile(r"[kmgtp]i?b?", re.IGNORECASE)
+_LEFT: Final = "Any users, keys and settings that were made on this machine alone no longer apply."
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +50,12 @@ class Joined:
     room: NodeRoom
     warning: str = ""
     """The caution for a machine that joins without storage."""
+    reached: tuple[str, ...] = ()
+    """The names of the other nodes that the running node has reached."""
+    fault: str = ""
+    """The sentences that say why the running node has reached no member, and what to check."""
+    has_left_pool: bool = False
+    """Whether the node has left an empty pool of its own."""
 
 
 def command(
@@ -83,8 +87,11 @@ def command(
         bool, typer.Option("--no-storage", help="Join as a laptop, which keeps no copies for others and may be away.")
     ] = False,
 ) -> None:
-    """Then starts the node: as a service if ralnode is installed as one, otherwise in the foreground. A node that is already
-    running here is restarted if it is still empty and on its own. If it belongs to another pool, nothing is changed.
+    """Then starts the node: as a service if ralnode is installed as one, otherwise in the foreground. The service also starts at
+    every boot. The command waits a few seconds for it, and says whom it has reached; the node goes on trying after that.
+
+    A node that is still empty and on its own leaves its users, keys and settings behind. If it has files or belongs to
+    another pool, nothing is changed, and the command prints the steps for changing pools.
 
     Every member can read and erase everything, with --no-storage too. Other people's computers should use WebDAV or SMB.
 
@@ -98,33 +105,57 @@ def command(
     """
     from ralnode.cli import systemd_service
     from ralnode.identity.join_code import JoinCode
+    from ralnode.node.joining import running_node
 
     refuse_given(ctx, "--node", because="run this on the machine that is to join")
-    pasted = " ".join(read_secret(word) for word in code if word not in ("sudo", "ralnode", "join"))
-    found = JoinCode.decode(pasted)
+    words = [word for word in code if word not in ("sudo", "ralnode", "join")]
+    words, capacity = _with_unit_of_capacity(words, capacity)
+    found = JoinCode.decode(" ".join(map(read_secret, words)))
     folder = data_dir(ctx)
     options = load_config(ctx).node
     capacity_bytes = _checked_capacity(capacity) if capacity else None
-    state = _join(ctx, found, folder, again=again, as_laptop=no_storage)
+    shown_code = "CODE" if "-" in words else found.encode()
+    invocation = _describe_invocation(ctx, shown_code, capacity, as_laptop=no_storage)
+    client = node_client(ctx)
+    state = "told"
+    has_left = False
+    if not running_node.tell_member(client, found, invocation, as_laptop=no_storage):
+        if invocation.is_service:
+            _check_service_folder(ctx)
+        has_left = running_node.change_secret(client, found, invocation, again=again, as_laptop=no_storage)
+        state = "stored"
     if capacity_bytes and state == "told":
-        node_client(ctx).command("capacity", {"capacity_bytes": capacity_bytes})
+        client.command("capacity", {"capacity_bytes": capacity_bytes})
     elif capacity_bytes:
         _store_capacity(folder, capacity_bytes, options.capacity_bytes)
-    is_usual = global_options(ctx).config is None and global_options(ctx).socket is None
-    if state == "stored" and run is not True and is_usual and systemd_service.start(os.environ):
+    if state == "told" and invocation.is_service and os.geteuid() == 0:
+        systemd_service.enable()
+    if state == "stored" and run is not True and not invocation.global_options and systemd_service.start(os.environ):
         state = "started"
     at_terminal = sys.stdout.isatty() and not global_options(ctx).json
     runs = state == "stored" and (at_terminal if run is None else run)
     warning = f"A laptop keeps no copies for others. {FULL_ACCESS}" if no_storage else ""
-    room = None if state == "stored" else ask_room(node_client(ctx), folder)
+    room = None if state == "stored" else ask_room(client, folder)
     if room is None:
         room = measure_room(folder, options.disk_floor_bytes, capacity_bytes)
     addresses = tuple(map(str, found.addresses))
-    show(ctx, Joined(state, str(folder), addresses, room, warning), partial(_format, runs=runs))
+    reached, fault = ((), "") if state == "stored" else running_node.await_members(client, found)
+    joined = Joined(state, str(folder), addresses, room, warning, reached, fault, has_left)
+    show(ctx, joined, partial(_format, runs=runs))
     if runs:
         from ralnode.node import run_command
 
         ctx.invoke(run_command.command, ctx=ctx)
+
+
+def _with_unit_of_capacity(words: list[str], capacity: str) -> tuple[list[str], str]:
+    """Move the unit in `--capacity 500 GB` from the code's words to the capacity, and return both."""
+    if capacity[-1:].isdigit() and len(words) > 1:
+        if _SIZE_UNIT.fullmatch(words[0]):
+            return words[1:], capacity + words[0]
+        if _SIZE_UNIT.fullmatch(words[-1]):
+            return words[:-1], capacity + words[-1]
+    return words, capacity
 
 
 def _checked_capacity(text: str) -> int:
@@ -149,116 +180,83 @@ def _store_capacity(folder: Path, capacity_bytes: int, configured_bytes: int | N
     systemd_service.chown_to_folder_owner(folder)
 
 
-def _join(ctx: typer.Context, found: JoinCode, folder: Path, *, again: bool, as_laptop: bool) -> str:
-    """Join with this code, and return the state for `Joined`. Raise RalnodeError if the join is refused or fails."""
-    from ralnode.identity.join_code import JoinCode
+def _describe_invocation(ctx: typer.Context, code: str, capacity: str, *, as_laptop: bool) -> Invocation:
+    from ralnode.node.joining.leaving_steps import Invocation
 
-    client = node_client(ctx)
-    try:
-        mine = JoinCode.decode(client.command("invite")["code"])
-    except UnavailableError:
-        store(folder, found, again=again, as_laptop=as_laptop)
-        return "stored"
-    if as_laptop and (again or mine.secret == found.secret) and client.command("storage")["is_storing"]:
-        raise RefusedError(_STORES_ALREADY)
-    if mine.secret == found.secret:
-        if found.addresses:
-            client.command("hint_peer", {"addresses": list(map(str, found.addresses))})
-        return "told"
-    _check_outlives_the_node(folder, again=again)
-    if again:
-        wait_until_gone(int(client.command("stop")["pid"]))
-    else:
-        _leave_empty_cluster(client, folder)
-    store(folder, found, again=again, as_laptop=as_laptop)
-    return "stored"
+    given = global_options(ctx)
+    repeated = []
+    if given.config:
+        repeated += ["--config", str(given.config)]
+    if given.socket:
+        repeated += ["--socket", str(given.socket)]
+    arguments = [code]
+    if capacity:
+        arguments += ["--capacity", capacity]
+    if as_laptop:
+        arguments.append("--no-storage")
+    return Invocation(data_dir(ctx), not repeated and _means_service(ctx), repeated, arguments)
 
 
-def _check_outlives_the_node(folder: Path, *, again: bool) -> None:
-    """Raise RefusedError if the node is a container's first process. Stopping it would end this command before anything
-    is saved.
-    """
-    from ralnode.identity.data_dir import LOCK_FILE
+def _means_service(ctx: typer.Context) -> bool:
+    """Tell whether the command is about the service's node. That is so unless a user has set up a personal node."""
+    from ralnode.cli import systemd_service
+    from ralnode.identity.move_marker import is_occupied, read_marker
 
-    lock = folder / LOCK_FILE
-    if not lock.exists() or lock.read_text(encoding="utf-8").strip() != "1":
-        return
-    if again:
-        how = "docker compose stop; docker compose run --rm ralnode join CODE --again --no-run; docker compose up -d"
-    else:
-        how = "docker compose down --volumes (deletes what this node has), set RALNODE_JOIN_CODE, then docker compose up -d"
-    raise RefusedError(
-        f"the node here runs in a container, which ends when the node stops. Nothing was changed. Instead: {how}"
-    )
+    if not systemd_service.is_default_node(os.environ):
+        return False
+    with suppress(UnavailableError):
+        return node_client(ctx).socket_path() == SYSTEM_SOCKET
+    if os.geteuid() == 0:
+        return True
+    folder = data_dir(ctx)
+    has_own_node = os.access(folder, os.W_OK) and is_occupied(folder) and read_marker(folder) is None
+    has_own_settings = load_config(ctx).path not in (None, Layout().config) and read_marker(folder) is None
+    return not (has_own_node or has_own_settings)
 
 
-def _leave_empty_cluster(client: NodeClient, folder: Path) -> None:
-    """Leave the running node's present pool. Raise RefusedError unless that pool has one node and no files."""
-    from ralnode.identity.identity import SECRET_FILE
+def _check_service_folder(ctx: typer.Context) -> None:
+    """Raise RalnodeError unless this user may change the service's data folder, and its node can start there."""
+    from ralnode.identity.last_start import check_data_dir
 
-    nodes, sources = client.ask(NodesAnswer, "nodes").nodes, client.command("entries")["entries"]
-    if len(nodes) > 1 or sources:
-        unit = unit_of_copies(nodes)
-        members = count(len(by_host(nodes) if unit == "machine" else nodes), unit)
+    if os.geteuid() != 0:
+        raise RefusedError("the service is installed here. Nothing was changed. Repeat this command with sudo")
+    state = Layout().state_dir("ralnode")
+    check_data_dir(load_config(ctx), {"STATE_DIRECTORY": str(state)})
+    folder = data_dir(ctx)
+    if folder != state and not folder.is_dir():
         raise RefusedError(
-            f"the node running here belongs to another pool, with {members} and {files(len(sources))}. "
-            "Nothing was changed. If it is the same pool after `ralnode rotate`, add --again. Otherwise stop this node, and "
-            "use another data folder for the new pool ([node] data_dir)"
+            f"the service's data folder {folder} does not exist. Nothing was changed. Mount its disk, run "
+            "`sudo ralnode install`, and repeat this command"
         )
-    wait_until_gone(int(client.command("stop")["pid"]))
-    (folder / SECRET_FILE).unlink(missing_ok=True)
 
 
 def store(folder: Path, code: JoinCode, *, again: bool = False, as_laptop: bool = False) -> None:
-    """Save the secret and the peers' addresses in the data folder, whose lock keeps a node from starting meanwhile."""
-    from ralnode.cli import systemd_service
-    from ralnode.identity.data_dir import DataDir
-    from ralnode.identity.data_dir_record import DataDirRecord
-    from ralnode.identity.identity import replace_secret, store_secret
+    """Save the secret and the peers' addresses in the data folder of a stopped node."""
+    from ralnode.node.joining.saved_secret import save_code
 
-    DataDirRecord.of(folder, os.environ).check()
-    with DataDir(folder) as opened:
-        if as_laptop and not opened.is_laptop():
-            _make_laptop(opened, code, again=again)
-        save_secret = replace_secret if again else store_secret
-        save_secret(folder, code.secret)
-        opened.remember_hints(code.addresses)
-    systemd_service.chown_to_folder_owner(folder)
-
-
-def _make_laptop(data: DataDir, code: JoinCode, *, again: bool) -> None:
-    """Make a new member a laptop. Raise RefusedError if the node has run in this pool: only a running node can check
-    that the others have room for its copies.
-    """
-    from ralnode.blocks.capacity import LAPTOP_CAPACITY_BYTES
-    from ralnode.identity.identity import KEY_FILE, SECRET_FILE, store_secret
-
-    has_secret = (data.path / SECRET_FILE).exists()
-    has_run = (data.path / KEY_FILE).exists()
-    if has_secret and not again:
-        store_secret(data.path, code.secret)  # raises if the node belongs to another pool
-    if has_secret and has_run:
-        raise RefusedError(_STORES_ALREADY)
-    data.declare_laptop(True)
-    if has_run and (data.wanted_capacity(None) or 0) > LAPTOP_CAPACITY_BYTES and not data.is_capacity_configured():
-        data.declare_capacity(LAPTOP_CAPACITY_BYTES)  # the empty service had taken half of the disk
+    save_code(folder, code, again=again, as_laptop=as_laptop, is_leaving=False)
 
 
 def _format(joined: Joined, *, runs: bool) -> Text:
     lines = [_format_state(joined, runs=runs), Text(clean(describe_room(joined.room)))]
+    if joined.has_left_pool:
+        lines.append(Text(_LEFT))
     service_config = Layout().config if joined.state == "started" else None
-    warnings = (describe_shortage(joined.room, service_config), joined.warning)
+    warnings = (describe_shortage(joined.room, service_config), joined.warning, clean(joined.fault))
     lines += [Text(warning, "yellow") for warning in warnings if warning]
     return Text("\n").join(lines)
 
 
 def _format_state(joined: Joined, *, runs: bool) -> Text:
     where = f" (peers at {clean(', '.join(joined.addresses))})" if joined.addresses else ""
+    reached = clean(join_words(joined.reached))
+    if joined.state == "told" and reached:
+        return Text(f"this machine is already a member of this pool, and has reached {reached}")
     if joined.state == "told":
-        return Text(f"this machine is already a member of this pool{where}")
+        return Text(f"this machine has this pool's secret already{where}")
+    if joined.state == "started" and reached:
+        return Text(f"this machine has joined {reached}; the service runs now and at every boot")
     if joined.state == "started":
-        return Text(
-            f"the pool's secret is saved in {clean(joined.data_dir)}{where}, and the service has restarted with it"
-        )
+        return Text(f"the pool's secret is saved in {clean(joined.data_dir)}; the service runs now and at every boot")
     then = "The node is starting" if runs else "Start the node: ralnode run"
     return Text(f"the pool's secret is saved in {clean(joined.data_dir)}{where}. {then}")

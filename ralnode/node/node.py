@@ -98,6 +98,7 @@ from ralnode.node.admin import Admin
 from ralnode.node.api import Api, Peers
 from ralnode.node.assembly import OnOpen, prepare_add
 from ralnode.node.effects import LEVELS, Dispatcher
+from ralnode.node.joining.first_contact import FirstContact
 from ralnode.node.lifecycle import Lifecycle
 from ralnode.node.metrics.meters import Meters
 from ralnode.node.metrics.rates import Rates
@@ -114,6 +115,7 @@ class Node:
     data: DataDir
     identity: NodeIdentity
     settings: Settings
+    first_contact: FirstContact
     peer_vectors: PeerVectors
     exchanges: PeerExchanges
     rotation: Rotation

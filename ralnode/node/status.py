@@ -40,6 +40,7 @@ def build_status(node: Node) -> ClusterStatus:
         readers=node.readers(),
         upload_bytes=node.writes.unfinished_bytes(),
     )
+    status = node.first_contact.amend_status(status)
     for extension in node.extensions:
         status = extension.amend_status(status)
     return status

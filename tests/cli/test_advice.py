@@ -7,7 +7,7 @@ from rich.console import Group
 from rich.text import Text
 
 from ralnode.api import UnavailableError
-from ralnode.cli import client
+from ralnode.cli import client, systemd_service
 from ralnode.cli.output import show_text
 
 
@@ -24,13 +24,18 @@ def test_a_code_or_link_that_is_wider_than_the_terminal_gets_no_line_break(monke
 
 @pytest.mark.parametrize(
     ("has_unit", "socket", "advice"),
-    [(True, "system", "sudo systemctl start ralnode"), (False, "system", "ralnode run"), (True, "own", "ralnode run")],
+    [
+        (True, "system", "sudo systemctl enable --now ralnode"),
+        (False, "system", "ralnode run"),
+        (True, "own", "ralnode run"),
+    ],
 )
 def test_the_advice_names_systemctl_only_for_an_installed_service(monkeypatch, tmp_path, has_unit, socket, advice):
     unit = tmp_path / "ralnode.service"
     if has_unit:
         unit.touch()
     monkeypatch.setattr(client, "SYSTEM_SOCKET", tmp_path / "system")
-    monkeypatch.setattr(client, "_UNIT_FILES", [unit])
+    monkeypatch.setattr(systemd_service, "_UNIT_FILES", [unit])
+    monkeypatch.setattr(systemd_service, "_SYSTEMD_RUNS", tmp_path / "none")
     with pytest.raises(UnavailableError, match=f"{advice}$"):
         client.NodeClient([tmp_path / socket]).command("status")

@@ -8,8 +8,7 @@ from waits import until
 
 from ralnode.api import ConfigError
 from ralnode.control.commands.mutations import join_code
-from ralnode.engine.cluster.features import FILE_GROUPS, LARGE_FACTS
-from ralnode.identity.identity import SECRET_FILE
+from ralnode.engine.cluster.features import FILE_GROUPS
 from ralnode.identity.join_code import JoinCode
 from ralnode.node import assembly
 from ralnode.node.join_command import store
@@ -52,45 +51,6 @@ async def test_empty_machines_that_were_given_a_secret_do_not_take_their_pool_fo
     async with Home(tmp_path).node("disk") as disk:
         await until(lambda: know_each_other(old, disk))
         assert not has_groups(old) and not has_groups(disk)
-
-
-@pytest.mark.parametrize("way", ["join", "join --again", "settings", "copied secret", "lost node.json"])
-async def test_a_machine_that_ran_as_its_own_pool_joins_without_groups(tmp_path, old, way):
-    async with Home(tmp_path).node("fresh") as fresh:
-        assert has_groups(fresh)
-        await fresh.admin.require_feature(LARGE_FACTS, "a test")
-        await fresh.admin.choose_planner("random")
-        await add(fresh, tmp_path / "file", 100)
-    home, folder, code = Home(tmp_path), tmp_path / "fresh", JoinCode.decode(join_code(old))
-    if way in ("join", "settings", "lost node.json"):
-        (folder / SECRET_FILE).unlink()
-    if way == "lost node.json":
-        (folder / "node.json").unlink()
-    if way == "settings":
-        home.code = code.encode()
-    elif way == "copied secret":
-        (folder / SECRET_FILE).write_bytes(code.secret)
-    else:
-        store(folder, code, again=way == "join --again")
-    async with home.node("fresh") as fresh:
-        await fresh.admin.hint(code.addresses)
-        await until(lambda: "file" in old.engine.content_set.entries)
-        assert fresh.engine.active_features == old.engine.active_features == {LARGE_FACTS}
-        assert not old.engine.planner_choice.name
-    async with home.node("fresh") as fresh:
-        assert not has_groups(fresh)
-
-
-@pytest.mark.parametrize("name", ["fresh", "disk"])
-async def test_the_record_of_a_former_peer_brings_no_groups_along(tmp_path, old, name):
-    home = Home(tmp_path)
-    async with home.node("fresh") as fresh, home.node("disk") as disk:
-        await until(lambda: FILE_GROUPS in fresh.engine.features_of(disk.engine.me.id).active)
-    store(tmp_path / name, JoinCode.decode(join_code(old)), again=True)
-    for _ in range(2):
-        async with Home(tmp_path).node(name) as joined:
-            await until(lambda: len(joined.engine.live()) == 2)
-            assert not has_groups(old) and not has_groups(joined)
 
 
 async def test_a_rotation_keeps_the_groups_of_a_lone_machine(tmp_path):

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+from collections.abc import Awaitable, Callable
 
-from ralnode.api import Address, NodeId, PeerError, RalnodeError, Transport, UnavailableError
+from ralnode.api import Address, NodeId, Peer, PeerError, RalnodeError, Transport, UnavailableError
 from ralnode.core.limits import SYNC_SECONDS_MAX, SYNC_TASKS_MAX
 from ralnode.core.loop.inbox import Inbox
 from ralnode.core.loop.peer_vectors import PeerVectors
@@ -24,6 +25,8 @@ class PeerExchanges:
     """
 
     def __init__(self, transport: Transport, inbox: Inbox, tasks: Tasks, vectors: PeerVectors) -> None:
+        self.check_peer: Callable[[Peer], Awaitable[None]] | None = None
+        """A function that is awaited before each request, and raises RalnodeError if the peer must not get it."""
         self._vectors = vectors
         self._transport = transport
         self._inbox = inbox
@@ -39,6 +42,8 @@ class PeerExchanges:
     async def _exchange(self, effect: SyncWith) -> None:
         try:
             async with self._slots, asyncio.timeout(SYNC_SECONDS_MAX):
+                if self.check_peer is not None:
+                    await self.check_peer(effect.peer)
                 if isinstance(effect.message, bytes):
                     peer, seen_at, body = await self._transport.sync(effect.peer, effect.message)
                 else:

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from ralnode.api import Root
-from ralnode.namespace.model.encodings import HIDDEN_ROW
+from ralnode.namespace.model.encodings import HIDDEN_ROW, NEVER
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import Kind, folders_above, split
 from ralnode.namespace.model.table import BELOW, SUBTREE, Table
@@ -17,6 +17,13 @@ from ralnode.namespace.model.value_lists import value_list
 
 _HAS_NO_BYTES: Final = f"(r.kind = {Kind.LINK:d} OR (r.kind = {Kind.FILE:d} AND r.size = 0))"
 """The SQL condition for symbolic links and empty files, which are safe as soon as another machine knows their rows."""
+
+
+def has_any_file(table: Table) -> bool:
+    """Tell whether the pool has a file or a symbolic link, or any content in its trash."""
+    is_kept = f"(r.ended = {NEVER} OR r.size > 0)"
+    query = f"SELECT 1 FROM rows r WHERE r.kind != {Kind.FOLDER:d} AND {is_kept} AND NOT {HIDDEN_ROW} LIMIT 1"
+    return table.db.execute(query).fetchone() is not None
 
 
 def shown_totals(table: Table, path: str, *, needs_content: bool = False) -> tuple[int, int]:

@@ -1,0 +1,192 @@
+"""`FirstContact` follows a running node until it has met the pool whose secret it has.
+
+Until then it keeps dialling the addresses of the join code, and the status says what they have answered.
+
+A node is *isolated* while it holds state from another secret (see former_pool.py). Such a node exchanges state with
+nobody until a peer lists a member that it knows. That proves that only the secret has changed, and not the pool.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from ralnode.api import Address, ClusterStatus, Health, LocalError, NodeId, Peer, PeerError, RefusedError
+from ralnode.api._status_text import statements_in, with_faults, with_remarks, with_text
+from ralnode.api._ticks import next_tick
+from ralnode.api.peer_text import likely_transport
+from ralnode.api.status import PoolFinding
+from ralnode.control.protocol.wire import decode_answer, encode
+from ralnode.dag import cid
+from ralnode.engine.cluster.features import FILE_GROUPS
+from ralnode.engine.events import PeerHinted
+from ralnode.identity.data_dir import Standing
+from ralnode.identity.handshake import Handshake, try_handshake
+from ralnode.identity.identity import SECRET_FILE
+from ralnode.node.joining import findings
+
+if TYPE_CHECKING:
+    from ralnode.node.node import Node
+
+_POLL_SECONDS: Final = 1.0
+_DIAL_PAUSE_SECONDS: Final = 5.0
+_DIALLED_MAX: Final = 16
+"""The most addresses that are dialled, which is twice as many as a join code holds."""
+
+
+class FirstContact:
+    """One node's progress towards its first meeting with a member. Its methods run on the event loop."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._is_isolated = node.data.has_state_of_other_secret(node.identity.pool_fingerprint)
+        self._has_found_other_pool = False
+        self._is_secret_stored = (node.data.path / SECRET_FILE).exists()
+        self._handshakes: dict[Address, Handshake] = {}
+        """The latest result for each address that was dialled."""
+
+    # --- isolation --------------------------------------------------------------------------------------------------
+
+    def check_incoming(self, peer: NodeId) -> None:
+        """Raise RefusedError for a request from an unknown peer while this node is isolated."""
+        if not self._is_isolated:
+            return
+        if not self._node.is_open or peer not in self._node.engine.ever_met():
+            raise RefusedError("this node has data of a former pool, and does not know the sender")
+
+    async def check_outgoing(self, peer: Peer) -> None:
+        """End the isolation if the peer is of this node's pool. Raise RalnodeError if the node stays isolated."""
+        if not self._is_isolated:
+            return
+        answer = decode_answer(await self._node.transport.command(peer, encode("nodes", {})))
+        try:
+            members = {each["id"] for each in answer["nodes"]}
+            responders = [each["id"] for each in answer["nodes"] if each["is_me"]]
+        except (KeyError, TypeError) as error:
+            raise PeerError("the peer's list of nodes is malformed") from error
+        if responders == [cid.peer_id(self._node.identity.id)]:
+            raise RefusedError("this address leads to the node itself")
+        if members.isdisjoint(map(cid.peer_id, self._node.engine.ever_met())):
+            self._has_found_other_pool = True
+            raise RefusedError("the peer belongs to another pool than this node's data")
+        self._is_isolated = False
+
+    # --- meeting the pool -------------------------------------------------------------------------------------------
+
+    async def start(self) -> None:
+        """Bring node.json up to date, and start the tasks that end once the node is a member."""
+        await self.save()
+        self._node.core_tasks.spawn("standing", self._save_until_member())
+        if self._is_searching():
+            tls = self._node.identity.client_tls()
+            self._node.core_tasks.spawn("dialling the pool", self._dial_until_joined(tls))
+
+    async def _save_until_member(self) -> None:
+        while self._node.data.standing() is not Standing.MEMBER or not self._is_secret_noted():
+            await next_tick(_POLL_SECONDS)
+            await self.save()
+
+    async def save(self) -> None:
+        """Write the node's standing and its secret's fingerprint to node.json, if they have changed."""
+        node = self._node
+        if self._is_isolated:
+            return
+        with suppress(LocalError):  # a node must run on a full disk, and the next call tries again
+            standing = self._standing()
+            if standing is not node.data.standing():
+                await node.admin.write_data_folder(partial(node.data.declare_standing, standing))
+            if not self._is_secret_noted():
+                await node.admin.write_data_folder(partial(node.data.declare_pool, [node.identity.pool_fingerprint]))
+
+    def _is_secret_noted(self) -> bool:
+        return self._node.identity.pool_fingerprint in self._node.data.pool_fingerprints()
+
+    async def _dial_until_joined(self, tls: ssl.SSLContext) -> None:
+        """Dial the known addresses in rounds. The engine alone would give up on an address after a few failures."""
+        while self._is_searching():
+            addresses = self._addresses()
+            for address in addresses:
+                self._node.inbox.offer(PeerHinted(address, "remembered"))
+            results = await asyncio.gather(*(try_handshake(address, tls) for address in addresses))
+            self._note_handshakes(dict(zip(addresses, results, strict=True)))
+            await next_tick(_DIAL_PAUSE_SECONDS)
+
+    def _note_handshakes(self, handshakes: dict[Address, Handshake]) -> None:
+        """Keep the results of a round, and log a new failure for an owner who runs the node in a terminal."""
+        is_new = handshakes != self._handshakes
+        self._handshakes = handshakes
+        if is_new and self._is_searching() and Handshake.ACCEPTED not in handshakes.values():
+            finding = findings.not_joined(self._node.engine.me.name, handshakes)
+            self._node.log_event("warning", f"{finding.found} {finding.remedy}")
+
+    def _is_searching(self) -> bool:
+        return self._is_isolated or self._standing() is Standing.JOINING
+
+    def _addresses(self) -> list[Address]:
+        """List the addresses from join codes and from `known_peers`, without this node's own."""
+        settings = self._node.settings
+        configured = [
+            likely_transport(each, settings.gossip_port, settings.transport_port) for each in settings.known_peers
+        ]
+        addresses = dict.fromkeys([*self._node.data.hints(), *configured])
+        others = [each for each in addresses if each not in self._node.engine.me.addresses]
+        return others[:_DIALLED_MAX]
+
+    def _standing(self) -> Standing:
+        """Return the node's present standing, which may be ahead of node.json."""
+        saved = self._node.data.standing()
+        if len(self._node.engine.ever_met()) == 1:
+            return saved or self._standing_after_upgrade()
+        if saved is Standing.JOINING and self._has_met_only_newcomers():
+            return saved
+        return Standing.MEMBER
+
+    def _standing_after_upgrade(self) -> Standing:
+        """Return the standing of a lone node from a release up to 0.5.0, which did not record it."""
+        if FILE_GROUPS in self._node.engine.active_features:  # founders activate this feature
+            return Standing.FOUNDER
+        has_join_addresses = not set(self._node.data.hints()).isdisjoint(self._addresses())
+        was_given_secret = has_join_addresses or not self._is_secret_stored
+        return Standing.JOINING if was_given_secret else Standing.FOUNDER
+
+    def _has_met_only_newcomers(self) -> bool:
+        """Tell whether nothing links this node's peers to the pool of its join code.
+
+        Two machines with the same outdated code find each other, but that does not make them members.
+        """
+        engine = self._node.engine
+        invited_by = set(self._addresses())
+        if not invited_by or FILE_GROUPS in engine.active_features:  # that feature comes from the pool's founder
+            return False
+        if Handshake.ACCEPTED in self._handshakes.values():
+            return False
+        return all(invited_by.isdisjoint(peer.addresses) for peer in engine.nodes())
+
+    # --- the status -------------------------------------------------------------------------------------------------
+
+    def amend_status(self, status: ClusterStatus) -> ClusterStatus:
+        """Return the status with an alarm if the node has not met its pool, or a remark if it lacks a join code."""
+        if self._is_isolated and self._has_found_other_pool:
+            return _with_alarm(status, findings.other_pool(self._node.engine.me.name))
+        if self._is_searching():
+            handshakes = {address: self._handshakes.get(address) for address in self._addresses()}
+            return _with_alarm(status, findings.not_joined(self._node.engine.me.name, handshakes))
+        if self._standing() is Standing.FOUNDER and self._node.config.node.known_peers:
+            return with_remarks(status, findings.missing_code(self._addresses()))
+        return status
+
+
+def _with_alarm(status: ClusterStatus, finding: PoolFinding) -> ClusterStatus:
+    statements = [*statements_in(finding.found), *statements_in(finding.remedy)]
+    is_alarming = status.health in (Health.AT_RISK, Health.UNAVAILABLE)
+    told = with_faults(status, statements) if is_alarming and not status.is_away else with_text(status, statements)
+    return replace(
+        told,
+        health=status.health if is_alarming else Health.AT_RISK,
+        health_without_problems=status.stored_health,
+        findings=(finding, *status.findings),
+    )

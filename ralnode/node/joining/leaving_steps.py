@@ -1,0 +1,97 @@
+"""Builds the refusal for a running node that cannot join, with the commands that replace it by a node that can.
+
+Pools are never merged. The commands save the files, set the data folder aside, join with a new node, and add the files
+to a new folder of the pool. They delete nothing.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from ralnode.api import ClusterStatus, RefusedError
+from ralnode.api._joining import NOT_JOINED
+from ralnode.api.machines import by_host, unit_of_copies
+from ralnode.cli.text import count, files
+from ralnode.identity.data_dir_record import DataDirRecord
+from ralnode.internal.layout import Layout
+
+
+@dataclass(frozen=True, slots=True)
+class Invocation:
+    """The parts of a `ralnode join` command that the printed steps repeat."""
+
+    folder: Path
+    is_service: bool
+    global_options: Sequence[str]
+    join_arguments: Sequence[str]
+
+
+def has_peers(status: ClusterStatus) -> bool:
+    """Tell whether a node has met other members. The peers of a node that is still joining are not members."""
+    is_joining = any(finding.kind == NOT_JOINED for finding in status.findings)
+    return len(status.nodes) > 1 and not is_joining
+
+
+def has_files(status: ClusterStatus) -> bool:
+    """Tell whether a pool has files, counting the trash."""
+    return _has_live_files(status) or status.trash_bytes > 0
+
+
+def _has_live_files(status: ClusterStatus) -> bool:
+    return any(entry.file_count for entry in status.entries)
+
+
+def refusal(status: ClusterStatus, invocation: Invocation) -> RefusedError:
+    """Return the error for the node with this status. Its notes are the lines to print below the message."""
+    unit = unit_of_copies(status.nodes)
+    members = count(len(by_host(status.nodes) if unit == "machine" else status.nodes), unit)
+    contents = files(len(status.entries)) if status.entries or not status.trash_bytes else "files in the trash"
+    message = f"the node running here belongs to another pool, with {members} and {contents}. Nothing was changed. "
+    disks = [config.stem for config in Layout().disk_configs] if invocation.is_service else []
+    has_other_machines = has_peers(status) and len(status.nodes) > 1 + len(disks)
+    if has_other_machines:
+        message += (
+            "If it is the same pool after `ralnode rotate`, add --again. To take this machine out of its pool, first let "
+            "`ralnode drain` copy its files to the others. Then run:"
+        )
+    else:
+        message += "Pools cannot be merged. These commands replace the node, and delete nothing:"
+    saves_files = _has_live_files(status) and not has_other_machines
+    machine = next(node.name for node in status.nodes if node.is_me)
+    error = RefusedError(message)
+    for command in _commands(invocation, machine, disks, saves_files=saves_files):
+        error.add_note(f"  {command}")
+    if saves_files:
+        error.add_note("Run them in a folder with room for the files. The files arrive in a new folder of the pool.")
+    if saves_files and not invocation.is_service:
+        error.add_note("Start the new node before the last command, and run that command in another terminal.")
+    error.add_note("The trash and the users stay in the old folder. Afterwards, repeat any `watch add` and `disk add`.")
+    return error
+
+
+def _commands(invocation: Invocation, machine: str, disks: Sequence[str], *, saves_files: bool) -> list[str]:
+    sudo = "sudo " if invocation.is_service or "SUDO_USER" in os.environ else ""
+    ralnode = sudo + shlex.join(["ralnode", *invocation.global_options])
+    stamp = time.strftime("%Y%m%d-%H%M%S")
+    saved = "-".join(["from", *re.findall(r"\w+", machine), stamp])
+    commands = []
+    if saves_files:
+        commands.append(f"{ralnode} get / -o {saved}")
+    commands += [f"{ralnode} disk remove {disk} --one-copy --yes" for disk in disks]
+    commands.append(f"{ralnode} stop")
+    commands.append(sudo + shlex.join(["mv", str(invocation.folder), f"{invocation.folder}.{stamp}"]))
+    if invocation.is_service:
+        commands.append(f"{ralnode} install --new-node")
+    else:
+        records = DataDirRecord.of(invocation.folder, os.environ).files()
+        commands += [sudo + shlex.join(["rm", str(record)]) for record in records]
+    commands.append(f"{ralnode} join {shlex.join(invocation.join_arguments)}")
+    if saves_files:
+        commands.append(f"{ralnode} add {saved} --keep-both --hidden --no-ralignore --wait")
+    return commands

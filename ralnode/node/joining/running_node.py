@@ -1,0 +1,104 @@
+"""The steps of `ralnode join` that talk to the node of this machine, which may be running in the same pool or another."""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+from typing import Final
+
+from ralnode.api import ClusterStatus, Liveness, RefusedError, UnavailableError
+from ralnode.api._joining import OTHER_POOL, join_fault
+from ralnode.cli.client import NodeClient
+from ralnode.cli.commands.stop import wait_until_gone
+from ralnode.identity.data_dir import LOCK_FILE, Standing, read_standing
+from ralnode.identity.join_code import JoinCode
+from ralnode.identity.move_marker import node_id
+from ralnode.node.joining import leaving_steps
+from ralnode.node.joining.leaving_steps import Invocation
+from ralnode.node.joining.saved_secret import STORES_ALREADY, save_code
+
+_WAIT_SECONDS_MAX: Final = 10.0
+"""The longest wait for the node to meet a member. It is long enough for the node to have dialled every address."""
+_POLL_SECONDS: Final = 0.2
+
+
+def tell_member(client: NodeClient, code: JoinCode, invocation: Invocation, *, as_laptop: bool) -> bool:
+    """Give the code's addresses to a running node that has its secret already, and return whether there is such a node."""
+    try:
+        own_code = JoinCode.decode(client.command("invite")["code"])
+    except UnavailableError:
+        return False
+    if own_code.secret != code.secret:
+        return False
+    status = client.ask(ClusterStatus, "status")
+    if any(finding.kind == OTHER_POOL for finding in status.findings):
+        raise leaving_steps.refusal(status, invocation)
+    if as_laptop and client.command("storage")["is_storing"]:
+        raise RefusedError(STORES_ALREADY)
+    if addresses := [str(address) for address in code.addresses if address not in own_code.addresses]:
+        client.command("hint_peer", {"addresses": addresses})
+    return True
+
+
+def change_secret(client: NodeClient, code: JoinCode, invocation: Invocation, *, again: bool, as_laptop: bool) -> bool:
+    """Stop the node if it runs, and save the code. Return whether the node leaves an empty pool of its own."""
+    try:
+        status = client.ask(ClusterStatus, "status")
+    except UnavailableError:
+        return save_code(invocation.folder, code, again=again, as_laptop=as_laptop, is_leaving=False)
+    _check_outlives_the_node(invocation.folder, again=again)
+    _check_same_node(status, invocation.folder)
+    is_leaving = not leaving_steps.has_peers(status) and not leaving_steps.has_files(status)
+    has_had_peers = leaving_steps.has_peers(status) or read_standing(invocation.folder) is Standing.MEMBER
+    if not is_leaving and not (again and has_had_peers):
+        raise leaving_steps.refusal(status, invocation)
+    if as_laptop and not is_leaving and client.command("storage")["is_storing"]:
+        raise RefusedError(STORES_ALREADY)
+    wait_until_gone(int(client.command("stop")["pid"]))
+    return save_code(invocation.folder, code, again=again, as_laptop=as_laptop, is_leaving=is_leaving)
+
+
+def _check_outlives_the_node(folder: Path, *, again: bool) -> None:
+    """Raise RefusedError if the node is a container's first process. Stopping it would end this command before anything
+    is saved.
+    """
+    lock = folder / LOCK_FILE
+    if not lock.exists() or lock.read_text(encoding="utf-8").strip() != "1":
+        return
+    if again:
+        how = "docker compose stop; docker compose run --rm ralnode join CODE --again --no-run; docker compose up -d"
+    else:
+        how = "docker compose down --volumes (deletes what this node has), set RALNODE_JOIN_CODE, then docker compose up -d"
+    raise RefusedError(
+        f"the node here runs in a container, which ends when the node stops. Nothing was changed. Instead: {how}"
+    )
+
+
+def _check_same_node(status: ClusterStatus, folder: Path) -> None:
+    """Raise RefusedError unless the running node is the one in `folder`, where the code would be saved."""
+    if node_id(folder) != status.me:
+        raise RefusedError(
+            f"the node running here does not keep its data in {folder}. Nothing was changed. Set RALNODE_DATA_DIR to the "
+            "data folder that `ralnode capacity --json` names, and repeat this command"
+        )
+
+
+def await_members(client: NodeClient, code: JoinCode) -> tuple[tuple[str, ...], str]:
+    """Wait briefly for the running node to reach its pool. Return the names that it has reached, or else the reason."""
+    deadline = time.monotonic() + _WAIT_SECONDS_MAX
+    while True:
+        status = client.ask(ClusterStatus, "status")
+        fault = join_fault(status)
+        others = [node for node in status.nodes if not node.is_me]
+        reached = tuple(node.name for node in others if node.liveness is Liveness.ALIVE)
+        if fault is None and reached:
+            return reached, ""
+        if fault is None and not others:
+            return (), "This is the code of this machine, which is alone in its pool. Use it on another machine."
+        if time.monotonic() >= deadline:
+            break
+        time.sleep(_POLL_SECONDS)
+    if fault is not None:
+        return (), f"{fault.found} {fault.remedy}"
+    where = ", ".join(map(str, code.addresses)) or "any known address"
+    return (), f"No other machine answers at {where}. This node keeps trying, and `ralnode doctor` says what to check."

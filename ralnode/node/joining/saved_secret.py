@@ -1,0 +1,84 @@
+"""Saves a join code in the data folder of a stopped node, for `ralnode join` and `ralnode run --join`."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Final
+
+from ralnode.api import RefusedError
+from ralnode.blocks.capacity import LAPTOP_CAPACITY_BYTES
+from ralnode.cli import systemd_service
+from ralnode.identity.data_dir import DataDir
+from ralnode.identity.data_dir_record import DataDirRecord
+from ralnode.identity.identity import (
+    KEY_FILE,
+    fingerprint_of,
+    replace_secret,
+    store_secret,
+    stored_secret,
+    was_configured,
+)
+from ralnode.identity.join_code import JoinCode
+from ralnode.node.joining.former_pool import is_lone, is_lone_and_empty
+
+STORES_ALREADY: Final = (
+    "this machine is a member already, and may have copies that the pool needs. Nothing was changed. "
+    "Leave --no-storage out, and run `ralnode storage off` while its node is online"
+)
+_UNKNOWN_SECRET: Final = "unknown"  # noqa: S105
+"""The fingerprint that stands for a former secret of which nothing is left."""
+
+
+def save_code(folder: Path, code: JoinCode, *, again: bool, as_laptop: bool, is_leaving: bool) -> bool:
+    """Save the secret and the peers' addresses, and return whether the node thereby leaves a former pool.
+
+    `is_leaving` says that the caller has found the running node without peers and files. Raise ConfigError if the node
+    has another secret that it must keep. The folder's lock keeps the node from starting meanwhile.
+    """
+    DataDirRecord.of(folder, os.environ).check()
+    try:
+        with DataDir(folder) as data:
+            former_fingerprints = _former_fingerprints(data, code.secret)
+            if former_fingerprints:
+                is_leaving = is_leaving or is_lone_and_empty(data)
+            may_have_missed_rotation = again and not (former_fingerprints and is_lone(data))
+            if stored_secret(folder) is not None and not (is_leaving or may_have_missed_rotation):
+                store_secret(folder, code.secret)  # raises unless this is the stored secret
+            if as_laptop and not data.is_laptop():
+                _make_laptop(data, is_leaving=is_leaving)
+            if former_fingerprints:
+                data.declare_pool(former_fingerprints)
+            if is_leaving:
+                data.forget_hints()
+            replace_secret(folder, code.secret)
+            data.remember_hints(code.addresses)
+    finally:
+        if folder.is_dir():
+            systemd_service.chown_to_folder_owner(folder)
+    return is_leaving
+
+
+def _former_fingerprints(data: DataDir, secret: bytes) -> list[str]:
+    """List the fingerprints to which a node's state belongs. Return none if it has no state, or that of `secret`."""
+    if not (data.path / KEY_FILE).exists():
+        return []
+    fingerprints = data.pool_fingerprints()
+    if not fingerprints:  # node.json was lost, or is from a release before 0.4.0
+        stored = stored_secret(data.path)
+        if stored is None and was_configured(data.path, secret):
+            return []
+        fingerprints = [fingerprint_of(stored) if stored else _UNKNOWN_SECRET]
+    return [] if fingerprint_of(secret) in fingerprints else fingerprints
+
+
+def _make_laptop(data: DataDir, *, is_leaving: bool) -> None:
+    """Make a new member a laptop. Raise RefusedError if the node has run in this pool: only a running node can check
+    that the others have room for its copies.
+    """
+    has_run = (data.path / KEY_FILE).exists()
+    if has_run and not is_leaving:
+        raise RefusedError(STORES_ALREADY)
+    data.declare_laptop(True)
+    if has_run and (data.wanted_capacity(None) or 0) > LAPTOP_CAPACITY_BYTES and not data.is_capacity_configured():
+        data.declare_capacity(LAPTOP_CAPACITY_BYTES)  # the empty service had taken half of the disk
