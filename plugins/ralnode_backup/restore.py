@@ -29,7 +29,7 @@ from ralnode.dag import cid
 from ralnode.identity.data_dir import LOCK_FILE, DataDir, Standing
 from ralnode.identity.identity import KEY_FILE, SECRET_BYTES, SECRET_FILE
 from ralnode.identity.join_source import find_join_code
-from ralnode.internal.offline_store import open_offline_store
+from ralnode.internal.offline_store import forget_replaced_node, open_offline_store
 from ralnode.namespace.store import NamespaceStore
 from ralnode_backup.archive import Contents
 
@@ -79,6 +79,7 @@ async def restore(
     if contents.names:  # else the first start upgrades a catalogue of format 1
         _restore_names(folder, me, config.node.name, contents)
     _give_to_owner(folder)
+    forget_replaced_node(folder, contents.about.node, environ)
     copy = str(folder / CONFIG_COPY) if contents.config else ""
     return Restored(str(folder), moved_to, copy, tuple(_changed_setting_warnings(contents, config)))
 

@@ -1,5 +1,5 @@
-"""The doctor's check of the systemd service. It reports whether the unit's address filter (IPAddressDeny= and
-IPAddressAllow=) blocks addresses that the node needs.
+"""The doctor's check of the systemd service. It reports whether the unit starts at boot, and whether its address filter
+(IPAddressDeny= and IPAddressAllow=) blocks addresses that the node needs.
 """
 
 from __future__ import annotations
@@ -16,11 +16,15 @@ from ralnode_doctor.finding import Target, ok, warning
 
 
 def check(target: Target) -> Iterator[Finding]:
-    """Report on the unit's address filter, if the configuration belongs to a service that has such a filter."""
+    """Report on the start at boot and on the address filter, if the configuration belongs to a service."""
     layout, config = Layout(), target.config
     if not layout.is_running_system or config.path is None or config.path.parent != layout.config_dir:
         return
     unit = layout.unit_of(config.path)
+    disk_units = map(layout.unit_of, layout.disk_configs) if config.path == layout.config else ()
+    for name in (unit, *disk_units):
+        if state := units.show(name, "UnitFileState"):
+            yield judge_boot(name, state)
     if units.show(unit, "IPAddressDeny"):
         is_public = any(table.get("dht") == "public" for table in config.tables.get("gateway", {}).values())
         hosts = published_hosts(config.node.listen_host, is_dual_stack=not config.node.listen_host)
@@ -28,6 +32,16 @@ def check(target: Target) -> Iterator[Finding]:
             with_v6=any(":" in host for host in (config.node.listen_host, *hosts)), with_inner=False
         )
         yield judge_filter(unit, units.show(unit, "IPAddressAllow").split(), addresses, has_public_dht=is_public)
+
+
+def judge_boot(unit: str, unit_file_state: str) -> Finding:
+    """Report whether a unit with this `UnitFileState` starts at boot."""
+    if unit_file_state == "enabled":
+        return ok("service", f"{unit} starts at boot")
+    remedy = f"sudo systemctl enable --now {unit}"
+    if unit_file_state.startswith("masked"):
+        remedy = f"sudo systemctl unmask {unit} && {remedy}"
+    return warning("service", f"{unit} will not start at boot", remedy)
 
 
 def judge_filter(unit: str, allowed: Sequence[str], addresses: Sequence[Ip], *, has_public_dht: bool) -> Finding:

@@ -14,7 +14,8 @@ from pathlib import Path
 from typing import Any
 
 from ralnode.api import ConfigError
-from ralnode.api.files import atomic_write
+from ralnode.api.files import atomic_write, sync_folder
+from ralnode.api.typed_text import decode_text
 from ralnode.internal import account
 from ralnode.internal.config_file import Key, flatten
 from ralnode.internal.layout import Layout
@@ -25,6 +26,15 @@ def write_config(layout: Layout, file: Path, content: bytes) -> None:
     file.parent.mkdir(parents=True, exist_ok=True)
     atomic_write(file, content, 0o640)
     share_with_service(layout, file)
+
+
+def write_settings(layout: Layout, settings: Mapping[Key, Any]) -> None:
+    """Write settings into the service's configuration file, atomically and durably."""
+    text = decode_text(layout.config.read_bytes()) if layout.config.exists() else ""
+    new = layout.config.with_suffix(".new")  # a service that cannot read its configuration would run without it
+    write_config(layout, new, with_settings(text, settings).encode())
+    new.replace(layout.config)
+    sync_folder(layout.config_dir)
 
 
 def share_with_service(layout: Layout, file: Path) -> None:
@@ -39,11 +49,16 @@ def canonical(key: Key) -> str:
 
 
 def with_settings(text: str, settings: Mapping[Key, Any]) -> str:
-    """Return the text with new settings below the headers of their tables. Raises ConfigError unless the result parses
-    to the old and new settings.
+    """Return the text with new settings below the headers of their tables. The line of an earlier value becomes a
+    comment. Raises ConfigError unless the result parses to the old and new settings.
     """
-    wanted = dict(flatten(tomllib.loads(text))) | dict(settings)
+    present = dict(flatten(tomllib.loads(text)))
+    wanted = present | dict(settings)
     for (*tables, name), value in settings.items():
+        if present.get((*tables, name)) == value:
+            continue
+        if (*tables, name) in present:
+            text = re.sub(rf"^(?=[ \t]*{re.escape(name)}[ \t]*=)", "#", text, count=1, flags=re.MULTILINE)
         header = f"[{'.'.join(map(_quoted, tables))}]"
         line = f"{_quoted(name)} = {json.dumps(value, ensure_ascii=False, default=str)}"
         if found := re.search(rf"^[ \t]*{re.escape(header)}.*", text, re.MULTILINE):

@@ -13,9 +13,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from ralnode.api import Address, ClusterStatus, LocalError, NodeStatus, RefusedError, UnavailableError, UsageError
+from ralnode.api import Address, ClusterStatus, NodeStatus, RefusedError, UnavailableError, UsageError
 from ralnode.api._joining import join_fault
-from ralnode.api.filesystem import file_system_type
 from ralnode.api.quantities import format_size
 from ralnode.core.config.host import default_host
 from ralnode.identity.data_dir import BOOT_FILE
@@ -24,14 +23,14 @@ from ralnode.identity.identity import SECRET_BYTES, SECRET_FILE, open_identity, 
 from ralnode.identity.join_code import JoinCode
 from ralnode.identity.move_marker import is_occupied, node_id, refuse_if_moved
 from ralnode.identity.secret_file import read_secret
-from ralnode.identity.suitability import find_flaw, flaw_of_type
 from ralnode.internal import account, data_folder_dropin, units
 from ralnode.internal.config_file import Key, read_settings
-from ralnode.internal.devices import is_in_fstab, mount_of
+from ralnode.internal.devices import mount_of
 from ralnode.internal.held_folder import hold_folder
 from ralnode.internal.step import Step
-from ralnode_install import disk_settings, node_migration, node_units, service_rights
+from ralnode_install import disk_settings, node_migration, node_units
 from ralnode_install.config_editor import share_with_service, write_config
+from ralnode_install.disk_checks import check_disk, check_no_other_files, data_folder, fstab_notes
 from ralnode_install.disks import MAIN, UP, Disk, wait_until
 from ralnode_install.plan import Plan
 from ralnode_install.relocation import check_move, check_stopped, make_data_folder, move_node
@@ -69,7 +68,8 @@ def plan_adding(disks: list[Disk], request: Request) -> tuple[Disk, Plan]:
         raise RefusedError(f"{folder} is the data folder of the main node. Nothing was changed")
     has_run = (folder / BOOT_FILE).exists()
     if disk is None:
-        _check_disk(disks, folder, request)
+        others = [each.folder for each in disks]
+        check_disk(pool.main.layout, request.place, others, same_disk=request.same_disk, dry_run=request.dry_run)
         check_folder(folder, pool.code.secret, pool.nodes)
         disk = _plan_new(disks, pool, folder, request, plan)
     else:
@@ -77,27 +77,10 @@ def plan_adding(disks: list[Disk], request: Request) -> tuple[Disk, Plan]:
     plan.steps += _start_steps(disk, pool)
     if size := request.capacity_bytes:
         plan.steps += [_resize_step(disk, size)] if has_run or disk in disks else []
-    point = mount_of(folder).point
-    if point != Path("/") and not is_in_fstab(point) and not units.show(str(point), "FragmentPath"):
-        plan.notes.append(f"{point} is not in /etc/fstab. After a reboot this disk is used only if it is mounted")
+    plan.notes += fstab_notes(folder)
     if pool.main.options.announce and not disk.options.announce:
         plan.notes.append(f"the main node sets announce; forward this node's ports too, and set it in {disk.config}")
     return disk, plan
-
-
-def data_folder(place: Path) -> Path:
-    """Return the data folder for `place`: its subfolder `ralnode`, or `place` itself if it is a data folder already.
-    Raises RalnodeError if `place` is not a mounted folder that systemd can name.
-    """
-    if point := node_units.missing_mount(place):
-        raise LocalError(f"{point} is not mounted. Nothing was changed. Mount it, then run this again")
-    if place.is_block_device():
-        raise UsageError(f"{place} is a device. Nothing was changed. Mount it, and name the folder where it is mounted")
-    if not str(place).isprintable():
-        raise UsageError(f"systemd cannot name the folder {str(place)!r}. Nothing was changed")
-    if not place.is_dir():
-        raise UsageError(f"there is no folder {place}. Nothing was changed. Name the folder where the disk is mounted")
-    return place if is_occupied(place) or (place.name == MAIN and not place.is_mount()) else (place / MAIN).resolve()
 
 
 def _ask_main(main: Disk) -> _Pool:
@@ -116,35 +99,11 @@ def _ask_main(main: Disk) -> _Pool:
     return _Pool(main, me, nodes, JoinCode.decode(main.client.command("invite")["code"]))
 
 
-def _check_disk(disks: list[Disk], folder: Path, request: Request) -> None:
-    """Refuse a file system that cannot hold a node, and a disk that is in use."""
-    place = request.place
-    flaw = flaw_of_type(file_system_type(folder)) or (None if request.dry_run else find_flaw(place))  # it writes
-    if flaw:
-        remedy = flaw.remedy.replace("set [node] data_dir to", "use").replace("or to an image", "or an image")
-        raise RefusedError(f"{place} is {flaw.found}. Nothing was changed. To fix this, {remedy}")
-    if commands := service_rights.entry_commands(disks[0].layout, folder):
-        raise RefusedError(
-            f"the service could not reach {folder}. Nothing was changed. Let it: {' && '.join(commands)}"
-        )
-    users = {Path("/"): "the system"} | {disk.folder: f"the node in {disk.folder}" for disk in disks}
-    mine = mount_of(folder).disks
-    for other, user in users.items():
-        if other != Path("/") and folder.is_relative_to(other.resolve()):
-            raise RefusedError(f"{folder} is inside the folder of {user}. Nothing was changed")
-        if not request.same_disk and (shared := mine & mount_of(other).disks):
-            raise RefusedError(
-                f"{place} is on the same disk ({', '.join(sorted(shared))}) as {user}. Nothing was changed. Is the new "
-                "disk mounted? To use this one anyway, add --same-disk; two copies on one disk are lost together"
-            )
-
-
 def check_folder(folder: Path, secret: bytes, nodes: tuple[NodeStatus, ...]) -> None:
     """Raise RalnodeError unless the folder is empty, or holds a stopped node of the pool with this secret."""
     refuse_if_moved(folder)
     if not is_occupied(folder):
-        if folder.exists() and any(not each.name.startswith(("lost+found", ".ralnode-")) for each in folder.iterdir()):
-            raise RefusedError(f"{folder} has other files. Nothing was changed. Name another folder on this disk")
+        check_no_other_files(folder)
         return
     if read_secret(folder / SECRET_FILE, SECRET_BYTES) != secret:
         raise RefusedError(

@@ -68,12 +68,14 @@ def choose_ports(layout: Layout, listen_host: str) -> dict[Key, int]:
         transport, gossip = TRANSPORT_PORT + offset, GOSSIP_PORT + offset
         if not taken.isdisjoint({str(transport), str(gossip)}):
             continue
-        if _is_free(listen_host, transport, socket.SOCK_STREAM) and _is_free(listen_host, gossip, socket.SOCK_DGRAM):
+        if is_port_free(listen_host, transport, socket.SOCK_STREAM) and is_port_free(
+            listen_host, gossip, socket.SOCK_DGRAM
+        ):
             return {("node", "transport_port"): transport, ("node", "gossip_port"): gossip}
     raise LocalError(f"found no free ports above {TRANSPORT_PORT} and {GOSSIP_PORT}. Nothing was changed")
 
 
-def _is_free(host: str, port: int, kind: socket.SocketKind) -> bool:
+def is_port_free(host: str, port: int, kind: socket.SocketKind) -> bool:
     """Tell whether a port can be bound now. Raises OSError for any failure other than a port in use."""
     with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, kind) as probe:
         # As the transport does, so that closing connections do not count. With UDP it would hide a port in use.

@@ -1,18 +1,29 @@
-"""Finds what `ralnode install` reports after its steps: each node's folder and room, and the services that are off."""
+"""Finds what `ralnode install` reports after its steps: each node's disk and room, the services that are off, and the next step."""
 
 from __future__ import annotations
 
 import os
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from ralnode.api import ConfigError
+from ralnode.api import ClusterStatus, ConfigError, LocalError, RalnodeError
+from ralnode.api._joining import join_fault
+from ralnode.cli.client import NodeClient
+from ralnode.internal.devices import mount_of
 from ralnode.internal.layout import Layout
 from ralnode.internal.node_room import NodeRoom, ask_room, measure_room
 from ralnode_install import node_units
+from ralnode_install.disk_checks import fstab_notes
 from ralnode_install.disks import Disk
 from ralnode_install.plan import Plan
 
+_CHECK_STATUS: Final = "The service is running. To see whether your files are safe: sudo ralnode status"
+_SET_UP_POOL: Final = """
+The service is running. Next, make a pool of your machines, before you store files:
+  sudo ralnode invite                  on the first machine: prints the join code
+  sudo ralnode join CODE               on each of the others
+  sudo ralnode user add NAME --admin   then opens the page to your other devices"""
 _SMB_IS_OFF: Final = (
     "SMB is off, since uninstalling removes all shares. To serve the pool's users: sudo ralnode smb enable (with "
     "--encrypt to require encryption). To share a folder with a Unix account: sudo ralnode smb add FOLDER --user NAME"
@@ -38,8 +49,42 @@ def find_rooms(layout: Layout, plan: Plan) -> dict[Path, NodeRoom]:
         if room is None and disk.unit in plan.located:
             room = measure_room(disk.folder, disk.options.disk_floor_bytes)
         if room is not None:
-            rooms[config] = room
+            rooms[config] = replace(room, file_system=_file_system_of(Path(room.data_dir)))
     return rooms
+
+
+def _file_system_of(folder: Path) -> str:
+    try:
+        return str(mount_of(folder).point)
+    except (LocalError, OSError):
+        return ""
+
+
+def describe_disk(layout: Layout, room: NodeRoom) -> list[str]:
+    """Return the warnings for a main node that is on the system disk, or on a disk that is not mounted at boot."""
+    folder = Path(room.data_dir)
+    if not room.file_system:
+        return []
+    if mount_of(folder).disks & mount_of(Path("/")).disks:
+        return [
+            f"{folder} is on the system disk. To move the node to another disk, set data_dir in {layout.config} to a new "
+            "folder there, and run: sudo ralnode install"
+        ]
+    return fstab_notes(folder)
+
+
+def next_step(layout: Layout) -> str:
+    """Say what the owner should do next, judging by the state of the service."""
+    if not layout.is_running_system:
+        return "to start it now and at every boot: systemctl enable --now ralnode"
+    if not node_units.runs_now_and_at_boot("ralnode"):
+        return "Next, start the service now and at every boot: sudo ralnode install --now"
+    try:
+        status = NodeClient([layout.control_socket(layout.config)]).ask(ClusterStatus, "status")
+    except RalnodeError:
+        return _CHECK_STATUS
+    is_alone = len(status.nodes) == 1 and join_fault(status) is None
+    return _SET_UP_POOL if is_alone else _CHECK_STATUS
 
 
 def was_uninstalled(layout: Layout) -> bool:

@@ -18,10 +18,12 @@ from ralnode.internal.step import Step, write_step
 from ralnode_install import node_units
 from ralnode_install.config_editor import write_config
 from ralnode_install.plan import Plan
+from ralnode_install.ports import gateway_port_steps
 from ralnode_install.program import Program, build_of
 
 PACKAGED_PROGRAM = "/usr/bin/ralnode"
 PROGRAM = "/opt/ralnode/ralnode"
+RELOAD = "reload systemd"
 
 
 def check(layout: Layout, program: Program) -> None:
@@ -51,6 +53,7 @@ def install_steps(layout: Layout, program: Program, nodes: Plan, *, start: bool)
     share_dir = program.share_dir
     is_same = build_of(layout.installed_share_dir) == program.build and layout.program.exists()
     running = node_units.running() if layout.is_running_system else []
+    is_new_config = not layout.config.exists() and not running
     yield from [
         Step(f"create the system user {USER}", lambda: create_user(layout, share_dir / "ralnode.sysusers"),
              lambda: account.exists(layout)),
@@ -62,6 +65,8 @@ def install_steps(layout: Layout, program: Program, nodes: Plan, *, start: bool)
              lambda: is_same),
         Step(f"create the command {layout.link}", lambda: _put_link(layout.link), lambda: _is_installed_link(layout.link)),
     ]  # fmt: skip
+    if is_new_config and layout == Layout():
+        yield from gateway_port_steps(layout)
     texts = {
         name: write_step(place, (share_dir / name).read_text(encoding="utf-8").replace(PACKAGED_PROGRAM, PROGRAM))
         for name, place in layout.texts().items()
@@ -77,7 +82,12 @@ def packaged_install_steps(layout: Layout, nodes: Plan, *, start: bool) -> Itera
     """Yield the steps that the Debian package leaves to `install`: moving nodes and opening their folders."""
     if nodes.steps or start or any(data_folder_dropin.steps(layout)):
         running = node_units.running() if layout.is_running_system else []
+        is_new_config = (
+            not layout.data_dirs and layout.is_running_system
+        )  # the package has written it, and no node has run
         yield from nodes.steps
+        if is_new_config:
+            yield from gateway_port_steps(layout)
         yield from _unit_steps(layout, nodes, running, is_upgrade=False, is_reader_outdated=False, start=start)
 
 
@@ -98,7 +108,7 @@ def _unit_steps(
         if start:
             nodes.notes.append("systemd does not run here, so nothing was started: systemctl enable --now ralnode")
         return
-    yield Step("reload systemd", units.reload_units)
+    yield Step(RELOAD, units.reload_units)
     if is_reader_outdated and units.show(node_units.READER, "ActiveState") == "active":  # it outlives the nodes
         yield Step("restart the reader of watched folders", node_units.restart_reader)
     if is_upgrade:
@@ -113,7 +123,10 @@ def _unit_steps(
             yield Step(f"restart {unit} with its new folders", partial(units.restart, unit))
     for unit in map(layout.unit_of, [layout.config, *layout.disk_configs] if start else ()):
         if unit not in nodes.faults:
-            yield Step(f"start {unit}.service, now and at every boot", partial(node_units.start_now_and_at_boot, unit))
+            what = f"start {unit}.service, now and at every boot"
+            yield Step(
+                what, partial(node_units.start_now_and_at_boot, unit), partial(node_units.runs_now_and_at_boot, unit)
+            )
 
 
 def _put_program(layout: Layout, program: Program) -> None:

@@ -10,31 +10,35 @@ import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from ralnode.api import ConfigError, LocalError, RefusedError
 from ralnode.core.config.effective import load as load_config
 from ralnode.identity.data_dir_record import FOLDER, DataDirRecord, write_record
-from ralnode.identity.identity import KEY_FILE, stored_id
+from ralnode.identity.identity import KEY_FILE, SECRET_FILE, stored_id
 from ralnode.identity.last_start import (
     DEFAULT_SLOT,
     WAITING_SLOT,
     LastStart,
     find_node,
+    read_start,
     record_path,
     service_folders,
 )
-from ralnode.identity.move_marker import is_occupied, locate, read_marker
+from ralnode.identity.move_marker import is_occupied, locate, node_id, read_marker
 from ralnode.internal import access, account, data_folder_dropin, units
 from ralnode.internal.held_folder import hold_folder
 from ralnode.internal.layout import USER, Layout
 from ralnode.internal.step import Step
 from ralnode_install import node_units, service_rights, user_nodes
+from ralnode_install.config_editor import write_settings
+from ralnode_install.disk_checks import check_disk, check_no_other_files, data_folder
 from ralnode_install.plan import Plan
 from ralnode_install.relocation import check_move, check_stopped, make_data_folder, move_node
 from ralnode_install.user_nodes import UserNode
-from ralnode_install.user_settings import carry_settings
+from ralnode_install.user_settings import DATA_DIR, carry_settings
 
 _OVERRIDE: Final = re.compile(
     r"^\s*(User=|StateDirectory=|ExecStart=|EnvironmentFile=|\w.*RALNODE_(DATA|CONFIG))", re.M
@@ -46,51 +50,126 @@ trusted to name them.
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """The user's choice of the node that becomes the service, if the service has no node yet."""
+    """The user's choice of the node that becomes the service and of its disk, if the service has no node yet."""
 
     invoker: str = "root"
     folder: Path | None = None
     is_new: bool = False
+    disk: Path | None = None
+    """The resolved argument of `--disk`."""
+    same_disk: bool = False
+    dry_run: bool = False
 
 
 def plan_nodes(layout: Layout, choice: Choice) -> Plan:
     """Plan the moves for all units. Raises RalnodeError before anything is changed."""
     plan = Plan()
     for config in layout.configs:
-        unit = layout.unit_of(config)
-        if file := _overriding_drop_in(layout, unit):
-            note = f"{file} changes how {unit} starts, so install moves no node there. For that: ralnode move-data"
-            if config == layout.config and choice.folder:
-                raise RefusedError(note)
-            plan.notes.append(note)
-            continue
-        try:
-            target, found = _find_service_node(layout, config)
-        except (ConfigError, LocalError) as error:
-            if config == layout.config and (choice.folder or not layout.state_dir(unit).exists()):
-                raise
-            plan.faults[unit] = error
-            continue
-        plan.located.append(unit)
-        if config == layout.config and (node := _choose_user_node(layout, found, choice, plan)):
-            found = node.folder
-            if access.configured_path(config, "data_dir") is None and not _is_in_home(node):
-                target = found  # the user has chosen that disk
-            carry_settings(layout, node, target, plan)
-        if found is None:
-            _plan_new_folder(layout, unit, target, plan)
-        elif found != target or not _is_service_owned(layout, found):
-            _plan_move(layout, unit, found, target, plan)
+        _plan_unit(layout, config, choice if config == layout.config else Choice(), plan)
     waiting = record_path(layout.state_dir("ralnode"), WAITING_SLOT)
     if waiting.exists() and (plan.moved or choice.is_new or not user_nodes.find_all(layout)):
         plan.steps.append(Step("allow the service to start", lambda: _release_service(layout)))
     return plan
 
 
+def _plan_unit(layout: Layout, config: Path, choice: Choice, plan: Plan) -> None:
+    """Add the steps for one unit. Its fault is only noted, so that an upgrade goes on, unless an option depends on it."""
+    unit = layout.unit_of(config)
+    is_main = config == layout.config
+    has_options = bool(choice.folder or choice.disk or choice.is_new)
+    if file := _overriding_drop_in(layout, unit):
+        note = f"{file} changes how {unit} starts, so install moves no node there. For that: ralnode move-data"
+        if choice.folder or choice.disk:
+            raise RefusedError(note)
+        plan.notes.append(note)
+        return
+    try:
+        target, found = _locate(layout, config, choice, plan)
+    except (ConfigError, LocalError) as error:
+        if is_main and (has_options or not layout.state_dir(unit).exists()):
+            raise
+        plan.faults[unit] = error
+        return
+    plan.located.append(unit)
+    if is_main and (node := _choose_user_node(layout, found, choice, plan)):
+        found = node.folder
+        if choice.disk is None and access.configured_path(config, "data_dir") is None and not _is_in_home(node):
+            target = found  # the user has chosen that disk
+        carry_settings(layout, node, target, plan)
+    if found is None:
+        _plan_new_folder(layout, unit, target, plan)
+    elif found != target or not _is_service_owned(layout, found):
+        _plan_move(layout, unit, found, target, plan)
+
+
+def _locate(layout: Layout, config: Path, choice: Choice, plan: Plan) -> tuple[Path, Path | None]:
+    """Return the folder in which a unit's node should be, and the folder in which it is now, if there is a node.
+
+    This adds the steps that give up a missing node and that configure the disk, if the user has asked for them.
+    """
+    configured = _configured_folder(layout, config)
+    target = data_folder(choice.disk) if choice.disk else configured
+    if layout.is_running_system and (point := node_units.missing_mount(target)):
+        raise LocalError(f"{point} is not mounted. Mount it, then run this again")
+    try:
+        found = _find_service_node(layout, config, configured)
+    except (ConfigError, LocalError):
+        if not (choice.is_new or choice.folder):
+            raise
+        found = locate(target)
+        plan.steps.append(Step("give up the service's former node, without deleting it", partial(_give_up, layout)))
+    if choice.disk:
+        found = _plan_disk(layout, choice, choice.disk, found, plan)
+        if target != configured.resolve():
+            what = f"set data_dir to {target} in {config}"
+            plan.steps.append(Step(what, partial(write_settings, layout, {DATA_DIR: str(target)})))
+    if not target.is_relative_to(layout.state_dir(layout.unit_of(config))) and not target.resolve().parent.is_dir():
+        raise LocalError(
+            f"there is no folder {target.resolve().parent} for the data_dir in {config}. Mount the disk there, or correct "
+            "that setting, then run this again"
+        )
+    return target.resolve(), found
+
+
+def _plan_disk(layout: Layout, choice: Choice, place: Path, found: Path | None, plan: Plan) -> Path | None:
+    """Check the disk of `--disk`, and return the folder of the node that the service will have, if there is one yet."""
+    folder = data_folder(place)
+    if found == folder:
+        return found
+    if found is not None:
+        raise RefusedError(
+            f"the service already has its node in {found}. Nothing was changed. To use {place} as a further disk: "
+            f"sudo ralnode disk add {shlex.quote(str(place))}. To move the node there instead, set "
+            f'data_dir = "{folder}" under [node] in {layout.config}, and run: sudo ralnode install --now'
+        )
+    configured = [access.configured_path(config, "data_dir") for config in layout.instances]
+    others = [each for each in configured if each is not None]
+    check_disk(layout, place, others, same_disk=choice.same_disk, dry_run=choice.dry_run)
+    found = locate(folder)
+    if found is None:
+        check_no_other_files(folder)
+    else:
+        plan.notes.append(f"{folder} has a node already, which the service takes over")
+    return found
+
+
+def _give_up(layout: Layout) -> None:
+    """Delete everything by which the main service remembers a node that is gone."""
+    state = layout.state_dir("ralnode")
+    if read_marker(state) and not (state / SECRET_FILE).exists():
+        (state / KEY_FILE).unlink()
+    for place in filter(Path.exists, (state, layout.record_dir)):
+        with _records_folder(layout, place) as folder:
+            for record in folder.glob("*.json"):
+                record.unlink()
+
+
 def hold_service(layout: Layout) -> Path | None:
     """Keep a new service from founding a pool until `install` has run, if a user has a node. Returns its folder."""
     nodes, state = user_nodes.find_all(layout), layout.state_dir("ralnode")
-    if not nodes or _overriding_drop_in(layout, "ralnode") or _find_service_node(layout, layout.config)[1]:
+    if not nodes or _overriding_drop_in(layout, "ralnode"):
+        return None
+    if _find_service_node(layout, layout.config, _configured_folder(layout, layout.config)):
         return None
     _record(layout, state, WAITING_SLOT, nodes[0].folder)
     return nodes[0].folder
@@ -100,9 +179,9 @@ def record_node(layout: Layout, unit: str, data_dir: Path) -> None:
     """Record which node is in a unit's data folder, because the disk may be missing at the unit's very next start."""
     state = layout.state_dir(unit)
     _record(layout, state, DEFAULT_SLOT, data_dir)
-    if node := stored_id(data_dir):
+    if data_dir != state and (node := stored_id(data_dir)):
         with _records_folder(layout, state) as folder:
-            DataDirRecord(data_dir, state).save(node, folder)
+            DataDirRecord(data_dir, state).save(node, folder, is_service=True)
 
 
 def _record(layout: Layout, state: Path, slot: str, data_dir: Path) -> None:
@@ -114,7 +193,7 @@ def _record(layout: Layout, state: Path, slot: str, data_dir: Path) -> None:
 def _release_service(layout: Layout) -> None:
     state = layout.state_dir("ralnode")
     with _records_folder(layout, state) as folder:
-        (folder / record_path(state, WAITING_SLOT).name).unlink()
+        (folder / record_path(state, WAITING_SLOT).name).unlink(missing_ok=True)
 
 
 @contextmanager
@@ -136,21 +215,38 @@ def _overriding_drop_in(layout: Layout, unit: str) -> Path | None:
     return next((file for file in files if _OVERRIDE.search(file.read_text(errors="replace"))), None)
 
 
-def _find_service_node(layout: Layout, config: Path) -> tuple[Path, Path | None]:
-    """Return the folder in which a unit's node should be, and the folder in which it is now."""
-    unit = layout.unit_of(config)
-    state = layout.state_dir(unit)
+def _configured_folder(layout: Layout, config: Path) -> Path:
+    """Return the data folder that a unit's configuration chooses. Raises ConfigError."""
+    state = layout.state_dir(layout.unit_of(config))
     target = state
     if config.exists():  # checked whole: a misspelt data_dir must not move the node back to /var/lib
         target = load_config({"STATE_DIRECTORY": str(state)}, path=config).node.data_dir or state
     if target not in (state, access.configured_path(config, "data_dir")):
         raise ConfigError(f"data_dir in {config} must be an absolute path")
-    if layout.is_running_system and (point := node_units.missing_mount(target)):
-        raise LocalError(f"{point} is not mounted. Mount it, then run this again")
-    if is_occupied(target) and read_marker(target) is None:
-        return target.resolve(), target.resolve()
-    earlier = service_folders(state, [target, *data_folder_dropin.allowed_folders(layout, unit)])
-    return target.resolve(), find_node(earlier, state) or locate(target)
+    return target
+
+
+def _find_service_node(layout: Layout, config: Path, configured: Path) -> Path | None:
+    """Return the folder of a unit's node, or None if it has never had one. Raises ConfigError or LocalError if the node
+    is missing, or if the configured folder is recorded for another node.
+    """
+    unit = layout.unit_of(config)
+    state = layout.state_dir(unit)
+    record = DataDirRecord(configured, state)
+    if is_occupied(configured) and read_marker(configured) is None:
+        record.check()
+        return configured.resolve()
+    earlier = service_folders(state, [configured, *data_folder_dropin.allowed_folders(layout, unit)])
+    found = find_node(earlier, state) or locate(configured)
+    if read_marker(configured) is None and record.files(except_node=node_id(found) if found else ""):
+        record.check()
+    last = read_start(record_path(state, DEFAULT_SLOT))
+    if found is None and last and config == layout.config:  # releases up to 0.5.0 recorded no node on the system disk
+        raise LocalError(
+            f"the service had a node in {last.data_dir}, which is not there now. If a disk is mounted over it, unmount that "
+            "disk. If its own disk is missing, mount it. To go on with an empty node: sudo ralnode install --new-node"
+        )
+    return found
 
 
 def _choose_user_node(layout: Layout, found: Path | None, choice: Choice, plan: Plan) -> UserNode | None:
@@ -218,6 +314,9 @@ def _plan_move(layout: Layout, unit: str, source: Path, target: Path, plan: Plan
             units.systemctl("stop", unit)
         move_node(source, target, account.owner(layout))
         record_node(layout, unit, target)
+        if source != target:
+            for record in DataDirRecord(source, layout.state_dir(unit)).files():
+                record.unlink()
 
     what = f"move the node from {source} to {target}"
     if source == target:

@@ -59,6 +59,10 @@ def copy_address_filter(source: str, unit: str) -> None:
         systemctl("set-property", unit, f"IPAddressAllow={' '.join(sorted(more))}")
 
 
+def runs_now_and_at_boot(unit: str) -> bool:
+    return show(unit, "UnitFileState") == "enabled" and show(unit, "ActiveState") == "active"
+
+
 def start_now_and_at_boot(unit: str) -> None:
     systemctl("reset-failed", f"{unit}.service", may_fail=True)
     systemctl("enable", "--now", f"{unit}.service")

@@ -40,6 +40,9 @@ class StepReport:
     state: str
     """The outcome: `done`, `kept` if there was nothing to do, or `would` in a dry run."""
 
+    def describe(self) -> str:
+        return _STATE_PREFIXES[self.state] + clean(self.what)
+
 
 def carry_out(steps: Iterable[Step], *, dry_run: bool) -> Iterator[StepReport]:
     """Carry out the steps in order, and yield a report after each. The error of a failing step ends the run."""
@@ -61,5 +64,5 @@ def carry_out_and_print(steps: Iterable[Step], *, dry_run: bool, is_json: bool) 
     for report in carry_out(steps, dry_run=dry_run):
         reports.append(report)
         if not is_json:
-            typer.echo(_STATE_PREFIXES[report.state] + clean(report.what))
+            typer.echo(report.describe())
     return reports

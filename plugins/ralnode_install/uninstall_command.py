@@ -57,7 +57,7 @@ def command(
     if purge_data:
         _warn_and_confirm(layout, confirm, dry_run=dry_run)
     elif not dry_run:
-        refuse_without_root("uninstalling", "uninstall")
+        refuse_without_root("uninstalling")
     kept = kept_folders(layout, purge_data=purge_data)
     is_json = global_options(ctx).json
     reports = carry_out_and_print(uninstall_steps(layout, purge_data=purge_data), dry_run=dry_run, is_json=is_json)
@@ -75,7 +75,7 @@ def _warn_and_confirm(layout: Layout, confirm: str | None, *, dry_run: bool) -> 
     nodes = find_local_nodes(layout)
     refuse_incomplete_drain(nodes)
     if not dry_run:
-        refuse_without_root("uninstalling", "uninstall")
+        refuse_without_root("uninstalling")
     loss = find_loss(layout, nodes)
     folders = ", ".join(map(str, purged_folders(layout)))
     for line in (f"This deletes {folders} for good.", loss.text, *describe_offsite_secrets(layout)):

@@ -55,6 +55,7 @@ def uninstall_steps(layout: Layout, *, purge_data: bool) -> list[Step]:
         steps += [_folder(folder) for folder in purged_folders(layout)]
         steps.append(_folder(layout.at("/var/cache/ralnode-offsite")))
         steps.append(_folder(layout.smart_dir))
+        steps.append(_folder(layout.record_dir))
     # The program is removed last, because it may be the executable that runs these steps.
     return [*steps, _folder(layout.program_dir)]
 

@@ -11,8 +11,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from ralnode.api import RefusedError
-from ralnode.api.files import atomic_write, sync_folder
-from ralnode.api.typed_text import decode_text
+from ralnode.api.files import atomic_write
 from ralnode.internal import account
 from ralnode.internal.config_file import Key, read_settings
 from ralnode.internal.folder_list import WatchedFolder, read_folders
@@ -20,7 +19,7 @@ from ralnode.internal.layout import Layout
 from ralnode.internal.service_grants import Service
 from ralnode.internal.step import Step
 from ralnode_install import service_rights
-from ralnode_install.config_editor import canonical, with_settings
+from ralnode_install.config_editor import canonical, write_settings
 from ralnode_install.plan import Plan
 from ralnode_install.user_nodes import UserNode
 
@@ -47,7 +46,7 @@ def carry_settings(layout: Layout, node: UserNode, target: Path, plan: Plan) -> 
             plan.notes.append(f"{name} was not carried over: {layout.config} already sets it")
     if added:
         what = f"add the node's settings to {layout.config}: {', '.join(map(canonical, added))}"
-        plan.steps.append(Step(what, lambda: _write_settings(layout, added)))
+        plan.steps.append(Step(what, lambda: write_settings(layout, added)))
 
 
 def _carry_folders(layout: Layout, node: UserNode, plan: Plan, *, is_trusted: bool) -> None:
@@ -102,16 +101,6 @@ def _carry_file(layout: Layout, node: UserNode, name: str, value: object, plan: 
 
     plan.steps.append(Step(f"copy {file} to {copy}, which the service reads from now on", write))
     return str(copy)
-
-
-def _write_settings(layout: Layout, settings: dict[Key, Any]) -> None:
-    """Add settings to the service's configuration file, atomically and durably."""
-    text = decode_text(layout.config.read_bytes()) if layout.config.exists() else ""
-    new = layout.config.with_suffix(".new")  # a service that cannot read its configuration would run without it
-    atomic_write(new, with_settings(text, settings).encode(), 0o640)
-    os.chown(new, 0, account.owner(layout).gid)
-    new.replace(layout.config)
-    sync_folder(layout.config_dir)
 
 
 def _check_plugins(layout: Layout, node: UserNode) -> None:

@@ -1,8 +1,9 @@
-"""`DataDirRecord` remembers which node belongs in a data folder that is on a separate disk.
+"""`DataDirRecord` remembers which node belongs in a data folder.
 
-If that disk is not mounted, the folder looks unused, and a start would create a new node on the system disk. A start
-without the recorded node is therefore refused. The record is a small file in the state folder of the service
-(STATE_DIRECTORY) or the user (XDG_STATE_HOME). A data folder on the same disk as the state folder needs no record.
+If the folder's disk is not mounted, or another disk is mounted over it, the folder looks unused, and a start would
+create a new node. A start without the recorded node is therefore refused. The record is a small file in the state
+folder of the service (STATE_DIRECTORY) or the user (XDG_STATE_HOME). A service records its configured folder on any
+disk. Other nodes record only a folder on another disk than the state folder.
 """
 
 from __future__ import annotations
@@ -23,6 +24,8 @@ from ralnode.identity.identity import stored_id
 from ralnode.identity.move_marker import refuse_if_moved
 
 FOLDER: Final = "data-folders"
+SIBLING_SUFFIX: Final = ".record"
+"""The suffix of a folder beside a service's state folder. It holds the record if the node is in the state folder itself."""
 TEMPORARY: Final = tuple(map(Path, dict.fromkeys(("/tmp", "/var/tmp", os.environ.get("TMPDIR") or "/tmp"))))  # noqa: S108
 """The temporary folders. The system empties them, so a data folder there gets no record. `tempfile.gettempdir` is
 avoided because it fails when the system disk is full.
@@ -39,10 +42,14 @@ class DataDirRecord:
         self, data_dir: Path, place: Path | None, others: Sequence[Path] = (), temporary: Sequence[Path] = TEMPORARY
     ) -> None:
         self._data_dir = data_dir.absolute()
-        self._place = place
+        self._place = place and self._outside_data_dir(place)
         self._temporary = temporary
-        self._places = [each for each in (place, *others) if each is not None]
+        self._places = [self._outside_data_dir(each) for each in (place, *others) if each is not None]
         self._name = f"{hashlib.sha256(os.fsencode(self._data_dir)).hexdigest()[:16]}.json"
+
+    def _outside_data_dir(self, state: Path) -> Path:
+        sibling = Path(f"{state}{SIBLING_SUFFIX}")
+        return sibling if state == self._data_dir and os.path.lexists(sibling) else state
 
     @classmethod
     def of(cls, data_dir: Path, environ: Mapping[str, str]) -> DataDirRecord:
@@ -61,27 +68,40 @@ class DataDirRecord:
             if found is None or cid.peer_id(found) != record["node"]:
                 raise LocalError(self._refusal(record, place / FOLDER / self._name, is_empty=found is None))
 
-    def files(self) -> list[Path]:
-        """List the record's files, of which each state folder may have one."""
-        return [place / FOLDER / self._name for place in dict.fromkeys(self._places) if self._read(place)]
+    def files(self, *, except_node: str = "") -> list[Path]:
+        """List the record's files, of which each state folder may have one. Leave out those that name `except_node`."""
+        found = []
+        for place in dict.fromkeys(self._places):
+            record = self._read(place)
+            if record is not None and record["node"] != except_node:
+                found.append(place / FOLDER / self._name)
+        return found
 
-    def save(self, node: NodeId, folder: Path | None = None) -> None:
-        """Record that `node` is in the data folder, or delete a record that is not needed. Errors are ignored, so that
-        the node still runs. `folder` is the records' folder as `hold_folder` yields it.
+    def save(self, node: NodeId, folder: Path | None = None, *, is_service: bool = False) -> None:
+        """Record that `node` is in the data folder, or delete a record that is not needed. A record that names another
+        node stays. Errors are ignored, so that the node still runs. `folder` is the records' folder as `hold_folder`
+        yields it.
         """
         if self._place is None:
             return
         record = (folder or self._place / FOLDER) / self._name
-        with suppress(OSError):
-            if self._needs_record(self._place):
+        with suppress(OSError, LocalError):
+            if self.files(except_node=cid.peer_id(node)):
+                return
+            if self._needs_record(self._place, is_service=is_service):
                 write_record(record, {"data_dir": str(self._data_dir), "node": cid.peer_id(node), "disk": self._disk()})
             else:
                 record.unlink(missing_ok=True)
 
-    def _needs_record(self, place: Path) -> bool:
-        if any(self._data_dir.is_relative_to(each) for each in self._temporary):
+    def _needs_record(self, place: Path, *, is_service: bool) -> bool:
+        if place.is_relative_to(self._data_dir):
             return False
-        return not place.is_relative_to(self._data_dir) and _device(self._data_dir) != _device(place)
+        if self._is_temporary(self._data_dir):
+            return is_service and self._is_temporary(place)
+        return is_service or _device(self._data_dir) != _device(place)
+
+    def _is_temporary(self, path: Path) -> bool:
+        return any(path.is_relative_to(each) for each in self._temporary)
 
     def _disk(self) -> str:
         """Return the mount point of the data folder's disk."""
@@ -101,10 +121,21 @@ class DataDirRecord:
     def _refusal(self, record: Mapping[str, str], file: Path, *, is_empty: bool) -> str:
         """Return the message for a data folder that is empty, or holds another node than the recorded one."""
         now = "there is no node in it" if is_empty else "another node is in it"
+        disk = self._disk()
+        if disk != record["disk"] and Path(disk).is_relative_to(record["disk"]):
+            remedy = (
+                f"The disk that is now mounted at {disk} covers it. Nothing was changed. Unmount that disk, take it out of "
+                "/etc/fstab, and start again. "
+                "To move the node there, mount that disk elsewhere, and see `ralnode manual machines`"
+            )
+        else:
+            remedy = "Is that disk not mounted? Nothing was changed. Mount it and start again"
+        is_main_service = file.parent.parent.with_suffix("") == SYSTEM_DATA_DIR
+        give_up = "run `sudo ralnode install --new-node`" if is_main_service and is_empty else f"remove {file}"
         return (
             f"cannot use the data folder {self._data_dir}: node {record['node']} had its key and blocks there, on the disk "
-            f"mounted at {record['disk']}, and now {now}. Is that disk not mounted? Nothing was changed. Mount it and start "
-            f"again. If it is lost for good: ralnode restore FILE, or, to go on as another node, remove {file}"
+            f"mounted at {record['disk']}, and now {now}. {remedy}. If the node is lost for good: ralnode restore FILE, or, "
+            f"to go on as another node, {give_up}"
         )
 
 

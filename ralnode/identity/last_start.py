@@ -75,6 +75,11 @@ def record_start(config: Config, environ: Mapping[str, str]) -> None:
         write_record(record_path(state, _slot(config, environ)), asdict(start))
 
 
+def is_service_start(config: Config, environ: Mapping[str, str]) -> bool:
+    """Tell whether a start is that of a service, in the data folder that its configuration file chooses."""
+    return bool(environ.get("STATE_DIRECTORY")) and _slot(config, environ) == DEFAULT_SLOT
+
+
 def check_data_dir(config: Config, environ: Mapping[str, str]) -> None:
     """Refuse a start that would make a new node in place of an existing one. Raises ConfigError or LocalError."""
     state, folder = state_folder(environ), _data_dir(config)

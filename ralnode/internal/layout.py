@@ -71,6 +71,11 @@ class Layout:
         """Return root's folder with the reports on the disks' health. No node's state folder can have this name."""
         return self.at("/var/lib/ralnode.smart")
 
+    @property
+    def record_dir(self) -> Path:
+        """Return the service's second state folder, which records the node in the first."""
+        return self.at("/var/lib/ralnode.record")
+
     def smart_report(self, config: Path) -> Path:
         """Return the report on the health of the disks of the node with this configuration."""
         return self.smart_dir / f"{self.unit_of(config)}.json"

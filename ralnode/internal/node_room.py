@@ -26,6 +26,8 @@ class NodeRoom:
     """The capacity that the node really has. It is None until the node runs."""
     node: str = ""
     is_laptop: bool = False
+    file_system: str = ""
+    """The mount point of the data folder's file system. Only `install` looks it up."""
 
 
 def ask_room(client: NodeClient, folder: Path) -> NodeRoom | None:
@@ -61,7 +63,8 @@ def describe_room(room: NodeRoom) -> str:
     else:
         text = f"{room.node} keeps its data in {room.data_dir} and shares {format_size(room.capacity_bytes)}."
     if room.disk_free_bytes is not None:
-        text += f" Its disk has {format_size(room.disk_free_bytes)} left for it."
+        disk = f"The file system at {room.file_system}" if room.file_system else "Its disk"
+        text += f" {disk} has {format_size(room.disk_free_bytes)} left for it."
     return text
 
 

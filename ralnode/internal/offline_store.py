@@ -9,6 +9,7 @@ import random
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass
+from pathlib import Path
 from typing import cast
 
 from ralnode.api import Context, NodeApi, Storage
@@ -20,6 +21,7 @@ from ralnode.core.plugins.selection import choose
 from ralnode.core.process.logs import logger
 from ralnode.engine.encoding.fields import INT_MAX
 from ralnode.identity.data_dir import DataDir
+from ralnode.identity.data_dir_record import DataDirRecord
 from ralnode.identity.identity import NodeIdentity, open_identity
 from ralnode.identity.join_source import find_join_code
 from ralnode.identity.last_start import check_data_dir
@@ -58,6 +60,12 @@ def build_store(
         api = cast("NodeApi", NoNode())
         context = Context(settings, identity, api, logger("storage"), random.Random(0), data.next_boot_nonce())
         yield identity, build_one(choose(plugins, config).one("storage"), config, context)
+
+
+def forget_replaced_node(folder: Path, restored: str, environ: Mapping[str, str]) -> None:
+    """Delete the records that expect another node in `folder` than the one that its owner has `restored` there."""
+    for file in DataDirRecord.of(folder, environ).files(except_node=restored):
+        file.unlink()
 
 
 @dataclass(frozen=True, slots=True)

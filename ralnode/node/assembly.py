@@ -92,7 +92,7 @@ from ralnode.history.recorder import HistoryRecorder
 from ralnode.identity.data_dir import NODE_FILE, DataDir
 from ralnode.identity.data_dir_record import DataDirRecord
 from ralnode.identity.join_source import find_join_code
-from ralnode.identity.last_start import check_data_dir, record_start
+from ralnode.identity.last_start import check_data_dir, is_service_start, record_start
 from ralnode.identity.rotation import Rotation
 from ralnode.internal.small_reads import ReadsSmallBlocks
 from ralnode.namespace.integrity.salvage import open_table
@@ -166,7 +166,8 @@ def _open_data_folder(node: Node, stack: AsyncExitStack) -> None:
     node.data = stack.enter_context(DataDir(options.data_dir, options.disk_timeout_seconds))
     code = find_join_code(options, node.environ)
     node.identity = founding.open_identity_noting_new_pool(node.data, code.secret if code else None)
-    DataDirRecord.of(options.data_dir, node.environ).save(node.identity.id)
+    is_service = is_service_start(node.config, node.environ)
+    DataDirRecord.of(options.data_dir, node.environ).save(node.identity.id, is_service=is_service)
     record_start(node.config, node.environ)
     wanted_bytes = node.data.wanted_capacity(options.capacity_bytes)
     for note in node.data.notes:

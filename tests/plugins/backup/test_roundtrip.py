@@ -16,12 +16,14 @@ from ralnode.core.plugins.host import PluginSet
 from ralnode.core.plugins.host import load as load_plugins
 from ralnode.dag import cid
 from ralnode.identity.data_dir import DataDir
+from ralnode.identity.data_dir_record import DataDirRecord
 from ralnode.identity.identity import KEY_FILE, open_identity
 from ralnode.identity.join_code import JoinCode
 from ralnode.internal.offline_store import open_offline_store
 from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.model.table import FILE
 from ralnode.namespace.store import NamespaceStore
+from ralnode.node.join_command import store
 from ralnode_backup.archive import Contents, pack, unpack
 from ralnode_backup.collector import collect_offline
 from ralnode_backup.restore import CONFIG_COPY, restore
@@ -100,6 +102,22 @@ async def test_a_node_is_never_overwritten_and_with_force_moved_aside(
     assert open_identity(Path(done.moved_to)).id == before
     assert cid.peer_id(open_identity(other).id) == backup.about.node
     assert (other / CONFIG_COPY).exists()
+
+
+async def test_a_restored_node_may_start_where_the_service_had_another(backup, plugins, tmp_path):
+    folder, environ = tmp_path / "other", {"STATE_DIRECTORY": str(tmp_path / "state")}
+    record = DataDirRecord.of(folder, environ)
+    record.save(open_identity(folder).id, is_service=True)
+    assert record.files()
+    await restore(backup, config(folder), plugins, environ, force=True)
+    record.check()
+
+
+async def test_a_node_from_the_backup_of_a_lone_founder_may_join_again(backup, plugins, tmp_path):
+    backup = replace(backup, files={**backup.files, "node.json": b'{"standing": "founder"}'})
+    await restore(backup, config(tmp_path / "new"), plugins, {}, force=False)
+    store(tmp_path / "new", JoinCode(bytes(32)), again=True)
+    assert open_identity(tmp_path / "new").cluster_secret == bytes(32)
 
 
 async def test_a_living_node_keeps_its_folder(backup: Contents, plugins: PluginSet, tmp_path: Path) -> None:

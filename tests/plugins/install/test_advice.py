@@ -11,7 +11,7 @@ from ralnode.internal import units
 from ralnode.internal.devices import Mount
 from ralnode.internal.layout import Layout
 from ralnode.internal.step import Step
-from ralnode_install import command, disk_add_steps
+from ralnode_install import command, disk_add_steps, disk_checks, findings, node_units
 from ralnode_install.plan import Plan
 
 
@@ -29,9 +29,9 @@ def test_a_disk_that_was_just_added_to_fstab_gets_no_warning(fstab, tmp_path, mo
     fstab.write_text(f"{prefix}UUID=1234 {tmp_path}/disk\\0402/ ext4 nofail 0 2\n")
     point = tmp_path / "disk 2"
     monkeypatch.setattr(Path, "is_mount", lambda path: path == point)
-    monkeypatch.setattr(disk_add_steps, "mount_of", lambda _folder: Mount(point, frozenset()))
+    monkeypatch.setattr(disk_checks, "mount_of", lambda _folder: Mount(point, frozenset()))
     monkeypatch.setattr(disk_add_steps, "_start_steps", Mock(return_value=[]))
-    for name in ("_ask_main", "_check_disk", "check_folder", "_plan_new"):
+    for name in ("_ask_main", "check_disk", "check_folder", "_plan_new"):
         monkeypatch.setattr(disk_add_steps, name, Mock())
     _, plan = disk_add_steps.plan_adding([Mock()], disk_add_steps.Request(point))
     assert any("is not in /etc/fstab" in note for note in plan.notes) == is_warned
@@ -46,6 +46,8 @@ def test_a_disk_that_was_just_added_to_fstab_must_be_mounted(fstab, tmp_path):
 @pytest.mark.parametrize("case", ["started", "dry run", "no systemd", "json"])
 def test_install_names_the_next_steps_once_the_service_runs(layout, program, monkeypatch, capsys, case):
     monkeypatch.setattr(Layout, "is_running_system", case != "no systemd")
+    monkeypatch.setattr(node_units, "runs_now_and_at_boot", lambda _unit: True)
+    monkeypatch.setattr(findings, "NodeClient", lambda _sockets: Mock(ask=lambda *_: Mock(nodes=["me"], findings=())))
     results = {
         "this_program": program, "global_options": Mock(json=case == "json"), "_plan": Plan(), "check": None,
         "install_steps": [Step("start it", Mock())], "refuse_given": None, "refuse_without_root": None,

@@ -4,19 +4,23 @@ from __future__ import annotations
 
 import os
 import tomllib
+from contextlib import ExitStack
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
-from ralnode.api import ConfigError, LocalError, RefusedError, UnavailableError
+from ralnode.api import ConfigError, LocalError, RalnodeError, RefusedError, UnavailableError
 from ralnode.core.config.effective import load
 from ralnode.identity.data_dir import DataDir
+from ralnode.identity.data_dir_record import DataDirRecord
 from ralnode.identity.identity import open_identity, stored_id
 from ralnode.identity.last_start import check_data_dir, record_start
 from ralnode.internal import access, data_folder_dropin
 from ralnode.internal.folder_list import WatchedFolder, read_folders, write_folders
 from ralnode.internal.layout import Layout
 from ralnode.internal.service_grants import Service
+from ralnode.node import assembly
 from ralnode_install import service_rights
 from ralnode_install.install_steps import install_steps
 from ralnode_install.node_migration import Choice, hold_service, plan_nodes
@@ -33,6 +37,7 @@ class Machine:
         self.home, self.state = layout.at("/home/anna"), layout.state_dir("ralnode")
         self.annas, self.disk = self.home / ".local/share/ralnode", layout.at("/mnt/disk/ralnode")
         (self.home / ".config/ralnode").mkdir(parents=True)
+        self.disk.parent.mkdir(parents=True)
         with layout.at("/etc/passwd").open("a") as passwd:
             passwd.write("anna:x:1000:1000::/home/anna:/bin/sh\n")
 
@@ -57,6 +62,18 @@ class Machine:
     def configure(self, line: str) -> None:
         self.layout.config_dir.mkdir(exist_ok=True)
         self.layout.config.write_text(f"[node]\n{line}\n")
+
+    def start_service(self) -> bytes:
+        """Open the data folder as the service's start does, and return the node's id."""
+        for folder in (self.state, self.layout.record_dir):
+            folder.mkdir(parents=True, exist_ok=True)
+        environ = {"STATE_DIRECTORY": f"{self.state}:{self.layout.record_dir}"}
+        node = Mock(config=load(environ, path=self.layout.config), environ=environ)
+        with ExitStack() as stack:
+            assembly._open_data_folder(node, stack)
+        for path in (node.data.path, *node.data.path.iterdir()):
+            os.chown(path, 990, 990)
+        return node.identity.id
 
     def service_node(self) -> bytes | None:
         environ = {"STATE_DIRECTORY": str(self.state)}
@@ -129,7 +146,7 @@ def test_a_disk_that_is_missing_at_the_first_start_after_a_move_founds_no_pool(m
     machine.install()
     machine.disk.rename(machine.disk.with_name("unmounted"))
     assert "not mounted" in machine.install()
-    with pytest.raises(ConfigError, match="not mounted"):
+    with pytest.raises(LocalError, match="not mounted"):
         machine.service_node()
 
 
@@ -224,3 +241,106 @@ def test_only_the_users_own_watched_folders_are_opened_to_the_service(machine: M
     assert read_folders(machine.state) == folders
     assert list(Service(machine.layout, machine.layout.config).grants()) == [folders[0].path]
     assert not data_folder_dropin.installed(machine.layout)
+
+
+def on_disk(machine, **options):
+    return Choice("anna", disk=machine.disk.parent, **{"same_disk": True, **options})
+
+
+def cover(folder):
+    """Put an empty folder in the place of this one, as a mount does, and return the function that undoes that."""
+    below = folder.rename(folder.with_name("below"))
+    folder.mkdir()
+
+    def uncover():
+        folder.rename(folder.with_name("above"))
+        below.rename(folder)
+
+    return uncover
+
+
+def test_a_missing_mount_point_is_not_invented(machine):
+    machine.disk.parent.rmdir()
+    machine.configure(f'data_dir = "{machine.disk}"')
+    with pytest.raises(LocalError, match="there is no folder"):
+        machine.install()
+    with pytest.raises(RalnodeError, match="there is no folder"):
+        machine.install(on_disk(machine))
+    assert not machine.disk.parent.exists()
+
+
+def test_the_system_disk_needs_consent_once(machine, monkeypatch):
+    monkeypatch.setattr("ralnode_install.disk_checks.mount_of", lambda _folder: Mock(disks=frozenset({"sda"})))
+    with pytest.raises(RefusedError, match="--same-disk"):
+        machine.install(on_disk(machine, same_disk=False))
+    machine.install(on_disk(machine))
+    me = machine.start_service()
+    machine.install(on_disk(machine, same_disk=False))
+    assert machine.service_node() == stored_id(machine.disk) == me
+
+
+def test_the_option_replaces_a_mistyped_data_dir_and_takes_the_users_node_along(machine):
+    me = machine.run_by_hand()
+    machine.configure('data_dir = "/mnt/mistyped/ralnode"')
+    machine.install(on_disk(machine))
+    assert machine.service_node() == stored_id(machine.disk) == me
+
+
+def test_a_node_that_is_elsewhere_moves_only_by_the_printed_setting(machine):
+    machine.install()
+    me = machine.start_service()
+    with pytest.raises(RefusedError, match="disk add") as refusal:
+        machine.install(on_disk(machine))
+    setting = f'data_dir = "{machine.disk}"'
+    assert setting in str(refusal.value)
+    machine.configure(setting)
+    machine.install()
+    assert machine.start_service() == stored_id(machine.disk) == me
+
+
+@pytest.mark.parametrize("has_data_dir", [True, False])
+def test_a_disk_that_covers_the_node_founds_no_pool(machine, has_data_dir):
+    machine.configure(f'data_dir = "{machine.disk}"' if has_data_dir else "")
+    machine.install()
+    me = machine.start_service()
+    uncover = cover(machine.disk.parent if has_data_dir else machine.state)
+    assert "had its key and blocks there" in machine.install()
+    with pytest.raises(LocalError, match="had its key and blocks there"):
+        machine.start_service()
+    uncover()
+    assert machine.start_service() == me
+
+
+def test_an_upgrade_notices_a_covered_node_that_its_release_has_not_recorded(machine):
+    machine.install(on_disk(machine))
+    machine.start_service()
+    (record,) = DataDirRecord(machine.disk, machine.state).files()
+    record.unlink()
+    cover(machine.disk.parent)
+    assert "had a node in" in machine.install()
+    assert not machine.disk.exists()
+
+
+def test_the_record_is_not_overwritten_for_a_node_on_another_disk(machine):
+    machine.configure(f'data_dir = "{machine.disk}"')
+    machine.install()
+    me = machine.start_service()
+    uncover = cover(machine.disk.parent)
+    other = open_identity(machine.disk).id
+    assert "another node is in it" in machine.install()
+    DataDirRecord(machine.disk, machine.state).save(other, is_service=True)
+    uncover()
+    assert machine.start_service() == me
+
+
+@pytest.mark.parametrize("has_moved", [True, False])
+def test_a_new_node_replaces_one_that_was_set_aside(machine, has_moved):
+    machine.install()
+    former = machine.start_service()
+    if has_moved:
+        machine.configure(f'data_dir = "{machine.disk}"')
+        machine.install()
+    folder = machine.disk if has_moved else machine.state
+    aside = folder.rename(folder.with_suffix(".old"))
+    machine.install(Choice("anna", is_new=True))
+    assert machine.start_service() != former == stored_id(aside)

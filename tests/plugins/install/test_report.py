@@ -35,6 +35,7 @@ def ralnode(layout, program, monkeypatch, capsys):
 def test_the_chosen_folder_and_its_free_space_are_named_before_the_first_start(ralnode, layout):
     assert f"will keep its data in {layout.state_dir('ralnode')}" in ralnode("install")
     disk = layout.at("/mnt/disk1/ralnode")
+    disk.parent.mkdir(parents=True)
     layout.config.write_text(f'[node]\ndata_dir = "{disk}"\ndisk_floor = "900000 TB"\n')
     (room,) = json.loads(ralnode("--json", "install"))["nodes"]
     assert (room["data_dir"], room["capacity_bytes"], room["disk_free_bytes"]) == (str(disk), None, 0)
@@ -84,3 +85,17 @@ def test_a_machine_without_samba_or_an_offsite_copy_hears_of_neither(ralnode, la
     layout.state_dir("ralnode").mkdir(parents=True)
     ralnode("uninstall")
     assert json.loads(ralnode("--json", "install"))["notes"] == []
+
+
+def test_a_repetition_prints_only_what_has_changed(ralnode, layout):
+    first = ralnode("install")
+    assert "TCP 10090" in first and "TCP 8080" in first and "The file system at /" in first
+    assert "done:" not in ralnode("install")
+    layout.link.unlink()
+    assert ralnode("install").count("done:") == 1
+
+
+@pytest.mark.parametrize("options", [["--same-disk"], ["--disk", "/mnt"]])
+def test_an_option_for_the_disk_that_cannot_be_honoured_is_refused(ralnode, layout, options):
+    assert main(["install", *options, "--root", str(layout.root)]) == 64
+    assert not layout.config.exists()
