@@ -27,7 +27,7 @@ services:
     environment:
       RALNODE_CAPACITY: 500GB         # how much space this machine shares
       # RALNODE_NAME: nas             # default: the host name
-      # RALNODE_JOIN_CODE: ral1...    # to join a pool; must be here at the first start. `ralnode invite` prints it on another machine
+      # RALNODE_JOIN_CODE: ral1...    # to join a pool; must be here before you store files. `ralnode invite` prints it on another machine
       # RALNODE_SOURCES_DIR: /photos  # adds what is in this folder to the top of the pool, and keeps up with it
       # RALNODE_USE_GATEWAY: s3,webdav  # leaves out the gateways for IPFS, which use port 8080
 

@@ -17,6 +17,7 @@ from ralnode.api.status import PoolFinding
 from ralnode.engine.health.unreadable_contents import Damage
 
 CHANGING_OVER: Final = "The machines are working out a new plan. All files keep their copies meanwhile."
+_HOW_TO_ADD: Final = "Run `ralnode invite` here, and then `ralnode join CODE` on that machine."
 _NAME_WORDS_MAX: Final = 5
 _NAME_CHARS_MAX: Final = 60
 """The limits of a file's name, which leave room for what is said about the file."""
@@ -122,7 +123,7 @@ def _too_few(inputs: HeadlineInputs, concerned: Sequence[EntryStatus]) -> list[s
     if inputs.leaving:
         return [f"Add a machine before {listed(inputs.leaving, 'and')} goes, or only one copy is left."]
     if not switch_on:
-        return [f"Add {'a second' if copies == 2 else 'another'} machine to protect your files."]
+        return [f"Add {'a second' if copies == 2 else 'another'} machine to protect your files.", _HOW_TO_ADD]
     return [f"{_named(concerned) if len(concerned) == 1 else 'Some files'} {has} only one copy left.", switch_on]
 
 
