@@ -56,6 +56,14 @@ boot() { # NAME; the pid of its systemd in $booted. A name that was booted befor
     must "machine $1 boots" until_true "$patience" up "$booted"
     on "$booted" ip link set lo up
 }
+add_disk() ( # NAME: before its first boot, gives a machine a second file system of 2 TB, which fstab mounts at /mnt/disk1
+    overlay_of "$place/$1"
+    mount -o remount,size=2T "$place/$1" # only what is written takes memory
+    umask 022
+    mkdir -p "$place/$1/disk/low" "$place/$1/disk/up" "$place/$1/disk/work" "$root/mnt/disk1"
+    echo '/.disk1 /mnt/disk1 none bind 0 0' >>"$root/etc/fstab"
+    umount "$root"
+)
 fetch_packages() ( # NAME PACKAGES: a machine has no network, so they are fetched into its tree before it boots
     overlay_of "$place/$1"
     trap 'umount "$root"' EXIT

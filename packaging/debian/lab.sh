@@ -2,13 +2,15 @@
 # Usage: sh packaging/debian/lab.sh FOLDER NAME=ADDRESS...   (as root; exits with 77 and the reason where that cannot be)
 # Once it has printed "ready", `FOLDER/NAME COMMAND` runs a shell command there as the user `owner`, who may use sudo and has
 # the executable and the package from dist/ in their home. Each /24 is a site, and only WireGuard's port passes between sites.
-# RALNODE_SUITE=bookworm boots Debian 12 instead.
+# Each machine has a second file system at /mnt/disk1. `FOLDER/reboot NAME` shuts a machine down and boots it again.
+# RALNODE_SUITE=bookworm boots Debian 12 instead. RALNODE_LAB_BARE=yes leaves out all programs beyond the base system.
 set -eu
 cd "$(dirname "$0")/../.."
 . packaging/debian/tree.sh
 debian_tree "${RALNODE_SUITE:-trixie}"
 if [ "$1" != inside ]; then
     [ -x dist/ralnode ] || cannot "no executable: sh packaging/build makes one"
+    [ -z "${RALNODE_LAB_BARE:-}" ] || exec unshare --mount --net --propagation private sh packaging/debian/lab.sh inside "$@"
     [ -c /dev/fuse ] && [ -c /dev/net/tun ] || cannot "the machines need /dev/fuse and /dev/net/tun"
     # The machines reach no mirror, so what they may install waits in apt's cache.
     cached='samba ^samba-vfs-(modules|glusterfs)$ fuse3 avahi-daemon wsdd2 restic chromium libnss-mdns'
@@ -19,8 +21,6 @@ if [ "$1" != inside ]; then
         chroot "$base-lab" sh -ec 'export DEBIAN_FRONTEND=noninteractive; apt-get update
             apt-get install -y curl jq iputils-ping wireguard-go wireguard-tools smbclient rclone
             apt-get install -y --download-only $1
-            useradd --create-home --shell /bin/bash owner
-            printf "Defaults !use_pty\nowner ALL=(ALL) NOPASSWD: ALL\n" >/etc/sudoers.d/owner
             : >/etc/machine-id; : >/etc/resolv.conf; rm -f /var/lib/dbus/machine-id
             echo "$1" >/.equipped' sh "$cached" </dev/null >/dev/null || cannot "the packages could not be fetched"
     fi
@@ -28,7 +28,7 @@ if [ "$1" != inside ]; then
 fi
 entrances=$2
 shift 2
-base=$base-lab
+[ -n "${RALNODE_LAB_BARE:-}" ] || base=$base-lab
 place=$(mktemp -d /var/tmp/ralnode-lab-XXXXXX)
 . packaging/debian/booted.sh
 trap leave EXIT
@@ -47,6 +47,7 @@ connect() { # PID NAME ADDRESS
         ip addr add "$site.1/24" dev "$site"
         ip link set "$site" up
     fi
+    ip link delete "to-$2" 2>/dev/null || true # the wire from before a reboot
     ip link add name "to-$2" type veth peer name wire netns "$1"
     ip link set "to-$2" master "$site" up
     plug "$1" wire "$3"
@@ -55,15 +56,16 @@ connect() { # PID NAME ADDRESS
     nsenter -t "$1" -n sh -c 'echo 0 65535 >/proc/sys/net/ipv4/ping_group_range'
 }
 
-mkdir -p "$entrances"
-for machine in "$@"; do
-    name=${machine%=*}
+switch_on() { # NAME
+    name=$1
     boot "$name"
-    mount -o remount,size=2T "$place/$name" # only what is written takes memory
-    connect "$booted" "$name" "${machine#*=}"
-    printf '%s\n' localhost=127.0.0.1 "$@" | sed 's/\(.*\)=\(.*\)/\2 \1/' | into "$booted" /etc/hosts
+    echo "$booted" >"$place/$name.pid"
+    connect "$booted" "$name" "$(sed -n "s/ $name$//p" "$place/hosts")"
+    into "$booted" /etc/hosts <"$place/hosts"
+    printf 'Defaults !use_pty\nowner ALL=(ALL) NOPASSWD: ALL\n' | into "$booted" /etc/sudoers.d/owner
     on "$booted" sh -ec "chmod 644 /etc/hosts; mkdir /dev/net; mknod /dev/net/tun c 10 200
-        cd /home/owner; mv /root/trial ralnode; mv /root/ralnode.deb ${package##*/}; chown owner: ralnode*"
+        [ -d /home/owner ] || useradd --create-home --shell /bin/bash owner
+        cd /home/owner; mv /root/trial ralnode; mv /root/ralnode.deb ${package##*/}; chown owner: ralnode ralnode*.deb"
     cat >"$entrances/$name" <<END
 #!/bin/sh
 exec nsenter -t $booted -m -u -i -n -p -C -r -w /usr/bin/setpriv --reuid owner --regid owner --init-groups \\
@@ -71,6 +73,23 @@ exec nsenter -t $booted -m -u -i -n -p -C -r -w /usr/bin/setpriv --reuid owner -
     PATH=/usr/local/bin:/usr/bin:/bin bash -c "\$*"
 END
     chmod +x "$entrances/$name"
+}
+
+mkdir -p "$entrances"
+printf '%s\n' localhost=127.0.0.1 "$@" | sed 's/\(.*\)=\(.*\)/\2 \1/' >"$place/hosts"
+for machine in "$@"; do
+    add_disk "${machine%=*}"
+    switch_on "${machine%=*}"
 done
+mkfifo "$place/reboots" "$place/rebooted"
+printf '#!/bin/sh\necho "$1" >%s/reboots\nexec timeout %s cat %s/rebooted\n' "$place" "$patience" "$place" >"$entrances/reboot"
+chmod +x "$entrances/reboot"
 echo ready
-wait
+while read -r rebooting <&3; do
+    former=$(cat "$place/$rebooting.pid")
+    on "$former" systemctl poweroff 2>/dev/null || true
+    until_true "$patience" gone "$former"
+    machines=$(echo "$machines " | sed "s/ $former / /")
+    switch_on "$rebooting" >/dev/null 3<&-
+    : >"$place/rebooted"
+done 3<>"$place/reboots"

@@ -37,6 +37,10 @@ else # the older layout: a hierarchy for each controller, and one for systemd
     mount -t cgroup -o none,name=systemd cgroup sys/fs/cgroup/systemd
     mount -t cgroup2 cgroup2 sys/fs/cgroup/unified
 fi
+if [ -d "$place/disk" ]; then # a file system that outlasts a reboot; see add_disk in booted.sh
+    mkdir -p .disk1
+    mount -t overlay disk1 -o "lowerdir=$place/disk/low,upperdir=$place/disk/up,workdir=$place/disk/work" .disk1
+fi
 mkdir -p oldroot
 pivot_root . oldroot
 cd /

@@ -17,14 +17,13 @@ sys.exit(code)' nsenter -t "$1" -m -u -i -n -p -C -r -w /usr/bin/setpriv --reuid
         bash -c "$2" </dev/null >"$place/screen" || { cat "$place/screen" >&2; return 1; }
 }
 
-blank_machine() { # NAME: boots it with the user anna, who may use sudo and has dist/ralnode in her private home
+blank_machine() { # NAME: boots it with the user anna, who may use sudo and has the executable in her private home
+    add_disk "$1"
     boot "$1"
-    # Only this disk has room for the README's capacity, and only what is written takes memory.
-    on "$booted" sh -ec 'mkdir /mnt/disk1; mount -t tmpfs -o size=2T,mode=0755 disk1 /mnt/disk1'
     on "$booted" useradd --create-home --key HOME_MODE=0700 anna
     echo 'anna ALL=(ALL) NOPASSWD: ALL' | into "$booted" /etc/sudoers.d/anna
     on "$booted" sh -ec "echo '127.0.0.1 localhost $1' >/etc/hosts
-        cd /home/anna; mkdir dist; mv /root/trial dist/ralnode; chown -R anna: dist"
+        cd /home/anna; mv /root/trial ralnode; chown anna: ralnode"
 }
 
 is_read_back() { # PID PID: whether the second machine gets the first machine's ~/Pictures out of the pool
@@ -71,7 +70,7 @@ follow_readme() { # SUITE
         code=$(grep -oE '\bral1\w{20,}' "$place/screen" || echo "$code")
     done <"$place/commands"
 
-    for room in "first-$1 .* /mnt/disk1/ralnode and shares 1.1 TB" "second-$1 .* /mnt/disk1/ralnode and shares 500 GB"; do
+    for room in "first-$1 .* /mnt/disk1/ralnode and shares 1.1 TB" "second-$1 .* /mnt/disk1/ralnode and shares 1.1 TB"; do
         must "the commands have said: $room" grep -q "$room" "$place/screens"
     done
     must "the second machine reads the folder back, with its private files" until_true "$patience" is_read_back "$first" "$second"

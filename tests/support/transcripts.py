@@ -39,6 +39,8 @@ _VOLATILE = [
     (r"25[45] MB(?= of copies)", "<total>"),
     # Any machine may be the first to claim the pool's name.
     (r"holds the name\.|can take over\.", "<candidate>"),
+    # `join` reports as soon as one machine has answered.
+    (r"(?<=this machine has joined )[^;]+", "<machines>"),
     # A new disk may or may not have met the pool by the time that `disk add` looks.
     (r"already (?=done: put )", ""),
     # Which machine gets a block depends on the machines' random ids.
