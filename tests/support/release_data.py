@@ -14,7 +14,8 @@ import private_network
 import release_data_0_2
 import release_data_0_3
 import release_data_0_4
-from releases import FORMAT_1, ROOT, V0_2, V0_3, V0_4, Pool, http, is_since, release
+import release_data_0_5
+from releases import FORMAT_1, ROOT, V0_2, V0_3, V0_4, V0_5, Pool, http, is_since, release
 from waits import wait_for
 
 DATA = ROOT / "tests/upgrade/data"
@@ -67,9 +68,14 @@ def _record(commit):
             node.add_s3()
         if is_since(commit, V0_4):
             release_data_0_4.prepare(node, release(commit))
+        if is_since(commit, V0_5):
+            node.add_webdav()
         secrets = _fill(node.start(release(commit)), donor.start(release(commit)), commit)
         # The latest part comes first, because the answers of the earlier parts list all users, keys and links.
         observers = {}
+        if is_since(commit, V0_5):
+            secrets |= release_data_0_5.fill(node, secrets["key"])
+            observers |= release_data_0_5.OBSERVERS
         if is_since(commit, V0_4):
             secrets |= release_data_0_4.fill(node)
             observers |= release_data_0_4.OBSERVERS

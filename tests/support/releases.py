@@ -20,8 +20,9 @@ from waits import free_port, wait_for
 from ralnode.identity.join_code import JoinCode
 
 ROOT = Path(__file__).parents[2]
-FORMAT_1, FORMAT_2, V0_2, V0_3, V0_4 = RELEASES = ("5bd0c8b", "636bb0d", "cbab1f56", "6f10d071", "0b3fcf2d")
-"""The first two were both called 0.1.0, and differ in their data format. The others are 0.2.0, 0.3.0 and 0.4.0."""
+RELEASES = ("5bd0c8b", "636bb0d", "cbab1f56", "6f10d071", "0b3fcf2d", "a16ea708")
+"""The first two were both called 0.1.0, and differ in their data format. The others are 0.2.0 to 0.5.0."""
+FORMAT_1, FORMAT_2, V0_2, V0_3, V0_4, V0_5 = RELEASES
 
 
 def release(commit):
@@ -95,6 +96,12 @@ class Machine(SpawnedNode):
         """Configure the S3 gateway beside the pinning service, on a port that is reserved for this machine."""
         text = self.config.read_text().replace('gateway = ["pinning"]', 'gateway = ["pinning", "s3"]')
         self.config.write_text(f"{text}[gateway.s3]\nport = {self.s3_port}\n")
+
+    def add_webdav(self):
+        """Configure the WebDAV gateway beside the other gateways, on the reserved port `webdav_port`."""
+        self.webdav_port = free_port()
+        text = self.config.read_text().replace("gateway = [", 'gateway = ["webdav", ')
+        self.config.write_text(f"{text}[gateway.webdav]\nport = {self.webdav_port}\ntls_port = 0\n")
 
     def silence_notifications(self):
         """Let the node send no notification, because the port of a recorded target is no longer ours."""

@@ -7,15 +7,20 @@ from urllib.request import ProxyHandler, build_opener
 import pytest
 from release_data import unpack
 from release_data_0_2 import CAMERA, DOCS, MODES, ask_s3, await_s3
-from releases import V0_2, V0_3, V0_4, Pool, write_tree
+from releases import V0_2, V0_3, V0_4, V0_5, Pool, write_tree
 from waits import LIMIT_SECONDS, wait_for
 
 from ralnode.api import RalnodeError
 
-pytestmark = pytest.mark.slow
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.release_cases(
+        "*[cbab1f56*]", "*[6f10d071*]", reason="CI opens the same data as the last two releases wrote it"
+    ),
+]
 
 
-@pytest.fixture(scope="module", params=[V0_2, V0_3, V0_4])
+@pytest.fixture(scope="module", params=[V0_2, V0_3, V0_4, V0_5])
 def upgraded(request):
     """Start today's program on the recorded data folder. The tests share it, so each changes only a folder of its own."""
     with Pool() as pool:

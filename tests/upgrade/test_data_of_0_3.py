@@ -4,12 +4,15 @@ import pytest
 from mounts import needs_fuse
 from release_data import unpack
 from release_data_0_3 import OBSERVERS
-from releases import V0_3, V0_4, Pool
+from releases import V0_3, V0_4, V0_5, Pool
 
-pytestmark = pytest.mark.slow
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.release_cases("*[6f10d071*]", reason="CI opens the same data as the last two releases wrote it"),
+]
 
 
-@pytest.fixture(scope="module", params=[V0_3, V0_4])
+@pytest.fixture(scope="module", params=[V0_3, V0_4, V0_5])
 def upgraded(request):
     with Pool() as pool:
         machine = pool.machine("attic", gateway="pinning", joins=False)

@@ -8,7 +8,7 @@ from fake_time import clock_in, needs_faketime
 from mounts import needs_fuse
 from release_data import unpack
 from release_data_0_4 import JSON_KEYS, OBSERVERS, observe_sign_ins, use_smart_report
-from releases import V0_4, Pool
+from releases import V0_4, V0_5, Pool
 
 pytestmark = pytest.mark.slow
 needs_offsite = pytest.mark.needs_plugin("offsite")
@@ -21,21 +21,22 @@ MARKS = {
     "snapshot": [needs_fuse, needs_restic, needs_offsite],
 }
 TIMELESS = [pytest.param(each, marks=MARKS.get(each, ())) for each in OBSERVERS if each != "sign-ins"]
+COMMITS = [V0_4, V0_5]
 DAY_SECONDS = 86_400
 
 
-def unpacked(pool):
+def unpacked(pool, commit):
     machine = pool.machine("attic", gateway="pinning", joins=False)
     machine.add_s3()
-    recorded = unpack(V0_4, machine)
+    recorded = unpack(commit, machine)
     use_smart_report(machine)
     return machine, recorded
 
 
-@pytest.fixture(scope="module")
-def upgraded():
+@pytest.fixture(scope="module", params=COMMITS)
+def upgraded(request):
     with Pool() as pool:
-        machine, recorded = unpacked(pool)
+        machine, recorded = unpacked(pool, request.param)
         yield machine.start(), recorded
 
 
@@ -48,9 +49,10 @@ def test_todays_program_answers_as_the_release_did(upgraded, subject):
 
 
 @needs_faketime
-def test_sign_ins_and_a_reset_link_hold_until_they_expire(pool):
+@pytest.mark.parametrize("commit", COMMITS)
+def test_sign_ins_and_a_reset_link_hold_until_they_expire(pool, commit):
     """The node's clock is set relative to the recording, so today's date plays no part."""
-    machine, recorded = unpacked(pool)
+    machine, recorded = unpacked(pool, commit)
     clock = machine.folder / "clock"
 
     def set_age(seconds):

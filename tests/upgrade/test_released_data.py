@@ -15,9 +15,10 @@ import pytest
 import release_data_0_2
 import release_data_0_3
 import release_data_0_4
+import release_data_0_5
 from home_nodes import Home, add, whole
 from release_data import ALBUM, FILM, NEW_ALBUM, PASSWORD, unpack
-from releases import FORMAT_1, FORMAT_2, RELEASES, V0_2, V0_3, V0_4, http, is_since, write_tree
+from releases import FORMAT_1, FORMAT_2, RELEASES, V0_2, V0_3, V0_4, V0_5, http, is_since, write_tree
 from waits import wait_for
 
 from ralnode.api import LocalError
@@ -31,8 +32,17 @@ COPIES = {
 }
 COPIES[V0_3] = COPIES[V0_2] | release_data_0_3.COPIES
 COPIES[V0_4] = COPIES[V0_3] | release_data_0_4.COPIES
-NOT_STORED = {"page_url", "delay_seconds", "unreadable_count", "warnings", "used_bytes", "trash_bytes"}
-"""These keys of answers depend on the configuration, the blocks at hand, the wording, or how a quota is counted."""
+COPIES[V0_5] = COPIES[V0_4] | release_data_0_5.COPIES
+NOT_STORED = {
+    "page_url",
+    "delay_seconds",
+    "unreadable_count",
+    "warnings",
+    "used_bytes",
+    "trash_bytes",
+    "reset_link_expires_unix_ms",
+}
+"""These keys of answers depend on the configuration, the blocks at hand, the wording, today's date, or how a quota is counted."""
 
 
 def opened(machine):
@@ -99,6 +109,8 @@ async def check_folder(machine, commit, secrets):
             files |= release_data_0_3.FILES
         if is_since(commit, V0_4):
             files |= release_data_0_4.FILES
+        if is_since(commit, V0_5):
+            files |= release_data_0_5.FILES
         assert {name: await whole(node, name) for name in files} == files
         assert not await node.storage.load_state(b"catalogue/record/")
     with closing(sqlite3.connect(machine.data / "pins.sqlite")) as pins:
@@ -130,7 +142,7 @@ def digests(folder):
 
 
 @pytest.mark.slow
-@pytest.mark.release_cases("*[636bb0d]", "*[cbab1f56]", "*[6f10d071]")
+@pytest.mark.release_cases("*[636bb0d]", "*[cbab1f56]", "*[6f10d071]", "*[0b3fcf2d]")
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("commit", RELEASES)
 async def test_an_upgrade_may_be_killed_before_any_commit(pool, commit, monkeypatch):
@@ -152,7 +164,7 @@ async def test_an_upgrade_may_be_killed_before_any_commit(pool, commit, monkeypa
         await check_folder(machine, commit, secrets)
 
 
-@pytest.mark.release_cases("*[*5bd0c8b]", "*[*636bb0d]", "*[*cbab1f56]", "*[*6f10d071]")
+@pytest.mark.release_cases("*[*5bd0c8b]", "*[*636bb0d]", "*[*cbab1f56]", "*[*6f10d071]", "*[*0b3fcf2d]")
 @pytest.mark.slow
 @pytest.mark.parametrize("commit", RELEASES)
 @pytest.mark.parametrize("arguments", [("backup.tar",), ("backup.sealed", "--passphrase-file", "passphrase")])
@@ -181,7 +193,7 @@ async def test_an_offline_command_may_come_before_the_first_start(pool, argument
     await check_folder(machine, FORMAT_1, secrets)
 
 
-@pytest.mark.release_cases("*[*5bd0c8b]", "*[*636bb0d]", "*[*cbab1f56]", "*[*6f10d071]")
+@pytest.mark.release_cases("*[*5bd0c8b]", "*[*636bb0d]", "*[*cbab1f56]", "*[*6f10d071]", "*[*0b3fcf2d]")
 @pytest.mark.needs_plugin("import")
 @pytest.mark.slow
 @pytest.mark.parametrize("commit", RELEASES)

@@ -1,0 +1,82 @@
+"""What 0.5.0 added to a data folder, and to its off-site snapshot, means the same to today's program."""
+
+import shutil
+import time
+
+import pytest
+from fake_time import clock_in, needs_faketime
+from home_nodes import Home
+from mounts import needs_fuse
+from release_data import unpack
+from release_data_0_3 import Visitor
+from release_data_0_5 import EXPIRED, OBSERVERS, observe_pool_ids
+from releases import V0_5, Pool
+
+from ralnode.blocks.expiry_journal import ExpiryJournal
+from ralnode.dag import cid
+
+pytestmark = pytest.mark.slow
+needs_offsite = pytest.mark.needs_plugin("offsite")
+DAY_MS = 86_400_000
+
+
+def unpacked(pool):
+    machine = pool.machine("attic", gateway="pinning", joins=False)
+    machine.add_webdav()
+    return machine, unpack(V0_5, machine)
+
+
+@pytest.fixture(scope="module")
+def upgraded():
+    with Pool() as pool:
+        machine, recorded = unpacked(pool)
+        yield machine.start(), recorded
+
+
+@pytest.mark.parametrize("subject", ["locks", "receipt", pytest.param("pool ids", marks=needs_offsite)])
+def test_todays_node_answers_as_the_release_did(upgraded, subject):
+    machine, recorded = upgraded
+    assert OBSERVERS[subject](machine, recorded) == recorded["observed"][subject]
+
+
+@needs_fuse
+@needs_offsite
+@pytest.mark.skipif(not shutil.which("restic"), reason="no restic on this machine: apt-get install restic")
+@pytest.mark.release(reason="test_data_of_0_4.py restores the same snapshot in CI")
+def test_a_restored_pool_adopts_the_id_in_the_snapshot(pool):
+    lost, recorded = unpacked(pool)
+    new = pool.machine("new", joins=False)
+    new.silence_notifications()
+    new.start()
+    new.run("offsite", "restore", lost.folder / "snapshots", "--password-file", lost.folder / "passphrase", "--yes")
+    assert observe_pool_ids(new, recorded) == recorded["observed"]["pool ids"]
+
+
+@needs_faketime
+def test_a_reset_link_is_listed_and_ends_with_an_admin_key_that_could_have_made_it(pool):
+    """The node's clock is set to the time of the recording, because the link expires after a day."""
+    machine, recorded = unpacked(pool)
+    clock = machine.folder / "clock"
+    offset_seconds = recorded["recorded_unix_seconds"] + 60 - time.time()
+    clock.write_text(f"{offset_seconds:+.0f}\n")
+    machine.variables |= {**clock_in(clock), "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
+    machine.start()
+    users = machine.ask("user_list")["users"]
+    assert [user["name"] for user in users if user["reset_link_expires_unix_ms"]] == ["zoë"]
+    assert Visitor(machine).ask("GET", recorded["reset_link"]) == 200
+
+    machine.ask("token", action="remove", name="uploader")
+    assert Visitor(machine).ask("GET", recorded["reset_link"]) == 404
+
+
+async def test_the_expiry_journal_keeps_its_block_and_its_date(pool):
+    machine, recorded = unpacked(pool)
+    home = Home(machine.folder, config=machine.config)
+    async with home.node("data", "400 MB", **{"use.gateway": "pinning"}) as node:
+        journal = ExpiryJournal(node.storage, node.log)
+        await journal.load()
+        keys = await journal.keys_between(journal.head.start, journal.head.end)
+    assert cid.short_key(cid.make(cid.RAW, EXPIRED)) in keys.tolist()
+    recorded_day = recorded["recorded_unix_seconds"] * 1000 // DAY_MS
+    stretch = journal.head.stretches[0]
+    assert stretch.date.unix_ms == (recorded_day + 1) * DAY_MS
