@@ -18,7 +18,7 @@ import pytest
 from inboxes import Http, Inbox
 from mounts import needs_fuse
 from reader_process import ANNA, ReaderProcess, write_as
-from releases import V0_4, Pool, is_since
+from releases import V0_4, V0_5, Pool, is_since
 from restic_keys import PASSWORD, make_repository
 from smart_machine import SmartMachine
 from spawned_node import CURRENT
@@ -33,15 +33,21 @@ from ralnode_command_mount.smb.units import installed_shares
 from ralnode_smart.report import read_report
 from ralnode_watch.reader.client import ReaderConnection
 
-pytestmark = pytest.mark.slow
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.release_cases("*[6f10d071*]", reason="CI runs the units of the last two releases"),
+]
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="these units run as root")
 RECORDINGS = sorted((Path(__file__).parent / "units").glob("*.txt"))
 SHARE = "ralnode-smb-our-photos-"
 MOUNTS = ("ralnode-mount-", SHARE)
 SINCE_0_4 = {"ralnode-smart.service", "ralnode-smb-pool-users.service", "ralnode-smb-root-helper.service"}
-since_0_4 = pytest.mark.parametrize(
-    "system", [each for each in RECORDINGS if is_since(each.stem, V0_4)], ids=lambda path: path.stem, indirect=True
-)
+
+
+def since(first):
+    """Return a marker that runs a test only with the units of this release and of later ones."""
+    recordings = [each for each in RECORDINGS if is_since(each.stem, first)]
+    return pytest.mark.parametrize("system", recordings, ids=lambda path: path.stem, indirect=True)
 
 
 class System:
@@ -153,7 +159,7 @@ def test_smb_still_finds_the_share_in_its_unit(system):
     assert str(places.mount_point(share)) == system.arguments(unit)[1]
 
 
-@since_0_4
+@since(V0_4)
 @needs_root
 @needs_fuse
 def test_the_unit_for_smb_users_mounts_the_whole_pool(system):
@@ -165,7 +171,7 @@ def test_the_unit_for_smb_users_mounts_the_whole_pool(system):
     assert not file.exists()
 
 
-@since_0_4
+@since(V0_4)
 @needs_root
 def test_the_root_helper_follows_renames_and_withdraws_its_report_when_it_stops(system, monkeypatch, tmp_path):
     """It runs in this process, because no option points the command at another root. Its first round interrupts it."""
@@ -181,7 +187,7 @@ def test_the_root_helper_follows_renames_and_withdraws_its_report_when_it_stops(
     assert not places.report.exists()
 
 
-@since_0_4
+@since(V0_4)
 def test_the_survey_of_the_disks_writes_its_report(system, monkeypatch, tmp_path):
     """The survey gets the root of a made-up machine, so that it asks no real disk."""
     *arguments, root = system.arguments("ralnode-smart.service")
@@ -225,6 +231,22 @@ def test_the_upgrade_of_watched_folders_ends_when_none_needs_it(system, monkeypa
     """It runs in this process, because no option points the command at another root."""
     monkeypatch.setattr("ralnode_watch.command.Layout", lambda: Layout(tmp_path))
     assert main(system.arguments("ralnode-watch-upgrade.service")) == 0
+
+
+@since(V0_5)
+@pytest.mark.needs_plugin("offsite")
+def test_the_off_site_unit_exports_its_variables_to_the_file_that_it_reads(system):
+    unit = "ralnode-offsite.service"
+    settings = system.root / "etc/ralnode/offsite.env"
+    settings.write_text("export AWS_ACCESS_KEY_ID='our key'\n")
+    (optional_file,) = system.words(unit, "EnvironmentFile")
+    exported = system.root / optional_file.removeprefix("-/")
+    exported.parent.mkdir()
+    invocation = system.invocation(unit)
+    invocation["args"] = [*CURRENT, *system.words(unit, "ExecStartPre")[1:]]
+    subprocess.run(**invocation, check=True)
+    settings.unlink()
+    assert exported.read_text() == 'AWS_ACCESS_KEY_ID="our key"\n'
 
 
 @needs_fuse

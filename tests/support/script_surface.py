@@ -356,6 +356,19 @@ socket POST /v1/command/planners
 socket POST /v1/command/plan_groups
 socket POST /v1/command/offsite.restore {"action":"begin","snapshot":"4f2a91c0","merges":true}
 ralnode offsite restore --give-up --yes
+socket POST /v1/command/offsite.restore {"action":"begin","snapshot":"4f2a91c0","merges":true,"untagged":true}
+ralnode offsite restore --yes --give-up
+socket POST /v1/command/offsite.pool
+socket POST /v1/command/offsite.pool {"ids":["pool-lost"]}
+! socket POST /v1/command/offsite.pool {"ids":["nonsense"]}
+socket POST /v1/command/offsite {"action":"work"} => BEGAN running_unix_ms
+socket POST /v1/command/offsite {"action":"succeed","began_unix_ms":$BEGAN}
+ralnode offsite export-env exported.env
+! ralnode offsite restic --node cellar -- snapshots
+! ralnode get film.bin@3M
+page GET /api/v1/upload?name=receipt.txt&size=2&id=first
+page PUT /api/v1/upload?name=receipt.txt&size=2&id=first up
+page GET /api/v1/upload?name=receipt.txt&size=2&id=first&since_ms=1
 page GET /manual
 page GET /manual/connecting
 page GET /notifications
@@ -517,7 +530,7 @@ class Scenario:
             self.record_samples(text)
         if keep:
             name, *keys = keep.split()
-            self.variables[name] = next(answer[key] for key in keys if key in answer)
+            self.variables[name] = next(str(answer[key]) for key in keys if key in answer)
 
     def record_samples(self, text):
         """Note which gauges have samples, and the values of labels that come from a fixed list."""
