@@ -12,7 +12,7 @@ import pytest
 from aged_pool import past_of
 from mounts import Mount, needs_fuse
 from release_data_0_3 import Visitor
-from releases import CURRENT, FORMAT_1, FORMAT_2, V0_2, V0_3, V0_4, release, write_tree
+from releases import CURRENT, FORMAT_1, FORMAT_2, V0_2, V0_3, V0_4, V0_5, release, write_tree
 from status_words import words_of
 from waits import wait_for
 
@@ -143,8 +143,8 @@ def test_a_pool_of_0_2_is_upgraded_one_node_at_a_time_with_its_settings_keys_and
     compare([desk], files | {"docs": {"plan": b"second", "deleted": b"deleted"}})
 
 
+@pytest.mark.release(reason="CI upgrades pools of the last two releases")
 def test_a_pool_of_0_3_is_upgraded_one_node_at_a_time_with_its_users_and_their_keys_and_links(pool):
-    """This test runs in every CI run, so it starts few processes and asks the nodes through their sockets."""
     old = release(V0_3)
     attic, cellar, desk = machines = [pool.machine(name).start(old) for name in NAMES]
     files = {"home": {"teen/diary": b"dear diary", "shared/film": noise(1, 6_000_000)}}
@@ -201,9 +201,10 @@ def saving(path, content):
 
 
 @needs_fuse
-def test_a_pool_of_0_4_is_upgraded_one_node_at_a_time_under_its_running_mount(pool):
+@pytest.mark.parametrize(("commit", "version"), [(V0_4, "0.4.0"), (V0_5, "0.5.0")])
+def test_a_pool_is_upgraded_one_node_at_a_time_under_its_running_mount(pool, commit, version):
     """The mount's own node is the second of three, so the mount meets every mix of old and new nodes."""
-    old = release(V0_4)
+    old = release(commit)
     attic, cellar, desk = machines = [pool.machine(name).start(old) for name in NAMES]
     pool.settle(0)
     attic.ask("plan_regroup")
@@ -238,7 +239,7 @@ def test_a_pool_of_0_4_is_upgraded_one_node_at_a_time_under_its_running_mount(po
             files[f"from {machine.name}"] = noise(machine.name)
             pool.settle(1)
             versions = [each.status()["version"] for each in machines]
-            assert versions == [__version__] * number + ["0.4.0"] * (len(machines) - number)
+            assert versions == [__version__] * number + [version] * (len(machines) - number)
             assert all(map(is_signed_in, machines))
         files["diary"] = diaries[-1]
         assert [name for name, content in files.items() if (mount / name).read_bytes() != content] == []
@@ -255,9 +256,11 @@ def test_a_pool_of_0_4_is_upgraded_one_node_at_a_time_under_its_running_mount(po
     compare([attic, desk], {"home": files})
 
 
-def test_an_old_pool_works_with_0_4_beside_nodes_that_shorten_their_vectors(pool):
+@pytest.mark.release_cases("*[a16ea708]", reason="the rolling upgrade exchanges short vectors with 0.5.0 in CI")
+@pytest.mark.parametrize("commit", [V0_4, V0_5])
+def test_an_old_pool_works_with_an_earlier_release_beside_nodes_that_shorten_their_vectors(pool, commit):
     """The vectors are long enough to need pages. Each node writes, and is killed as soon as its write is answered."""
-    old = release(V0_4)
+    old = release(commit)
     machines = [pool.machine(name).start(old) for name in NAMES]
     pool.settle(0)
     for machine in machines:

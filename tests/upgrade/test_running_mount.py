@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from mount_clients import MIB, fails_with, opened, patched, write_synced
 from mounts import Mount, describe_tree, needs_fuse, wait_for_tree
-from releases import V0_3, V0_4, release
+from releases import V0_3, V0_4, V0_5, release
 from spawned_node import CURRENT
 from waits import wait_for
 
@@ -38,8 +38,8 @@ def use_every_request(folder):
     wait_for(lambda: list((folder.parent / ".snapshots").iterdir()))
 
 
-@pytest.mark.release_cases("*[6f10d071-*]")
-@pytest.mark.parametrize(("commit", "version"), [(V0_3, "0.3.0"), (V0_4, "0.4.0")])
+@pytest.mark.release_cases("*[6f10d071-*]", "*[0b3fcf2d-*]")
+@pytest.mark.parametrize(("commit", "version"), [(V0_3, "0.3.0"), (V0_4, "0.4.0"), (V0_5, "0.5.0")])
 def test_mounts_and_their_open_files_outlast_the_upgrade_of_their_node(pool, commit, version):
     """Another process writes: the new node would inherit a file of this one, and closing that waits for the node."""
     machine = pool.machine("attic").start(release(commit))
