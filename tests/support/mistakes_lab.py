@@ -20,7 +20,8 @@ MACHINES = NAS, ATTIC = ("nas", "attic")
 REMEDIES_MAX = 8
 TAKE_PICTURES = "mkdir -p 'Pictures/Our holiday' && cd Pictures && echo cat >cat.jpg && seq 700000 >'Our holiday/film'"
 CHECKSUMS = "find . -type f -exec sha256sum {} + | cut -c1-64 | sort -u"
-FIREWALL = "for rule in 'tcp sport 10090' 'udp dport 9090'; do sudo ip rule %s ipproto $rule blackhole; done"
+FIREWALL = "for rule in '6 sport 10090' '17 dport 9090'; do sudo ip rule %s ipproto $rule blackhole; done"
+"""Drops the answers of TCP (6) and all packets of UDP (17) on the nodes' ports."""
 MOUNT_DISK = "sudo mkdir -p /mnt/disk1 && sudo mount --bind /.disk1 /mnt/disk1"
 FORGET_DISK = "sudo sed -i /disk1/d /etc/fstab && sudo systemctl daemon-reload"
 REMOVE_DISK = f"sudo umount /mnt/disk1 && {FORGET_DISK}"
