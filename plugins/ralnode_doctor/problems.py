@@ -9,6 +9,7 @@ from typing import Final
 
 from ralnode.api import ClusterStatus, Health, Liveness
 from ralnode.api._joining import NOT_JOINED, OTHER_POOL
+from ralnode.api._repair_outlook import announced_health
 from ralnode.api._status_text import problem_remedy
 from ralnode.api.checks import Finding
 from ralnode.api.problems import CLOCK_WRONG, DISK_KINDS, NAMES_BEHIND
@@ -57,4 +58,5 @@ def _check_files(status: ClusterStatus) -> Iterator[Finding]:
     else:
         found = "some cannot be read" if health is Health.UNAVAILABLE else "some have too few copies"
         found += "; see `ralnode status`"
-    yield warning("files", found, _REMEDIES.get(health, "follow the advice of `ralnode status`"))
+    remedy = _REMEDIES.get(announced_health(status, health), "follow the advice of `ralnode status`")
+    yield warning("files", found, remedy)

@@ -10,6 +10,7 @@ from typing import Final
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
 from ralnode.api._phrases import counted
+from ralnode.api._repair_outlook import announced_nodes
 from ralnode.api.machines import Machine, by_host, describe_laptop, listed, traffic_of, unit_of_copies
 from ralnode.api.quantities import format_duration, format_size
 from ralnode_ui_web.text_format import percent
@@ -65,7 +66,8 @@ def cards(status: ClusterStatus) -> tuple[NodeCard, ...]:
     """Return the cards of all nodes, grouped by host. This node comes first, then those online, then the rest, each by
     name.
     """
-    ordered = sorted(status.nodes, key=lambda node: (not node.is_me, node.liveness not in UP, node.name, node.id))
+    nodes = announced_nodes(status)
+    ordered = sorted(nodes, key=lambda node: (not node.is_me, node.liveness not in UP, node.name, node.id))
     largest_bytes = max((node.capacity_bytes for node in status.storing_nodes), default=0) or 1
     return tuple(NodeCard(node, each, status, largest_bytes) for each in listed(ordered) for node in each.nodes)
 

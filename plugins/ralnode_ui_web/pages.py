@@ -10,6 +10,7 @@ from typing import Final
 
 from ralnode.api import READERS_SENTENCES, Activity, ClusterStatus, Health, PlanChange
 from ralnode.api._phrases import counted
+from ralnode.api._repair_outlook import announced_health
 from ralnode.api._status_text import causes, full_text, statements_in
 from ralnode.api.policy_text import format_change, format_keep, format_quota_use
 from ralnode.api.quantities import format_size
@@ -38,7 +39,8 @@ class Headline:
 
     def __init__(self, status: ClusterStatus) -> None:
         files = sum(entry.file_count for entry in status.entries)
-        css = status.health.value.replace(" ", "-")
+        health = announced_health(status, status.health)
+        css = health.value.replace(" ", "-")
         nodes = online_summary(status)
         self.sentence = status.sentence
         self.full_text = full_text(status)
@@ -47,10 +49,10 @@ class Headline:
         """The details for the Machines tab, which lists causes and findings under "Needs attention"."""
         self.spoken = status.sentence.partition(":")[0].replace("`", "")
         """The sentence without changing figures, for screen readers."""
-        self.health = status.health.value
+        self.health = health.value
         self.help_subject = subject_of(status)
         self.css = css
-        self.icon = _ICONS.get(status.health, css)
+        self.icon = _ICONS.get(health, css)
         self.summary = " · ".join([nodes, counted(files, "file", "files"), *map(_progress, status.activities)])
         """The number of machines and files, for the line below."""
 

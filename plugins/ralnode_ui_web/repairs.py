@@ -13,6 +13,7 @@ from urllib.parse import quote
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
 from ralnode.api._phrases import counted
+from ralnode.api._repair_outlook import announced_nodes, why_not_replaced
 from ralnode.api._status_text import problem_remedy
 from ralnode.api.problems import DISK_FILLED, WATCH_KINDS
 from ralnode.api.quantities import format_duration, format_size
@@ -77,7 +78,7 @@ def _pool_findings(status: ClusterStatus) -> Iterator[Repair]:
 
 
 def _away(status: ClusterStatus) -> Iterator[Repair]:
-    for node in status.nodes:
+    for node in announced_nodes(status):
         if node.liveness is not Liveness.DEAD or node.draining or node.laptop or status.is_away:
             continue
         level, title, left = "info", f"{node.name} is offline", node.repair_in_seconds
@@ -91,6 +92,9 @@ def _away(status: ClusterStatus) -> Iterator[Repair]:
             text = "All files have enough copies without it. You can switch it on again at any time."
         elif status.stored_health is Health.CHECKING:
             text = "It is not known yet whether its copies are needed."
+        elif obstacle := why_not_replaced(status, node.id):
+            level = "warning"
+            text = f"Switch it on. {obstacle}"
         else:
             level, text = "warning", "Switch it on: nothing can be copied until another machine is online."
         if node.host and any(up.host == node.host and node.name.startswith(f"{up.name}-") for up in _up(status)):

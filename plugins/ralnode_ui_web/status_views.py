@@ -21,6 +21,7 @@ from starlette.routing import Route
 
 from ralnode.api import NodeApi, NotFoundError, qr
 from ralnode.api._bounded import drop_oldest
+from ralnode.api._repair_outlook import why_not_replaced
 from ralnode.internal.reverse_proxy import prefix_of
 from ralnode_ui_web.bounds import STREAMS_PER_VISITOR_MAX
 from ralnode_ui_web.fragments import Fragments, SentFragments, View, fragments_of
@@ -84,12 +85,16 @@ class StatusViews(Views):
     async def machine(self, request: Request) -> Response:
         """Show one machine and the actions that apply to it."""
         wanted = request.path_params["node"]
-        card = next((card for card in cards(self._node.status()) if card.status.id == wanted), None)
+        status = self._node.status()
+        card = next((card for card in cards(status) if card.status.id == wanted), None)
         if card is None:
             raise NotFoundError("this machine is not part of your pool any more")
         is_controlled = request.state.who.is_admin and card.is_up
         controls = await ask_controls(self._node, wanted) if is_controlled else None
-        return self._replies.page(request, "machine.html", node=card, controls=controls, tab="machines")
+        obstacle = why_not_replaced(status, wanted)
+        return self._replies.page(
+            request, "machine.html", node=card, controls=controls, repair_obstacle=obstacle, tab="machines"
+        )
 
     async def details(self, request: Request) -> Response:
         usage = usage_panel(await self._node.command("usage_history", {}))

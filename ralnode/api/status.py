@@ -45,7 +45,7 @@ class Health(StrEnum):
     UNCOPIED = "copying"
     """New files have fewer copies than they should; nothing was lost."""
     REPAIRING = "repairing"
-    """Copies were lost with a machine, and are being replaced."""
+    """Copies were lost with a machine, and are replaced as far as other machines can take them."""
     CHECKING = "checking"
     """The state is not known yet, because a node has just started and is counting its blocks."""
     AT_RISK = "at risk"
@@ -104,8 +104,8 @@ class NodeStatus:
     last_seen_seconds: float
     """The time since it was last heard of; 0 for this node."""
     repair_in_seconds: float | None
-    """The time until others start to replace a dead node's copies; 0 once they have started. None if nothing can be,
-    or need be, copied.
+    """The time until others start to replace a dead node's copies; 0 once they have started. It also runs if no
+    machine can take them. None if the pool does not wait for the node.
     """
     receive_bytes_per_second: float = 0.0
     """The smoothed rate at which the reporting node receives from it. With `is_me`, the sum over all peers."""

@@ -10,6 +10,7 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from ralnode.api import ClusterStatus
+from ralnode.api._repair_outlook import announced_nodes
 from ralnode.api._status_text import causes
 from ralnode.api.tree_answers import FileAnswer
 from ralnode.cli.answer_output import ask_and_show
@@ -24,7 +25,10 @@ __all__ = ["NodeClient", "ask_and_show", "node_client", "render_path", "render_s
 def render_status(status: ClusterStatus) -> RenderableType:
     """Render the table of machines and the sentence about the pool's health."""
     return Group(
-        nodes.table(status.nodes), Text(), health.sentence(status), *(Text(clean(each)) for each in causes(status))
+        nodes.table(announced_nodes(status)),
+        Text(),
+        health.sentence(status),
+        *(Text(clean(each)) for each in causes(status)),
     )
 
 

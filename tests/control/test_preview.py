@@ -200,3 +200,12 @@ async def test_only_the_socket_may_say_who_signs_in(node: ControlNode, other: Co
     assert "secret words" not in repr(PageParams("password", password="secret words"))
     with pytest.raises(RefusedError, match="run it on attic itself"):
         await dispatch(other, "page", {"action": "link"}, "attic")
+
+
+async def test_a_pool_of_two_promises_no_repair_after_stop_or_forget(node: ControlNode, other: ControlNode) -> None:
+    for away_minutes in (0, 15):
+        stop = await preview(other, "stop", away_minutes=away_minutes)
+        assert stop.lines[1] == "No other machine can take over its copies."
+    other.loses(node)
+    forget = await preview(other, "forget", node="attic")
+    assert forget.lines[0] == "No other machine can take over the copies that were on attic."

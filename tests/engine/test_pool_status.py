@@ -60,7 +60,7 @@ LACK = "There is no room for 5.0 MB of further copies"
         ({}, {"off": [BOB], "repair_in": 0.0, "copies": MISSING}, Health.REPAIRING,
          "bob went offline, copying film again: 3.0 MB to copy."),
         ({"kept": [(ME, ANN)]}, {"off": [ANN, BOB]}, Health.REPAIRING,
-         "ann and bob went offline. Your files can be read, but are on one machine only. Switch on ann or bob."),
+         "film has only one copy left. Switch on ann or bob, or add a machine."),
         ({"kept": [(ME, ANN)]}, {"off": [BOB]}, Health.HEALTHY, "Your file is stored on 2 machines."),
         # One that is being drained is as good as gone, but serves.
         ({}, {"records": LEAVING, "copies": MISSING, "holders": [ME, ANN]}, Health.UNCOPIED,

@@ -18,7 +18,7 @@ def command(
     nodes: Annotated[list[str], typer.Argument(metavar="NODE…", help="Names or ids of machines that are offline.")],
     yes: Yes = False,
 ) -> None:
-    """The others replace its copies at once, and it disappears from all lists. If it does come back, it is a member again, with
+    """The others replace its copies at once if they can, and it disappears from all lists. If it does come back, it is a member again, with
     everything on its disk.
 
     \b

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import typer
 
+from ralnode.api import ClusterStatus, NodeStatus
+from ralnode.api._repair_outlook import announced_nodes
 from ralnode.cli.answer_output import ask_and_show
+from ralnode.cli.context import node_client
 from ralnode.cli.render import nodes as render
 from ralnode.control.protocol.answers import NodesAnswer
 
@@ -17,4 +20,11 @@ def command(ctx: typer.Context) -> None:
       ralnode nodes
       ralnode nodes --json | jq -r '.nodes[].name'
     """
-    ask_and_show(ctx, NodesAnswer, "nodes", {}, lambda found: render.table(found.nodes, in_full=True))
+    ask_and_show(ctx, NodesAnswer, "nodes", {}, lambda found: render.table(_shown_nodes(ctx, found), in_full=True))
+
+
+def _shown_nodes(ctx: typer.Context, found: NodesAnswer) -> tuple[NodeStatus, ...]:
+    """Return the nodes for the table. During a countdown, only the whole status tells whether a repair can follow."""
+    if not any(node.repair_in_seconds for node in found.nodes):
+        return found.nodes
+    return announced_nodes(node_client(ctx).ask(ClusterStatus, "status"))

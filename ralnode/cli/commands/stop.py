@@ -33,7 +33,7 @@ def command(
     ] = None,
     wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait until it has stopped.")] = True,
 ) -> None:
-    """If it stays away, the other machines make its copies again: after a minute where only one is left, else after ten.
+    """If it stays away and other machines can take its copies, they do: after a minute where only one is left, else after ten.
 
     \b
     Examples:

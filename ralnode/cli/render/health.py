@@ -7,6 +7,7 @@ from typing import Final
 from rich.text import Text
 
 from ralnode.api import ClusterStatus, Health, Liveness
+from ralnode.api._repair_outlook import announced_health
 from ralnode.cli.text import clean
 
 COLOURS: Final = {
@@ -26,12 +27,14 @@ LIVENESS: Final = {Liveness.ALIVE: "green", Liveness.SUSPECT: "yellow", Liveness
 
 def sentence(status: ClusterStatus) -> Text:
     """Render the pool's health as a coloured label, followed by the headline and, below it, the details."""
-    text = Text.assemble((f" {status.health.value} ", f"{COLOURS[status.health]} reverse"), " ", clean(status.sentence))
+    health = announced_health(status, status.health)
+    text = Text.assemble((f" {health.value} ", f"{COLOURS[health]} reverse"), " ", clean(status.sentence))
     if status.details:
         text.append(f"\n{clean(status.details)}")
     return text
 
 
 def label(health: Health) -> Text:
-    """Render the name of a health state in its colour."""
-    return Text(health.value, style=COLOURS[health])
+    """Render a file's health in its colour. The words promise no repair, since that depends on the whole pool."""
+    words = "needs new copies" if health is Health.REPAIRING else health.value
+    return Text(words, style=COLOURS[health])

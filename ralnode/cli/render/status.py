@@ -8,6 +8,7 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from ralnode.api import READERS_SHORT, Address, ClusterStatus, GatewayStatus, Health, Liveness
+from ralnode.api._repair_outlook import announced_nodes
 from ralnode.api.machines import by_host, unit_of_copies
 from ralnode.api.quantities import format_duration, format_size
 from ralnode.cli.render import health, nodes
@@ -35,7 +36,7 @@ def overview(status: ClusterStatus) -> RenderableType:
         for node in status.nodes
         for text in node.warnings_below(told)
     ]
-    parts += [Text(), nodes.table(status.nodes), Text()]
+    parts += [Text(), nodes.table(announced_nodes(status)), Text()]
     if unhealthy:
         from ralnode.cli.render import files
 

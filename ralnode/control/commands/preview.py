@@ -4,7 +4,8 @@ It changes nothing. Clients send it to the node that would be changed, since onl
 
 from __future__ import annotations
 
-from ralnode.api import RefusedError, Usage, UsageError
+from ralnode.api import ClusterStatus, RefusedError, Usage, UsageError
+from ralnode.api._repair_outlook import why_not_replaced
 from ralnode.api.laptop import LaptopReport
 from ralnode.api.policy_text import undo_sentence
 from ralnode.api.quantities import format_duration, format_size
@@ -15,6 +16,7 @@ from ralnode.control.commands.departure import describe_shortfall, estimate_room
 from ralnode.control.commands.lookup import find_dead_node
 from ralnode.control.protocol import parameters
 from ralnode.control.protocol.answers import ChangePreview
+from ralnode.dag import cid
 from ralnode.engine.cluster.hosts import disks_in_use_beside
 from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.query import totals
@@ -32,9 +34,9 @@ async def preview(node: ControlAccess, params: parameters.PreviewParams) -> Chan
         case "restart":
             return _restart(node.engine.me.name, node.admin.restart_refusal())
         case "stop":
-            return _stop(node.engine, params.away_minutes)
+            return _stop(node.engine, node.status(), params.away_minutes)
         case _:
-            return _forget(node.engine, params.node)
+            return _forget(node.engine, node.status(), params.node)
 
 
 async def _remove(node: ControlAccess, path: str, *, now: bool) -> ChangePreview:
@@ -100,15 +102,16 @@ def _room(engine: PoolView, lines: tuple[str, ...], room_bytes: int, *, one_copy
     return ChangePreview(engine.me.name, lines, refusal=f"{reason}.", one_copy_helps=is_one_left)
 
 
-def _stop(engine: PoolView, away_minutes: float) -> ChangePreview:
+def _stop(engine: PoolView, status: ClusterStatus, away_minutes: float) -> ChangePreview:
     """Preview stopping this node. The warning is general; the status names the unreachable files once the node
     is off.
     """
     me = engine.me
     wait = format_duration(60 * away_minutes) if away_minutes else "a minute"
+    obstacle = why_not_replaced(status, status.me)
     lines = (
         f"{me.name} stops. You can start it again only on the machine itself.",
-        f"If it is not back after {wait}, the other machines replace its copies.",
+        obstacle or f"If it is not back after {wait}, the other machines replace its copies.",
     )
     if me.laptop:
         return ChangePreview(me.name, lines[:1], _unstored(me.name, me.laptop))
@@ -125,14 +128,16 @@ def _restart(name: str, refusal: str) -> ChangePreview:
     return ChangePreview(name, () if refusal else lines, refusal=refusal)
 
 
-def _forget(engine: PoolView, name_or_id: str) -> ChangePreview:
+def _forget(engine: PoolView, status: ClusterStatus, name_or_id: str) -> ChangePreview:
     """Preview forgetting the dead node with the name or peer id `name_or_id`."""
     try:
         found = find_dead_node(engine, name_or_id)
     except RefusedError as error:
         return ChangePreview(name_or_id, (), refusal=str(error).removesuffix(" Nothing was changed"))
+    copies = f"the copies that were on {found.name}"
+    obstacle = why_not_replaced(status, cid.peer_id(found.id), copies)
     lines = (
-        f"The other machines replace the copies that were on {found.name} at once.",
+        obstacle or f"The other machines replace {copies} at once.",
         "If it comes back, it is a member again, with everything on its disk.",
     )
     if found.laptop:

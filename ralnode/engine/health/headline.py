@@ -11,6 +11,7 @@ from typing import Final
 
 from ralnode.api import Activity, EntryStatus, Health
 from ralnode.api._phrases import join_words
+from ralnode.api._repair_outlook import RepairOutlook
 from ralnode.api._status_text import fits, shorten, statements_in
 from ralnode.api.quantities import format_duration, format_size
 from ralnode.api.status import PoolFinding
@@ -62,6 +63,7 @@ class HeadlineInputs:
     faulty_planner_name: str = ""
     """The planner's name, if it leaves replicas without a place although the machines have room."""
     has_trash: bool = False
+    repair: RepairOutlook | None = None
 
 
 def statements(
@@ -90,6 +92,10 @@ def statements(
     if health is Health.MOVING:
         moving = _with_amount(inputs, f"Moving files{_describe_route(inputs)}")
         return [*moving, "All of them keep their copies meanwhile."]
+    if inputs.repair and (health is Health.REPAIRING or (health is Health.UNCOPIED and inputs.away)):
+        if obstacle := inputs.repair.find_obstacle(concerned):
+            return _without_repair(inputs, concerned, obstacle)
+        concerned = [entry for entry in concerned if not inputs.repair.find_obstacle([entry])]
     if health in (Health.REPAIRING, Health.UNCOPIED):
         return _copying(inputs, _named(concerned), max(entry.most_copies for entry in concerned))
     if inputs.disks_beside_drained:
@@ -112,10 +118,23 @@ def _where(kinds: Set[int], *, is_one_host: bool) -> str:
     return f"on {_machines(max(kinds))}" if len(kinds) == 1 else "on as many machines as you chose"
 
 
+def _without_repair(inputs: HeadlineInputs, concerned: Sequence[EntryStatus], obstacle: Health) -> list[str]:
+    """Word the health of a pool that has lost copies, and cannot replace them."""
+    if obstacle is Health.TOO_FEW_MACHINES:
+        return _too_few(inputs, concerned)
+    if obstacle is Health.NO_ROOM:
+        return ["There is no room to replace all missing copies.", _switch_on(inputs)]
+    return [f"Counting the copies of {_named(concerned)}."]  # the count shows whether their only copy is lost
+
+
+def _switch_on(inputs: HeadlineInputs) -> str:
+    return f"Switch on {listed(inputs.offline, 'or')}, or add a machine." if inputs.offline else ""
+
+
 def _too_few(inputs: HeadlineInputs, concerned: Sequence[EntryStatus]) -> list[str]:
     """Word the health of a pool in which nothing can be copied until another machine is online."""
     count, copies = inputs.machine_count, max(entry.most_copies for entry in concerned)
-    switch_on = f"Switch on {listed(inputs.offline, 'or')}, or add a machine." if inputs.offline else ""
+    switch_on = _switch_on(inputs)
     has = "has" if len(concerned) == 1 else "have"
     if count > 1:
         only = f"Only {count} {'disks' if inputs.is_one_host else 'machines'} are online"
@@ -154,9 +173,6 @@ def _copying(inputs: HeadlineInputs, what: str, copies: int) -> list[str]:
 def _after_departure(inputs: HeadlineInputs, what: str) -> list[str]:
     """Word the health of a pool whose plan still gives replicas to machines that are offline."""
     away = f"{listed(inputs.away, 'and')} went offline"
-    if inputs.machine_count == 1:
-        switch_on = f"Switch on {listed(inputs.away, 'or')}."
-        return [f"{away}.", "Your files can be read, but are on one machine only.", switch_on]
     if inputs.repair_in_seconds <= 0:
         return _with_amount(inputs, f"{away}, copying {what} again")
     back = "it comes back" if len(inputs.away) == 1 else "they come back"

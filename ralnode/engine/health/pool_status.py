@@ -29,6 +29,7 @@ from ralnode.api import (
     Root,
     Usage,
 )
+from ralnode.api._repair_outlook import assess_repair
 from ralnode.api._status_text import divide, statements_in
 from ralnode.api.problems import RUNNING_KINDS, Problem
 from ralnode.engine.blockmap.block_table import BlockTable
@@ -213,6 +214,8 @@ class HealthAssessor:
         seconds_left = _seconds_left(inputs.copies.missing_bytes, nodes, sum(inputs.rates.get(inputs.me, ())))
         outlook = self._headline_inputs(inputs, away, health, entries, seconds_left)
         outlook = replace(outlook, unreadable_count=unreadable.file_count, has_trash=self._content_set.trash_bytes > 0)
+        if health in (Health.REPAIRING, Health.UNCOPIED):
+            outlook = replace(outlook, repair=assess_repair(nodes, entries, deficit_bytes))
         shortages = list(find_shortages(outlook, nodes))
         told = statements(outlook, shortages, awaited=awaited, unanswered=unanswered)
         me = next(node.info for node in inputs.nodes if node.info.id == inputs.me)

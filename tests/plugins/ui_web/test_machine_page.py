@@ -1,12 +1,14 @@
 """A machine's page offers only what applies, and its buttons do what they say."""
 
 import re
+from dataclasses import replace
 from unittest.mock import AsyncMock
 from urllib.parse import urlsplit
 
 import pytest
 from page_client import Client, signed_in
 from page_nodes import page_of, running
+from page_status import entry, status
 from spawned_node import CURRENT, LOOPBACK, SpawnedNode
 from waits import wait_for
 
@@ -87,3 +89,13 @@ async def test_the_button_restarts_a_real_node_and_a_later_stop_wins(tmp_path_fa
         assert node.wait() == 0
     finally:
         node.kill()
+
+
+@pytest.mark.parametrize(("node_count", "copies", "words"), [
+    (3, 2, "replace its copies"),
+    (2, 2, "No other machine can take over its copies."),
+    (3, 1, "Every file has only one copy"),
+])  # fmt: skip
+async def test_both_ways_to_stop_promise_only_a_possible_repair(web, node_count, copies, words):
+    web.node.now = replace(status(0, node_count), entries=(entry(1, copies=copies),))
+    assert (await page_of_peer(web)).count(words) == 2

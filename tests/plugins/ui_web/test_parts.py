@@ -99,8 +99,8 @@ def test_this_nodes_card_tells_of_the_check_of_its_blocks() -> None:
 
 def test_a_node_that_is_away_counts_down_to_repair() -> None:
     away = node("cellar", liveness=Liveness.DEAD, last_seen_seconds=150.0, repair_in_seconds=450.0)
-    now = replace(status(3), nodes=(node("attic"), away))
-    card = cards(now)[1]
+    now = replace(status(3), nodes=(node("attic"), node("shed"), away))
+    card = cards(now)[2]
     assert card.absence == "offline for 2 min; other machines start replacing its copies in 8 min"
     assert (card.countdown_percent, card.tone, card.is_up) == (25, "down", False)
 
@@ -302,6 +302,7 @@ def test_a_machine_that_is_drained_can_be_switched_off() -> None:
 def test_each_problem_is_named_with_its_remedy() -> None:
     lost = entry(1, health=Health.UNAVAILABLE)
     found = titles(
+        health=Health.UNAVAILABLE,
         entries=(lost,),
         findings=(PoolFinding("data unavailable", "", ""), PoolFinding("planners differ", "", "")),
         storable_bytes=0,

@@ -105,7 +105,8 @@ async def test_hostile_names_stay_text(page: tuple[FakeNode, Browser]) -> None:
 
 async def test_a_dead_node_is_grey_with_the_countdown_to_repair(page: tuple[FakeNode, Browser]) -> None:
     fake, browser = page
-    fake.now = cluster(nodes=(node("attic", liveness=Liveness.DEAD, last_seen_seconds=30.0, repair_in_seconds=570.0),))
+    offline = node("attic", liveness=Liveness.DEAD, last_seen_seconds=30.0, repair_in_seconds=570.0)
+    fake.now = cluster(nodes=(offline, node("cellar"), node("shed")))
     _status, _headers, body = await browser.get("/machines")
     assert 'class="node down"' in body
     assert "offline for 30 s; other machines start replacing its copies in 10 min" in body
