@@ -73,3 +73,9 @@ async def test_the_list_of_damaged_files_names_no_machine(house, monkeypatch):
     for url in ("/api/v1/damaged", "/api/v1/damaged/own"):
         text = (await teen.get(url)).text
         assert "own/a" in text and "garage" not in text
+
+
+async def test_the_dashboard_opens_the_files_for_a_user_who_may_not_see_the_machines(house):
+    await house.put("photos/a")
+    guest = await house.add_user("guest", read=["photos"])
+    assert (await guest.get("/dashboard")).headers["location"] == "/files"

@@ -99,3 +99,9 @@ async def test_the_button_restarts_a_real_node_and_a_later_stop_wins(tmp_path_fa
 async def test_both_ways_to_stop_promise_only_a_possible_repair(web, node_count, copies, words):
     web.node.now = replace(status(0, node_count), entries=(entry(1, copies=copies),))
     assert (await page_of_peer(web)).count(words) == 2
+
+
+async def test_the_dashboard_opens_the_machines_and_its_old_search_still_finds_files(web):
+    viewer = await web.viewer()
+    assert (await viewer.get("/dashboard")).headers["location"] == "/machines"
+    assert (await viewer.get("/dashboard?q=film")).headers["location"] == "/files?q=film"
