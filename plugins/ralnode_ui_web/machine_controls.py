@@ -1,5 +1,5 @@
 """Asks a machine which buttons its page should offer. The pool's status does not say whether a peer is checking its disk,
-whether it can restart itself, or what SMART says about a disk that has no warning.
+whether it can restart itself, where its data folder is, or what SMART says about a disk that has no warning.
 """
 
 from __future__ import annotations
@@ -37,6 +37,8 @@ class Controls:
     check_buttons: tuple[tuple[str, str], ...]
     disk_health: tuple[str, ...]
     """The sentences of `ralnode smart`."""
+    data_dir: str
+    """The path of its data folder, or "" if it did not say. The path may name an account, so only admins see it."""
 
 
 async def ask_controls(node: NodeApi, peer_id: str) -> Controls:
@@ -48,8 +50,8 @@ async def ask_controls(node: NodeApi, peer_id: str) -> Controls:
         except (RalnodeError, TimeoutError):
             return {}
 
-    restart, check, smart = await asyncio.gather(
-        ask("preview", action="restart"), ask("verify", action="progress"), ask("smart.disks")
+    restart, check, smart, capacity = await asyncio.gather(
+        ask("preview", action="restart"), ask("verify", action="progress"), ask("smart.disks"), ask("capacity")
     )
     text, buttons = _CHECK_STATES.get(str(check.get("state")), _NO_ANSWER)
     text = text.format(percent=percent(_count(check, "checked_count"), _count(check, "total_count")))
@@ -57,7 +59,8 @@ async def ask_controls(node: NodeApi, peer_id: str) -> Controls:
         text += f" The latest check found {counted(bad_count, 'damaged block', 'damaged blocks')}."
     lines = smart.get("lines")
     disk_health = tuple(map(str, lines)) if isinstance(lines, list) else (_NO_HEALTH,)
-    return Controls(restart.get("refusal") == "", text, buttons, disk_health)
+    data_dir = str(capacity.get("data_dir", ""))
+    return Controls(restart.get("refusal") == "", text, buttons, disk_health, data_dir)
 
 
 def _count(answer: Mapping[str, Any], key: str) -> int:

@@ -2,6 +2,7 @@
 
 import re
 from dataclasses import replace
+from html import unescape
 from unittest.mock import AsyncMock
 from urllib.parse import urlsplit
 
@@ -40,9 +41,10 @@ async def test_a_check_has_only_the_buttons_that_apply(web, monkeypatch, state, 
 
 @pytest.mark.parametrize("outcome", [UsageError("an older release"), UnavailableError("gone"), {"state": ["odd"]}])
 async def test_a_machine_without_a_usable_answer_is_offered_no_restart_and_no_check(web, monkeypatch, outcome):
-    monkeypatch.setattr(web.node, "command", AsyncMock(side_effect=[outcome] * 3))
+    monkeypatch.setattr(web.node, "command", AsyncMock(side_effect=[outcome] * 4))
     text = await page_of_peer(web)
     assert "/actions/restart" not in text and "/actions/scrub" not in text and "/actions/stop" in text
+    assert "<dt>data folder</dt><dd>unknown" in text
 
 
 @pytest.mark.slow
@@ -51,6 +53,7 @@ async def test_a_node_that_nothing_would_open_again_refuses_to_restart(tmp_path)
         client = await page_of(node)
         text = (await client.get(f"/machines/{node.status().me}")).text
         assert "/actions/restart" not in text and "do=start" in text
+        assert f"<code>{node.data.path}</code>" in text
         assert (await client.send("/api/v1/actions/restart", {"node": "nas"}, Origin=client.origin)).status == 409
         with pytest.raises(RefusedError, match="cannot restart"):
             await node.api.command("stop", {"restart": True})
@@ -105,3 +108,22 @@ async def test_the_dashboard_opens_the_machines_and_its_old_search_still_finds_f
     viewer = await web.viewer()
     assert (await viewer.get("/dashboard")).headers["location"] == "/machines"
     assert (await viewer.get("/dashboard?q=film")).headers["location"] == "/files?q=film"
+
+
+async def test_only_an_admin_sees_the_data_folder_of_a_machine(web, monkeypatch):
+    command = AsyncMock(return_value={"data_dir": "/mnt/<b>red"})
+    monkeypatch.setattr(web.node, "command", command)
+    assert "/mnt/&lt;b&gt;red" in await page_of_peer(web)
+    peer = web.node.status().nodes[1]
+    command.assert_any_await("capacity", {}, peer.id)
+    for visitor in (await web.viewer(), await web.token("view")):
+        assert "/mnt/" not in (await visitor.get(f"/machines/{peer.id}")).text
+
+
+async def test_a_viewer_is_led_to_the_sign_in_that_resizing_and_stopping_need(web):
+    admin = await web.admin()
+    viewer = await web.viewer()
+    for path in ("/machines", f"/machines/{web.node.status().me}"):
+        assert "sign in as an admin" not in (await admin.get(path)).text
+        (link,) = re.findall(r'resize or stop .*href="(.*)">sign in as an admin', (await viewer.get(path)).text)
+        assert f'name="next" value="{path}"' in (await viewer.get(unescape(link))).text
