@@ -127,3 +127,16 @@ async def test_a_viewer_is_led_to_the_sign_in_that_resizing_and_stopping_need(we
         assert "sign in as an admin" not in (await admin.get(path)).text
         (link,) = re.findall(r'resize or stop .*href="(.*)">sign in as an admin', (await viewer.get(path)).text)
         assert f'name="next" value="{path}"' in (await viewer.get(unescape(link))).text
+
+
+async def test_adding_a_machine_gives_both_commands_in_their_order(web):
+    text = (await (await web.admin()).get("/machines/add")).text
+    commands = re.findall(r'<code class="secret">(.*?)</code>', text)
+    assert commands == ["sudo ./ralnode install --now --disk /mnt/disk1", "sudo ralnode join ral1abc"]
+
+
+async def test_the_watched_folders_give_the_commands_even_if_every_machine_has_a_folder(web, monkeypatch):
+    folder = {"path": "/srv/a", "to": "a", "state": "up to date", "is_up_to_date": True, "skipped_count": 0}
+    monkeypatch.setattr(web.node, "command", AsyncMock(return_value={"folders": [folder], "files": [], "next": ""}))
+    text = (await (await web.admin()).get("/watched")).text
+    assert "sudo ralnode watch add ~/Pictures" in text and "sudo ralnode watch remove FOLDER" in text
