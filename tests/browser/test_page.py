@@ -371,6 +371,8 @@ def test_a_deleted_file_comes_back_and_then_goes_for_good(page: Any, cluster: An
 
 def test_a_file_is_renamed(page: Any) -> None:
     navigate(page.get_by_role("link", name="holiday.mp4", exact=True))
+    assert page.locator("#new").is_hidden()
+    page.click("summary:text-is('Rename')")
     page.fill("#new", f"{ODD}.mp4")
     navigate(page.get_by_role("button", name="Rename"))
     page.locator(".crumbs b", has_text=f"{ODD}.mp4").wait_for()
