@@ -9,6 +9,7 @@ from typing import Final
 
 from ralnode.api import ClusterStatus, Health, Liveness
 from ralnode.api._joining import NOT_JOINED, OTHER_POOL
+from ralnode.api._missed_changes import describe_missed_changes
 from ralnode.api._repair_outlook import announced_health
 from ralnode.api._status_text import problem_remedy
 from ralnode.api.checks import Finding
@@ -31,6 +32,8 @@ def check(target: Target) -> Iterator[Finding]:
             if problem.kind == CLOCK_WRONG:  # clock.py reports it
                 continue
             found = f"on {node.name}, {problem.summary}" + (problem.text and f": {problem.text}")
+            if missed := describe_missed_changes(problem):
+                found = f"{node.name} {missed}"
             if node.liveness is Liveness.DEAD and not node.laptop:
                 yield warning(problem.kind, found, problem_remedy(node, problem))
             elif problem.is_transient and problem.kind != NAMES_BEHIND:

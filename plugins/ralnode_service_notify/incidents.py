@@ -13,6 +13,7 @@ from hashlib import blake2b
 from typing import Final, NamedTuple
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
+from ralnode.api._missed_changes import describe_missed_changes
 from ralnode.api._status_text import causes
 from ralnode.api.problems import (
     DISK_KINDS,
@@ -178,6 +179,8 @@ def _causes(before: ClusterStatus, status: ClusterStatus) -> Iterator[tuple[str,
             elif problem.kind != SCANNING:  # it has no count that would show progress
                 names = f" ({problem.text})" if problem.text and problem.kind in UNSTORED_CHANGE_KINDS else ""
                 text = one_line(f"on {node.name}, {problem.summary}{names}")
+                if missed := describe_missed_changes(problem):
+                    text = one_line(f"{node.name} {missed}")
                 has_changed = problem not in was.problems or node.used_bytes > was.used_bytes
                 is_expected = (problem.is_transient and has_changed) or (node.liveness not in LIVE and not node.laptop)
                 detail = one_line(problem.text, _DETAIL_CHARS_MAX) if problem.kind == DISK_PREDICTS_FAILURE else ""

@@ -12,6 +12,7 @@ from typing import Final
 from urllib.parse import quote
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
+from ralnode.api._missed_changes import describe_missed_changes
 from ralnode.api._phrases import counted
 from ralnode.api._repair_outlook import announced_nodes, why_not_replaced
 from ralnode.api._status_text import problem_remedy
@@ -150,7 +151,9 @@ def _warned(status: ClusterStatus) -> Iterator[Repair]:
 def _reported(status: ClusterStatus) -> Iterator[Repair]:
     for node in status.nodes:
         for problem in node.primary_problems:
-            if not problem.is_transient:
+            if missed := describe_missed_changes(problem):
+                yield Repair(problem.kind, "error", f"{node.name} {missed}", sentence(problem_remedy(node, problem)))
+            elif not problem.is_transient:
                 text = f"{problem.text}. {sentence(problem_remedy(node, problem))}".removeprefix(". ")
                 link = "/watched" if problem.kind in WATCH_KINDS else ""
                 yield Repair(

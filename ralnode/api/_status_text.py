@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
+from ralnode.api._missed_changes import describe_missed_changes
 from ralnode.api.model import Liveness
 from ralnode.api.problems import Problem
 from ralnode.api.status import ClusterStatus, Health, NodeStatus
@@ -78,6 +79,8 @@ def _statements_of(status: ClusterStatus) -> list[str]:
 def problem_statement(node: NodeStatus, problem: Problem) -> str:
     """Say what is wrong and on which machine. The problem's text is quoted only if it is very short."""
     whole = node.headline(problem)
+    if describe_missed_changes(problem):
+        return whole
     is_short = fits(problem.text, _CAUSE_WORDS_MAX) and fits(whole, _USUAL_WORDS, _USUAL_CHARS)
     return whole if is_short else _without_text(node, problem)
 

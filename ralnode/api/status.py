@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final, Literal, TypeAlias
 
+from ralnode.api._missed_changes import describe_missed_changes
 from ralnode.api.laptop import LaptopReport
 from ralnode.api.model import Liveness
 from ralnode.api.offsite import OffsiteStatus
@@ -165,6 +166,8 @@ class NodeStatus:
 
     def headline(self, problem: Problem) -> str:
         """Return the sentence that names one of this node's problems. The pool's headline leaves out a long text."""
+        if missed := describe_missed_changes(problem):
+            return f"{self.name} {missed}."
         is_live = self.liveness in (Liveness.ALIVE, Liveness.SUSPECT)
         has_detail = problem.kind in UNSTORED_CHANGE_KINDS or (problem.kind in RUNNING_KINDS and is_live)
         detail = f" ({problem.text})" if problem.text and has_detail else ""
@@ -178,6 +181,10 @@ class NodeStatus:
         """Return this node's warnings, without the summaries and details that the pool's headline already shows."""
         untold = []
         for problem in self._problems_needing_help:
+            if missed := describe_missed_changes(problem):
+                if self.headline(problem) not in pool_headline:
+                    untold.append(f"it {missed}")
+                continue
             named = self.headline(replace(problem, text="")).removesuffix(".")
             detail = problem.text and f" ({problem.text})"
             if named not in pool_headline:

@@ -10,6 +10,7 @@ from datetime import datetime
 from typing import Final
 
 from ralnode.api import NodeId, RalnodeError, UnavailableError
+from ralnode.api._missed_changes import TEXT_BEFORE_TIME
 from ralnode.api._ticks import next_tick
 from ralnode.api.problems import NAMES_BEHIND, NAMES_IN_DOUBT, Problem
 from ralnode.catch_up.last_contact import LastContact
@@ -98,7 +99,7 @@ class CatchUp:
         if self.is_behind():
             yield Problem(NAMES_BEHIND, is_transient=True)
         elif self.contact.is_in_doubt:
-            yield Problem(NAMES_IN_DOUBT, text=f"those made on other machines since {self._format_last_contact()}")
+            yield Problem(NAMES_IN_DOUBT, text=TEXT_BEFORE_TIME + self._format_last_contact())
 
     def warning(self) -> str:
         """Name the absent machines whose changes may be missing although the node has caught up with others, or return "".
@@ -115,6 +116,8 @@ class CatchUp:
 
     def _format_last_contact(self) -> str:
         moment = datetime.fromtimestamp(self.contact.unix_ms / 1000).astimezone()
+        if moment.date() == datetime.now().astimezone().date():
+            return f"{moment:%H:%M %Z}"
         return f"{moment:%Y-%m-%d %H:%M %Z}"
 
     # --- falling behind -----------------------------------------------------------------------------------------------

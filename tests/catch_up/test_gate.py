@@ -119,9 +119,9 @@ async def test_a_node_that_finds_nobody_serves_and_says_since_when_changes_may_b
         b = await pool.start("b")
         assert await notes(b) == ["notes/one"]
         assert before_ms <= b.catch_up.contact.unix_ms <= after_ms
-        since = time.strftime("%Y-%m-%d %H:%M", time.localtime(b.catch_up.contact.unix_ms / 1000))
-        assert f"b: those made on other machines since {since}" in words_of(b.status())
-        assert "may be missing recent changes" in b.status().sentence
+        since = time.strftime("%H:%M %Z", time.localtime(b.catch_up.contact.unix_ms / 1000))
+        assert b.status().sentence.startswith("b may lack changes made since ")
+        assert words_of(b.status()).count(since) == 1
         await pool.stop("b")
 
     b = await pool.start("b")

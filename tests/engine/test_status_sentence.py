@@ -10,7 +10,15 @@ from rich.console import Console
 
 from ralnode.api import Health, Liveness
 from ralnode.api.laptop import LaptopReport
-from ralnode.api.problems import ADDRESS_FAILING, DISK_PREDICTS_FAILURE, KINDS, LEFT_OUT, Problem, ProblemKind
+from ralnode.api.problems import (
+    ADDRESS_FAILING,
+    DISK_PREDICTS_FAILURE,
+    KINDS,
+    LEFT_OUT,
+    NAMES_IN_DOUBT,
+    Problem,
+    ProblemKind,
+)
 from ralnode.cli.commands import status as status_command
 from ralnode.cli.render.status import overview
 from ralnode.control.protocol.jsonable import to_jsonable
@@ -100,3 +108,17 @@ def test_a_notification_gives_a_cause_once_but_names_no_watched_file(problem):
     text = incidents.due({}).message.text
     assert is_short(now.sentence) and f"\n{now.sentence}\n" in text and now.details in text
     assert (text.count(problem.text), text.count("diary")) == (1, 0)
+
+
+@pytest.mark.parametrize("since", ["17:04 CET", "2026-12-30 17:04 CET"])
+@pytest.mark.parametrize("others", [(), (Problem("jam"), Problem("leak"))])
+def test_a_machine_that_may_lack_changes_is_named_once_with_the_time(since, others):
+    now = told(*others, Problem(NAMES_IN_DOUBT, text=f"those made on other machines since {since}"))
+    words = f"may lack changes made since {since}"
+    assert others or now.sentence == f"cellar {words}. See `ralnode doctor`."
+    assert in_terminal(now).count(words) == 1
+    page = fragments_of(make_templates(), Page(now, RecentSamples()), View("machines"))
+    incidents = Incidents(NotifyOptions(), now, 0)
+    incidents.observe(now, 3600)
+    for text in (in_terminal(now), str(page), incidents.due({}).message.text):
+        assert words in text and "those made" not in text and "list of files" not in text
