@@ -6,6 +6,14 @@ The settings reference shows the docstring of a field unless `packaging/ralnode.
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Final
+
+
+class DefaultPort(int):
+    """A port that the owner has not chosen. A port from the configuration is a plain `int`, even if it is equal."""
+
+
+DEFAULT_PORT: Final = DefaultPort(8080)
 
 
 @dataclass(frozen=True, slots=True)
@@ -14,7 +22,7 @@ class IpfsOptions:
     `[node] readers` for one machine.
     """
 
-    port: int = 8080
+    port: int = DEFAULT_PORT
     """The TCP port; 0 picks a free one."""
     no_fetch: bool = False
     """Serve only blocks that this node holds; never ask the other nodes for them."""

@@ -6,19 +6,27 @@ pool lets the whole LAN read. The application is imported for the first request,
 
 from __future__ import annotations
 
+import errno
 import logging
 from collections.abc import Callable
 from typing import Final
 
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from ralnode.api import ConfigError, Context, GatewayStatus
-from ralnode.api.lanserver import LanServer
+from ralnode.api import ConfigError, Context, GatewayStatus, LocalError
+from ralnode.api._deferred_restart import DeferredRestartError
+from ralnode.api._ticks import next_tick
+from ralnode.api.lanserver import LOOK_SECONDS, LanServer
 from ralnode.api.serve import AsgiServer, BoundedBodyProtocol, BoundedProtocol, Limits
-from ralnode_gateway_ipfs.options import IpfsOptions
+from ralnode_gateway_ipfs.options import DEFAULT_PORT, DefaultPort, IpfsOptions
 
 _LOOPBACK: Final = "127.0.0.1"
 CLOSE_SECONDS: Final = 1.0
+_PORT_LEFT_ALONE: Final = (
+    f"port {DEFAULT_PORT} was already in use. The node leaves it alone until its next start or `ralnode share lan`. "
+    "To move the gateway, set [gateway.ipfs] port to a free port. To turn it off, set [use] gateway to a list without "
+    '"ipfs", such as ["libp2p", "s3", "webdav"]. Then restart the node'
+)
 
 
 class GatewayProtocol(BoundedBodyProtocol):
@@ -57,7 +65,23 @@ class IpfsGateway:
         limits = Limits(options.connections_max, CLOSE_SECONDS)
         server = AsgiServer(_LazyApp(self._build_app, context.log), limits, GatewayProtocol)
         self._server = LanServer("ipfs", options, server, self._host, context.log)
-        self.start, self.wait, self.stop = self._server.start, self._server.wait, self._server.stop
+        self.start, self.stop = self._server.start, self._server.stop
+
+    async def wait(self) -> None:
+        """Serve until the port cannot be bound, and then raise LocalError.
+
+        Many programs use port 8080, and a retry would take it from one of them while that program restarts. So a port
+        in use is retried only if the owner has asked for it, in the configuration or by letting the LAN read.
+        """
+        try:
+            await self._server.wait()
+        except LocalError as error:
+            cause = error.__cause__
+            is_in_use = isinstance(cause, OSError) and cause.errno == errno.EADDRINUSE
+            is_default = isinstance(self._options.port, DefaultPort)
+            if is_in_use and is_default and not self._may_lan_read():
+                raise DeferredRestartError(_PORT_LEFT_ALONE, self._wait_until_lan_may_read) from error
+            raise
 
     @property
     def url(self) -> str:
@@ -72,7 +96,14 @@ class IpfsGateway:
         return App(self._context, self._options, self.listening)
 
     def _host(self) -> str:
-        return self._context.settings.dual_stack_host if self._context.node.readers() == "lan" else _LOOPBACK
+        return self._context.settings.dual_stack_host if self._may_lan_read() else _LOOPBACK
+
+    def _may_lan_read(self) -> bool:
+        return self._context.node.readers() == "lan"
+
+    async def _wait_until_lan_may_read(self) -> None:
+        while not self._may_lan_read():
+            await next_tick(LOOK_SECONDS)
 
 
 def check_options(options: IpfsOptions) -> None:

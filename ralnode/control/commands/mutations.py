@@ -33,7 +33,9 @@ from ralnode.identity.join_code import JoinCode
 
 NO_PAGE: Final = "this node has no status page with sign-in; see [use] ui in the configuration"
 _SHARE_POLLS_MAX: Final = 50
-"""The number of times that `share` checks, at intervals of 0.1 s, whether all live nodes have learned of the change."""
+"""The number of times that `share` checks, at intervals of 0.1 s, whether all live nodes have learned of the change,
+and whether a gateway that the LAN may read has opened its port.
+"""
 
 
 @command("stop", from_page=True)
@@ -58,7 +60,9 @@ async def share(node: ControlAccess, params: parameters.ShareParams) -> answers.
     if params.readers is not None:
         await node.admin.share(params.readers)
         for _ in range(_SHARE_POLLS_MAX):
-            if set(node.engine.live()).isdisjoint(node.engine.unaware_of_sharing()):
+            have_all_learned = set(node.engine.live()).isdisjoint(node.engine.unaware_of_sharing())
+            awaits_gateway = node.readers() == "lan" and not all(each.port for each in node.open_gateways())
+            if have_all_learned and not awaits_gateway:
                 break
             await asyncio.sleep(0.1)
     is_own = node.config.node.readers is not None

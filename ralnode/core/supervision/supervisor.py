@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from ralnode.api import LocalError, RalnodeError
+from ralnode.api._deferred_restart import DeferredRestartError
 from ralnode.core.limits import RESTART_DELAYS_SECONDS, STEADY_SECONDS
 
 
@@ -92,6 +93,12 @@ class SupervisedService:
                     self.state.is_running = True
                 await self.service.wait()
                 self.state.reason = "it stopped by itself"
+            except DeferredRestartError as error:
+                self.state.reason = reported = str(error)
+                self.log.warning("%s is down: %s", self.state.name, reported)
+                await self._take_down()
+                await error.wait_until_due()
+                continue
             except Exception as error:  # a plugin may raise anything; the node does not depend on it
                 self.state.reason = str(error) or type(error).__name__
                 self.log.debug("service %s failed", self.state.name, exc_info=True)
@@ -103,14 +110,18 @@ class SupervisedService:
             await self._back_off()
 
     async def _back_off(self) -> None:
-        """Mark the service as down, stop what is left of it, and wait for the next restart delay."""
+        """Take the service down, and wait for the next restart delay."""
         delay = self.delays_seconds[min(self._failures, len(self.delays_seconds) - 1)]
         self._failures += 1
+        await self._take_down()
+        await self.sleep(delay)
+
+    async def _take_down(self) -> None:
+        """Mark the service as down, and stop what is left of it."""
         self.state.is_running = False
         self.state.restart_count += 1
         with suppress(Exception):
             await self.service.stop()
-        await self.sleep(delay)
 
 
 async def bounded(name: str, step: Callable[[], Awaitable[object]], seconds: float, log: logging.Logger) -> None:
