@@ -4,6 +4,7 @@ as a starting point for a plugin author. commands/plugins.py calls it.
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Sequence
 from pathlib import Path
@@ -14,6 +15,8 @@ import typer
 from ralnode.api import RefusedError, UsageError
 from ralnode.api.files import atomic_write
 from ralnode.cli.ownership import owned_by_caller
+from ralnode.cli.plugin_commands import warn
+from ralnode.core.plugins.directories import unsafe
 
 _PLANNER: Final = '''"""Planner `{name}`: every node keeps everything, as far as it has room."""
 
@@ -83,3 +86,7 @@ def write_planner(words: Sequence[str], folder: Path) -> None:
             atomic_write(path, text.format(name=name, title=title).encode(), 0o644, may_replace=False)
         typer.echo(path)
     typer.echo(f"try it:  ralnode run --plugins-dir {folder} --planner {name}")
+    is_own_folder = folder.stat().st_uid == os.geteuid()  # under sudo, the check would judge for the wrong user
+    problem = unsafe(folder)
+    if problem and is_own_folder:
+        warn(f"a node would refuse this folder: {problem}")

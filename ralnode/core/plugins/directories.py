@@ -8,6 +8,7 @@ since they could take over the node.
 from __future__ import annotations
 
 import os
+import shlex
 import stat
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
@@ -49,7 +50,7 @@ def refusal(directory: Path, origin: str) -> str | None:
     try:
         if not directory.is_dir():
             return f"{origin} names it, but there is no such directory" if origin else None
-        return unsafe(directory) or next((why for why in map(_member_unsafe, _importable_paths(directory)) if why), "")
+        return unsafe(directory) or _contents_unsafe(directory)
     except OSError as error:
         return f"it cannot be read: {error}"
 
@@ -73,6 +74,22 @@ def _open_to_others(path: Path, *, is_parent: bool = False) -> str:
         return f"{path} belongs to another user (uid {found.st_uid}); plugins are code: give it to root or to yourself"
     if found.st_mode & (stat.S_IWGRP | stat.S_IWOTH) and not (is_parent and found.st_mode & stat.S_ISVTX):
         return f"others may write {path} (mode {found.st_mode & 0o7777:04o}); plugins are code: chmod go-w {path}"
+    return ""
+
+
+def _contents_unsafe(directory: Path) -> str:
+    """Describe the first entry below `directory` that another user could change, or return an empty string.
+
+    Python runs cached bytecode in place of the source, so caches count too. Releases up to 0.5.0 left one in each
+    package, and the remedy removes them all.
+    """
+    for path in _importable_paths(directory):
+        problem = _member_unsafe(path)
+        if problem and path.name == "__pycache__":
+            removal = f"find -H {shlex.quote(str(directory))} -name __pycache__ -prune -exec rm -r {{}} +"
+            return f"others may write {path}, where Python caches code. The plugins need no caches, so run: {removal}"
+        if problem:
+            return problem
     return ""
 
 

@@ -114,9 +114,8 @@ def find(where: Where) -> tuple[list[Candidate], list[Refused]]:
             refused.append(Refused(directory.name, str(directory), reason))
         elif reason == "":
             safe.append(directory)
-    for entry in map(str, safe):
-        if entry not in sys.path:
-            sys.path.append(entry)
+    for directory in safe:
+        _make_importable(directory)
     importlib.invalidate_caches()
     candidates = _from_entry_points(safe)
     modules = {each.package for each in candidates if not (each.is_builtin and each.package in _BUNDLED_PACKAGES)}
@@ -124,6 +123,19 @@ def find(where: Where) -> tuple[list[Candidate], list[Refused]]:
         candidates += _single_files(directory, modules, refused)
         refused += _stray_folders(directory, modules)
     return candidates, refused
+
+
+def _make_importable(directory: Path) -> None:
+    """Append a drop-in directory to `sys.path`, and keep Python from writing into it.
+
+    Under the umask 002, Python would create a `__pycache__` that the group may write, and the next search would refuse
+    the directory. A plugin may import at any time and with any loader, so writing stays off for the whole process.
+    Existing bytecode is still read.
+    """
+    if any(directory.glob("*")):
+        sys.dont_write_bytecode = True
+    if str(directory) not in sys.path:
+        sys.path.append(str(directory))
 
 
 def _from_entry_points(safe: Sequence[Path]) -> list[Candidate]:
