@@ -3,11 +3,10 @@
 `COMMAND` declares it without importing its code, which is in command.py.
 """
 
-from ralnode.cliapi import ADVANCED, CommandPlugin
+from ralnode.cliapi import CLUSTER, CommandPlugin
 
 COMMAND = CommandPlugin(
     "Run a test pool here, kill a node, add one, drain one, and show that nothing is lost.",
     "ralnode_command_demo.command:command",
-    ADVANCED,
-    before="version",
+    CLUSTER,
 )

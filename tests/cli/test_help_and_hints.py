@@ -94,3 +94,7 @@ def test_a_mistaken_word_names_the_command_that_was_meant(words, code, hint, cap
     (tmp_path / "notes.txt").write_text("milk")
     assert main(words) == code
     assert hint in capsys.readouterr().err
+
+
+def test_the_demo_the_planner_and_the_plugins_are_not_called_rarely_needed(capsys):
+    assert {"demo", "plan", "plugins"}.isdisjoint(sections(capsys)["Rarely needed"])
