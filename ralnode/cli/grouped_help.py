@@ -25,6 +25,15 @@ def group_listing(words: Sequence[str]) -> type[TyperGroup]:
 
             return sorted(super().list_commands(ctx), key=place)
 
+        def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+            """Suggest `run` for `start`. typer goes by the spelling, and would suggest `smart`."""
+            if args[0] == "start" and "start" not in self.commands and not ctx.resilient_parsing:
+                ctx.fail(
+                    "No such command 'start'. Did you mean 'run'? "
+                    "To start an installed service, run `sudo systemctl enable --now ralnode`"
+                )
+            return super().resolve_command(ctx, args)
+
         def format_commands(self, ctx: Any, formatter: Any) -> None:
             shown = [word for word in self.list_commands(ctx) if not self.commands[word].hidden]
             width = max(map(len, shown), default=0)

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import typer
 
-from ralnode.cli.arguments import split_line
+from ralnode.cli.arguments import CommandLine, split_line
 from ralnode.cli.assembly import build
 from ralnode.cli.command_table import RESERVED
 from ralnode.cli.option_checks import refuse_repeated
@@ -50,7 +50,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
             message = "standard output is closed. To discard the output, redirect it to /dev/null"
             raise LocalError(message)
-        command, words = typer.main.get_command(build(line)), [*line.options, *line.rest]
+        command: Any = typer.main.get_command(build(line))
+        if line.word == "help" and "help" not in command.commands:  # a plugin may have taken the word
+            return main(_help_arguments(line))
+        words = [*line.options, *line.rest]
         refuse_repeated(command, words)
         result = command(args=words, prog_name="ralnode", standalone_mode=False)
         sys.stdout.flush()
@@ -67,6 +70,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
         from ralnode.cli.failure import report
 
         return report(error, line)
+
+
+def _help_arguments(line: CommandLine) -> list[str]:
+    """Translate `help [COMMAND]` into `[COMMAND] --help`. Further words are dropped, so that the command never runs."""
+    topic = split_line(line.rest[1:]).word
+    return [topic, "--help"] if topic else ["--help"]
 
 
 def _reader_is_gone() -> int:

@@ -98,3 +98,26 @@ def test_a_mistaken_word_names_the_command_that_was_meant(words, code, hint, cap
 
 def test_the_demo_the_planner_and_the_plugins_are_not_called_rarely_needed(capsys):
     assert {"demo", "plan", "plugins"}.isdisjoint(sections(capsys)["Rarely needed"])
+
+
+@pytest.mark.parametrize(
+    ("typed", "meant"),
+    [("help", "--help"), ("help help", "--help"), ("help plan", "plan --help"), ("help rm -- a", "rm --help")],
+)
+def test_the_word_help_shows_the_help_and_runs_nothing(capsys, typed, meant):
+    assert main(meant.split()) == 0
+    expected = capsys.readouterr()
+    assert main(typed.split()) == 0
+    assert capsys.readouterr() == expected
+
+
+def test_start_suggests_run(capsys):
+    assert main(["start"]) == 64
+    assert "Did you mean 'run'?" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("word", ["help", "start"])
+def test_a_plugin_keeps_the_words_help_and_start(plugin, tmp_path, capsys, word):
+    (tmp_path / "ralnode_sections.py").write_text(PLUGIN.replace("hello", word))
+    assert main([word]) == 0
+    assert capsys.readouterr().out == "theirs\n"
