@@ -1,5 +1,5 @@
 """The command `ralnode doctor`. It runs the check modules of this package in parallel threads, and then the checks that
-other plugins provide. It prints the effective configuration and all findings.
+other plugins provide. It prints all findings, and then the effective configuration.
 """
 
 from __future__ import annotations
@@ -145,7 +145,7 @@ def _check_configuration(config: Config, *, is_running: bool) -> list[Finding]:
     findings = [ok("configuration", read)]
     findings += [warning("configuration", text, "fix it") for text in config.warnings]
     if is_running:
-        findings.append(ok("node", "running; the configuration above is the one it uses"))
+        findings.append(ok("node", "running; the configuration below is the one it uses"))
     else:
         remedy = "start it: ralnode run. To see why a service stopped: journalctl -u ralnode"
         findings.append(warning("node", "no node runs on this machine", remedy))
@@ -154,6 +154,11 @@ def _check_configuration(config: Config, *, is_running: bool) -> list[Finding]:
 
 def _format(diagnosis: Diagnosis) -> RenderableType:
     parts: list[RenderableType] = []
+    for each in diagnosis.findings:
+        sign, style = _LEVEL_STYLES[each.level]
+        parts.append(Text.assemble((sign, style), f" {clean(wording.topic(each.about))}: {clean(each.found)}"))
+        if each.remedy:
+            parts.append(Text(f"  → {clean(each.remedy)}", style="dim"))
     if diagnosis.config:
         table = grid("SETTING", "VALUE", "FROM")
         for row in diagnosis.config:
@@ -162,12 +167,7 @@ def _format(diagnosis: Diagnosis) -> RenderableType:
             if (row.key, origin) == ("use.planner", "default") and not diagnosis.is_running:
                 origin += ", unless the pool has chosen another"  # only a running node knows the choice
             table.add_row(name, clean(value), origin, style="dim" if row.origin.startswith("default") else "")
-        parts += [table, Text()]
-    for each in diagnosis.findings:
-        sign, style = _LEVEL_STYLES[each.level]
-        parts.append(Text.assemble((sign, style), f" {clean(wording.topic(each.about))}: {clean(each.found)}"))
-        if each.remedy:
-            parts.append(Text(f"  → {clean(each.remedy)}", style="dim"))
+        parts += [Text(), table]
     return Group(*parts, Text(), _summary(diagnosis))
 
 

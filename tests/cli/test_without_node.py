@@ -311,6 +311,13 @@ def test_doctor_names_settings_as_the_manual_does(cli: Cli) -> None:
     assert "membership" in {each["about"] for each in report["findings"]}
 
 
+@pytest.mark.needs_plugin("doctor")
+def test_doctor_shows_its_findings_before_the_settings(cli: Cli) -> None:
+    config(cli, f'[node]\ndata_dir = "{cli.home}/d"\n')
+    text = cli("doctor").out
+    assert text.rindex("✓") < text.index("SETTING")
+
+
 def test_a_closed_standard_output_is_refused_in_one_line(cli):
     process = cli.start("version", preexec_fn=lambda: os.close(1))
     said = process.communicate()[1]
