@@ -198,8 +198,10 @@ def _watch(ctx: typer.Context, params: WatchParams) -> None:
     if old and not params.moved_from:
         line = _wait_for_scan(ctx, line)
         remarks = _describe_removed(line, old.removed_count)
-    without = f", without {_format_exclusions(line)}" if _format_exclusions(line) else ""
-    headline = f"watching {line.path}; its files go to /{line.to}{without}"
+    exclusions = _format_exclusions(line)
+    if exclusions:
+        remarks.insert(0, f"These are left out: {exclusions}")
+    headline = f"watching {line.path}; its files go to /{line.to}"
     show(ctx, line, lambda _: Group(*map(plain, [headline, *remarks])))
 
 

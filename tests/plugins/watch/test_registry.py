@@ -201,7 +201,7 @@ def test_an_earlier_releases_folder_keeps_its_ways_when_it_moves_and_another_doe
 
 def test_a_new_folder_keeps_its_keys_out_until_they_are_asked_for(machine):
     home = write_tree(machine.folder / "home", {"a": b"a", ".ssh/id": b"key"})
-    assert b"without private keys" in machine.start().run("watch", "add", home)
+    assert b"/home\nThese are left out: private keys" in machine.start().run("watch", "add", home)
     assert settled(machine)["home"]["withheld_count"] == 1
     assert machine.read("home") == {"a": b"a"} and b"--private-keys" in machine.run("watch", "left-out")
     machine.run("watch", "add", home, "--private-keys")
