@@ -33,6 +33,10 @@ class EventLog:
         self.lines.append(EventLine(now.unix_ms, level, text))
         self._reports.append(ev.Report(level, text))
 
+    def debug(self, text: str) -> None:
+        """Write a line only to the process's debug log, and not to the events that the owner sees."""
+        self._reports.append(ev.Report("debug", text))
+
     def warn_about_peer(self, now: Instant, text: str) -> None:
         """Log a warning about a peer's bad input, at most three times in ten minutes, since a peer can send as fast as
         it likes.

@@ -619,7 +619,7 @@ class GiveUp:
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """A line for the event log; `level` is info, warning or error."""
+    """A line for the event log; `level` is debug, info, warning or error."""
 
     level: str
     text: str

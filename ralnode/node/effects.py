@@ -20,7 +20,7 @@ from ralnode.engine.events import Effect
 from ralnode.namespace.service.peer_sync import NamespaceSync
 from ralnode.node.planner_switch import PlannerSwitch
 
-LEVELS: Final = {"info": logging.INFO, "warning": logging.WARNING, "error": logging.ERROR}
+LEVELS: Final = {"debug": logging.DEBUG, "info": logging.INFO, "warning": logging.WARNING, "error": logging.ERROR}
 
 
 class Dispatcher:

@@ -27,8 +27,9 @@ CONFLICTS = {
     "ralnode plan simulate": {".failures[]"},  # an object now
     "page POST /api/v1/actions/remove": {".warnings[]:str"},  # empty: a removal can be undone
     'socket POST /v1/command/foresee {"action":"remove"': {".warnings[]:str"},
+    "ralnode plan use random": {".warnings[]:str"},  # empty: the swap turns no member away
 }
-"""Facts of 5bd0c8b that 636bb0d contradicts, by the start of their subject. The later release counts."""
+"""Facts of one release that a later one contradicts, by the start of their subject. The later release counts."""
 
 
 def parse(text):

@@ -31,10 +31,17 @@ async def hints(node):
     return list(groups.check(Target(node.config, SimpleNamespace(ask=lambda *_: answer), node.status())))
 
 
+async def test_a_new_pool_uses_groups_without_a_remark(tmp_path):
+    async with Home(tmp_path).node("attic") as node:
+        assert (await plan_groups(node, None)).is_active
+        assert not any("feature" in line.text for line in node.status().events)
+
+
 async def test_only_the_command_itself_activates_groups(old_home):
     async with old_home.node("attic") as node:
         await until(lambda: node.engine.active_plan)
-        assert "no way back" in (await run(node, "plan_regroup_preview", {}))["preview"]["warnings"][0]
+        warnings = " ".join((await run(node, "plan_regroup_preview", {}))["preview"]["warnings"])
+        assert "no way back" in warnings and "turned away" not in warnings
         with pytest.raises(RefusedError, match="not allowed"):
             await run(node, "plan_regroup", {}, Origin.PAGE)
         (hint,) = await hints(node)

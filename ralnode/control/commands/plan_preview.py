@@ -26,10 +26,6 @@ from ralnode.engine.pool_view import PoolView
 
 TRIAL_SECONDS_MAX: Final = 100.0
 """The time limit of a trial. It is below the command line's own limit, so that the owner gets to see the reason."""
-_NO_WAY_BACK: Final = (
-    "This activates the feature {!r}, and there is no way back: "
-    "a machine with ralnode 0.3.0 or earlier is turned away until you upgrade it."
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,8 +81,15 @@ def describe_moves(trial: Trial) -> tuple[str, ...]:
 
 
 def activation_warnings(engine: PoolView, feature: str) -> tuple[str, ...]:
-    """Return the warning that a feature of 0.4.0 is about to be activated, or nothing if it is active."""
-    return () if feature in engine.active_features else (_NO_WAY_BACK.format(feature),)
+    """Return the warning that activating a feature would turn members away, or nothing if it concerns no member."""
+    outdated = engine.members_turned_away_by(feature)
+    if feature in engine.active_features or not outdated:
+        return ()
+    warning = (
+        f"This activates the feature {feature!r} for good. "
+        f"The pool then turns {', '.join(outdated)} away until you upgrade ralnode there."
+    )
+    return (warning,)
 
 
 async def _in_thread(name: str, trial: Callable[[], Measures]) -> Measures:

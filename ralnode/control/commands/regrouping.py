@@ -42,7 +42,7 @@ async def plan_regroup_preview(node: ControlAccess, _params: parameters.Nothing)
             f"with file groups, the planner {planner.name} would overfill {', '.join(trial.overfilled)}. "
             "Nothing was changed. Choose another planner with `ralnode plan use`"
         )
-    warnings = activation_warnings(engine, FILE_GROUPS)
+    warnings = ("The pool then keeps its file groups: there is no way back.", *activation_warnings(engine, FILE_GROUPS))
     if not engine.copies().is_whole:
         warnings += ("Some files do not have all their copies yet. Moving data now may delay their repair.",)
     preview = ChangePreview("the pool", describe_moves(trial), warnings)

@@ -481,9 +481,12 @@ class Cluster:
         self._state.changes |= Change.OWN_VERSION
 
     def feature_activated(self, event: ev.FeatureActivated, now: Instant) -> list[Effect]:
-        self._state.log.add(
-            now, "info", f"the pool now uses the feature {event.feature!r}: older releases can no longer join"
-        )
+        remark = f"the pool now uses the feature {event.feature!r}"
+        outdated = self._record.members_turned_away_by(event.feature)
+        if outdated:
+            self._state.log.add(now, "info", f"{remark}, which needs a newer ralnode on {', '.join(outdated)}")
+        else:
+            self._state.log.debug(remark)
         documents = self._state.node_records.activate(event.feature, now)
         self._state.changes |= Change.PLAN_INPUTS
         return self._records_changed(MergeResult(documents, own_changed=True), now)

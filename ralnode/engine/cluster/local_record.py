@@ -166,6 +166,11 @@ class LocalRecord:
         )
         return [info.name for info in members if feature not in state.node_records.features_of(info.id).supported]
 
+    def members_turned_away_by(self, feature: str) -> list[str]:
+        """Name the members that a feature's activation shuts out, including drained ones that cannot hold it back."""
+        records = self._state.node_records
+        return [info.name for info in self.all_nodes() if feature not in records.features_of(info.id).supported]
+
     def node_changed(self, event: ev.NodeChanged, now: Instant) -> None:
         names = (
             "capacity_bytes", "addresses", "page_url", "away_until_ms", "draining", "gateway_port",

@@ -152,7 +152,7 @@ async def test_a_planner_is_swapped_in_and_out_and_the_pool_stays_safe_although_
     await until(lambda: copy_count(*nodes) == 2 * BLOCK_COUNT)
     assert not (await use(a, "rendezvous"))["is_changed"]
     preview = await a.api.command("plan_use_preview", {"name": "mirror"})
-    assert "About 600 kB will move" in preview["lines"][0] and "no way back" in preview["warnings"][0]
+    assert "About 600 kB will move" in preview["lines"][0] and not preview["warnings"]
     assert PLANNER_CHOICE not in a.engine.active_features
     async with always_safe(*nodes):
         with monkeypatch.context() as patch:  # c shall see what the others lack before it has a plan of its own

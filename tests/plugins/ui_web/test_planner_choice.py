@@ -40,7 +40,7 @@ async def test_a_planner_is_previewed_and_then_chosen(node):
     admin = await page_of(node)
     assert 'value="rendezvous" selected>rendezvous (default)' in (await admin.get("/details")).text
     preview = (await admin.get("/actions/planner?name=random")).text
-    assert "No data will move." in preview and "no way back" in preview and 'name="force"' not in preview
+    assert "No data will move." in preview and "no way back" not in preview and 'name="force"' not in preview
     assert not node.engine.planner_choice.name
     assert (await admin.post("/actions/planner", {"name": "random", "confirmed": "yes"})).status == 303
     await until(lambda: node.status().planner.startswith("random"))
