@@ -51,7 +51,7 @@ class Listener:
         except OSError as error:
             raise LocalError(
                 f"cannot listen for peers on {Address(host, port)}: {error.strerror}. Nothing was changed. Is another "
-                "ralnode running here? Set [node] transport_port to a free port."
+                "ralnode running here? Choose a free port with [node] transport_port or `ralnode run --port`."
             ) from error
         self._socket.setblocking(False)
         self.port = self._socket.getsockname()[1]

@@ -49,7 +49,7 @@ class UdpEndpoint(asyncio.DatagramProtocol):
         except OSError as error:
             raise LocalError(
                 f"cannot listen for gossip on UDP {Address(host, port)}: {error.strerror or error}. "
-                "Choose another with [node] gossip_port or listen_host"
+                "Choose another with [node] gossip_port or listen_host, or with `ralnode run --gossip-port` or `--listen`"
             ) from error
 
     @property
