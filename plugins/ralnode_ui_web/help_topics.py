@@ -29,6 +29,7 @@ _SUBJECTS: Final[Mapping[str, tuple[str, ...]]] = {
     "links#who-can-open-it": ("link",),
     "machines#a-full-disk": (problems.DISK_FILLED,),
     "machines#after-a-restart": (problems.NAMES_BEHIND, problems.NAMES_IN_DOUBT),
+    "machines#joining": ("joining",),
     "monitoring#events-and-usage": ("errors",),
     "monitoring#notifications": ("notifications",),
     "monitoring#problems": (Health.AT_RISK, problems.NAMES_STUCK, problems.NAMES_TOO_LARGE, problems.FILE_FAILING),

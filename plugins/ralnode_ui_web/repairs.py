@@ -12,6 +12,7 @@ from typing import Final
 from urllib.parse import quote
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
+from ralnode.api._joining import NOT_JOINED, OTHER_POOL
 from ralnode.api._missed_changes import describe_missed_changes
 from ralnode.api._phrases import counted
 from ralnode.api._repair_outlook import announced_nodes, why_not_replaced
@@ -34,6 +35,8 @@ FINDING_TITLES: Final[dict[str, tuple[str, str]]] = {
     Health.NO_ROOM: (Health.NO_ROOM, "No room for some copies"),
     "planner at fault": ("planner", "Some copies have no place"),
     "planners differ": ("planner", "Machines use different planners"),
+    NOT_JOINED: ("joining", "This machine has not joined"),
+    OTHER_POOL: ("joining", "This machine cannot join"),
 }
 """The subject in the manual and the title for each kind of `PoolFinding`."""
 
