@@ -58,6 +58,7 @@ def readme_lines(introduction):
 
 
 WAY_IN = readme_lines("For real use")
+*SWAP_PLANNER, SWAP_BACK = readme_lines("Swap the planner")
 INSTALL_NAS, INSTALL_ATTIC, INVITE, JOIN, WATCH, *_ = WAY_IN
 
 
@@ -69,7 +70,7 @@ def all_cases():
     without_disk = install.partition(" --disk")[0]
     rotate = Line(NAS, "sudo ralnode rotate --all >/dev/null; sleep 3; until sudo ralnode status; do sleep 1; done")
     cases = {
-        "no mistake": Case([*WAY_IN, *readme_lines("Swap the planner")], "has joined nas"),
+        "no mistake": Case([*WAY_IN, *SWAP_PLANNER], "has joined nas"),
         "firewall": Case(on_attic(install, join), "192.168.1.20 does not answer on TCP 10090", has_firewall=True),
         "files before joining": Case(on_attic(install, "sudo ralnode add Pictures", join), "cannot be merged"),
         "files before joining, default folder": Case(
@@ -230,6 +231,7 @@ def play(case, owner):
     if any("plan use" in line.command for line in case.lines):
         assert not failed
         assert '"planner": "random/' in owner.must(ATTIC, "sudo ralnode status --json")
+        owner.must(*SWAP_BACK)
 
     originals = owner.must(NAS, f"cd Pictures && {CHECKSUMS}")
     for machine in MACHINES:
