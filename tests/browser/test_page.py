@@ -125,7 +125,7 @@ def test_every_part_is_there_without_scripts(chromium: Any, cluster: Any, signed
     page.wait_for_url("**q=LETTERS**")
     assert page.locator(".file .name").all_inner_texts() == ["letters.tar"]
     navigate(page.get_by_role("link", name="letters.tar", exact=True))
-    page.click("summary")
+    page.click("summary:text-is('Where it is stored')")
     navigate(page.get_by_role("link", name="Why is a block where it is?"))
     page.fill("#why-index", "1")
     navigate(page.locator(".ask button"))
@@ -187,7 +187,7 @@ def test_the_page_of_a_file_shows_which_machines_have_it(page: Any, cluster: Any
 
     def check() -> None:
         page.goto(page.url)
-        page.click("summary")
+        page.click("summary:text-is('Where it is stored')")
         holders = cluster.first.client.command("show", {"path": "holiday.mp4"})["holders"]
         names = sorted(each["name"] for each in holders if each["there"].strip("0"))
         assert sorted(page.locator(".map .on").all_inner_texts()) == names

@@ -9,7 +9,7 @@ from waits import wait_for
 @pytest.mark.release
 def test_an_old_machine_plans_without_the_laptop_until_its_upgrade_activates_the_feature(pool):
     old, nas, laptop = map(pool.machine, ("old", "nas", "laptop"))
-    old.env["RALNODE_LOG_LEVEL"] = nas.env["RALNODE_LOG_LEVEL"] = "debug"
+    old.variables["RALNODE_LOG_LEVEL"] = nas.variables["RALNODE_LOG_LEVEL"] = "debug"
     old.start(release(V0_2))
     nas.start()
     pool.settle(0)
