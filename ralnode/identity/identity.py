@@ -154,8 +154,8 @@ def stored_secret(data_dir: Path) -> bytes | None:
     return secret_file.read_secret(data_dir / SECRET_FILE, SECRET_BYTES)
 
 
-def was_configured(data_dir: Path, secret: bytes) -> bool:
-    """Tell whether a node without a stored secret has been started with this one."""
+def has_used_secret(data_dir: Path, secret: bytes) -> bool:
+    """Tell whether a node that stores no secret has run with `secret` from its configuration."""
     return sha256(secret).hexdigest() in _superseded_digests(data_dir)
 
 
@@ -246,9 +246,9 @@ def _check_secret(data_dir: Path, secret: bytes, found: bytes | None) -> None:
     if found is not None and found != secret:
         raise ConfigError(
             f"cannot use the pool's secret that was given: {data_dir / SECRET_FILE} holds another one, so this node "
-            "belongs to another pool. Nothing was changed. If it has never run, or has missed a `ralnode rotate`: "
-            "ralnode join CODE --again. Otherwise start it without the new code, and run `ralnode join CODE`, which "
-            "prints the steps that keep its files."
+            "belongs to another pool. Nothing was changed. To change pools, start the node with its old secret, and run "
+            "`ralnode join CODE` for the steps. If the node has only missed a `ralnode rotate`, or has never run: "
+            "ralnode join CODE --again"
         )
 
 

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from ralnode.node.joining.leaving_steps import Invocation
 
 _SIZE_UNIT: Final = re.compile(r"[kmgtp]i?b?", re.IGNORECASE)
-_LEFT: Final = "Any users, keys and settings that were made on this machine alone no longer apply."
+_LEFT: Final = "Any users, keys and settings that this machine had before joining no longer apply."
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,10 +88,10 @@ def command(
     ] = False,
 ) -> None:
     """Then starts the node: as a service if ralnode is installed as one, otherwise in the foreground. The service also starts at
-    every boot. The command waits a few seconds for it, and says whom it has reached; the node goes on trying after that.
+    every boot. The command waits up to ten seconds, and names the machines that the node has reached.
 
     A node that is still empty and on its own leaves its users, keys and settings behind. If it has files or belongs to
-    another pool, nothing is changed, and the command prints the steps for changing pools.
+    another pool, nothing is changed. While such a node runs, the command prints the steps for changing pools.
 
     Every member can read and erase everything, with --no-storage too. Other people's computers should use WebDAV or SMB.
 
@@ -119,7 +119,7 @@ def command(
     client = node_client(ctx)
     state = "told"
     has_left = False
-    if not running_node.tell_member(client, found, invocation, as_laptop=no_storage):
+    if not running_node.pass_addresses_if_same_secret(client, found, invocation, as_laptop=no_storage):
         if invocation.is_service:
             _check_service_folder(ctx)
         has_left = running_node.change_secret(client, found, invocation, again=again, as_laptop=no_storage)

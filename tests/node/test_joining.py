@@ -226,3 +226,33 @@ async def test_known_peers_without_a_code_give_a_remark_whose_remedy_works(tmp_p
         async with home.node("second", **{"node.known_peers": address}) as second:
             await until(lambda: know_each_other(first, second))
             assert not says(second, "RALNODE_JOIN_CODE")
+
+
+async def test_a_node_that_has_rotated_away_from_a_code_brings_nothing_when_it_gets_that_code_again(tmp_path, private):
+    store(tmp_path / "fresh", JoinCode(code_of(private).secret))
+    async with Home(tmp_path).node("fresh") as fresh:
+        await fresh.rotation.begin([], None)
+    async with Home(tmp_path).node("fresh") as fresh:
+        await open_up(fresh)
+    store(tmp_path / "fresh", code_of(private), again=True)
+    async with Home(tmp_path).node("fresh") as fresh:
+        await until(lambda: know_each_other(private, fresh))
+        assert_private(private)
+
+
+async def test_a_fellow_newcomer_that_has_joined_a_pool_does_not_vouch_for_a_node(tmp_path, private):
+    for name in ("empty", "used"):
+        store(tmp_path / name, JoinCode(bytes(32), code_of(private).addresses))
+    async with Home(tmp_path).node("empty") as empty, Home(tmp_path).node("used") as used:
+        await used.inbox.put(PeerHinted(empty.engine.me.addresses[0], "mdns"))
+        await until(lambda: know_each_other(empty, used))
+    async with Home(tmp_path).node("used") as used:
+        await used.admin.share("lan")
+        await add(used, tmp_path / "file", 100)
+    for name in ("empty", "used"):
+        (tmp_path / name / SECRET_FILE).write_bytes(code_of(private).secret)
+    async with Home(tmp_path).node("empty") as empty:
+        await until(lambda: know_each_other(private, empty))
+        async with Home(tmp_path).node("used") as used:
+            await until(lambda: kinds(used) == ["other pool"] or private.readers() == "lan")
+            assert_private(private)

@@ -1,14 +1,13 @@
-"""Words the status of a node that has not met its pool. `join`, `doctor` and the page repeat these findings."""
+"""Builds the messages for a node that has not met its pool. `join`, `doctor` and the page repeat these findings."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from ralnode.api import Address
+from ralnode.api import Address, NodeInfo
 from ralnode.api._joining import NOT_JOINED, OTHER_POOL
 from ralnode.api._phrases import join_words
-from ralnode.api.peer_text import GOSSIP_PORT
 from ralnode.api.status import PoolFinding
 from ralnode.identity.handshake import Handshake
 
@@ -19,7 +18,7 @@ _CHECK_MACHINE: Final = (
 )
 _WORDS: Final = {
     Handshake.ACCEPTED: (
-        "{host} accepts the join code on TCP {port}.",
+        "{host} accepts the join code on TCP {port}, but the nodes have exchanged nothing yet.",
         "If this lasts, run `ralnode doctor` on both machines, and compare their clocks.",
     ),
     Handshake.OTHER_SECRET: (
@@ -34,9 +33,9 @@ _WORDS: Final = {
 _NAMED_MAX: Final = 3
 
 
-def not_joined(machine: str, handshakes: Mapping[Address, Handshake | None]) -> PoolFinding:
+def not_joined(me: NodeInfo, handshakes: Mapping[Address, Handshake | None]) -> PoolFinding:
     """Describe a node that has met no member, with the results of dialling the addresses that it knows."""
-    found = f"{machine} has not joined its pool."
+    found = f"{me.name} has not joined its pool."
     if not handshakes:
         remedy = (
             f"It was given a secret without an address, and finds no member. Run {_NEW_CODE}. "
@@ -50,7 +49,7 @@ def not_joined(machine: str, handshakes: Mapping[Address, Handshake | None]) -> 
         cause = _WORDS[handshakes[address]][0]
         causes.append(cause.format(host=address.host, port=address.port))
     first = addresses[0]
-    remedy = _WORDS[handshakes[first]][1].format(port=first.port, gossip_port=GOSSIP_PORT)
+    remedy = _WORDS[handshakes[first]][1].format(port=first.port, gossip_port=me.gossip_port)
     others = [f"Also, {cause}" for cause in causes[1:]]
     return PoolFinding(NOT_JOINED, " ".join([found, causes[0], *others]), remedy)
 
@@ -60,8 +59,9 @@ def other_pool(machine: str) -> PoolFinding:
     return PoolFinding(
         OTHER_POOL,
         f"{machine} cannot join, because it has the data of another pool. Nothing was exchanged.",
-        "To return to its former pool, run `ralnode join CODE --again` with that pool's code, or `ralnode rotate` if it was "
-        "the only machine. To change pools, run `ralnode join CODE` with the new code, which prints the steps.",
+        "To return to its former pool, run `ralnode join CODE --again` with that pool's code. "
+        "If this was that pool's only machine, run `ralnode rotate` to keep it as a separate pool. "
+        "To change pools, run `ralnode join CODE` with the new code, which prints the steps.",
     )
 
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -55,7 +56,7 @@ class FirstContact:
         """Raise RefusedError for a request from an unknown peer while this node is isolated."""
         if not self._is_isolated:
             return
-        if not self._node.is_open or peer not in self._node.engine.ever_met():
+        if not self._node.is_open or peer not in self._known_members():
             raise RefusedError("this node has data of a former pool, and does not know the sender")
 
     async def check_outgoing(self, peer: Peer) -> None:
@@ -70,16 +71,25 @@ class FirstContact:
             raise PeerError("the peer's list of nodes is malformed") from error
         if responders == [cid.peer_id(self._node.identity.id)]:
             raise RefusedError("this address leads to the node itself")
-        if members.isdisjoint(map(cid.peer_id, self._node.engine.ever_met())):
+        if members.isdisjoint(map(cid.peer_id, self._known_members())):
             self._has_found_other_pool = True
             raise RefusedError("the peer belongs to another pool than this node's data")
         self._is_isolated = False
+
+    def _known_members(self) -> Sequence[NodeId]:
+        """List the nodes that identify this node's pool. A member never takes its key to another pool, but a newcomer may."""
+        if self._node.data.standing() is Standing.JOINING:
+            return [self._node.identity.id]
+        return self._node.engine.ever_met()
 
     # --- meeting the pool -------------------------------------------------------------------------------------------
 
     async def start(self) -> None:
         """Bring node.json up to date, and start the tasks that end once the node is a member."""
         await self.save()
+        if not self._is_isolated and len(self._node.data.pool_fingerprints()) > 1:
+            with suppress(LocalError):  # the next start tries again
+                await self._note_secret()  # a rotation is complete, so its former secret no longer owns this state
         self._node.core_tasks.spawn("standing", self._save_until_member())
         if self._is_searching():
             tls = self._node.identity.client_tls()
@@ -100,7 +110,11 @@ class FirstContact:
             if standing is not node.data.standing():
                 await node.admin.write_data_folder(partial(node.data.declare_standing, standing))
             if not self._is_secret_noted():
-                await node.admin.write_data_folder(partial(node.data.declare_pool, [node.identity.pool_fingerprint]))
+                await self._note_secret()
+
+    async def _note_secret(self) -> None:
+        node = self._node
+        await node.admin.write_data_folder(partial(node.data.declare_pool, [node.identity.pool_fingerprint]))
 
     def _is_secret_noted(self) -> bool:
         return self._node.identity.pool_fingerprint in self._node.data.pool_fingerprints()
@@ -120,7 +134,7 @@ class FirstContact:
         is_new = handshakes != self._handshakes
         self._handshakes = handshakes
         if is_new and self._is_searching() and Handshake.ACCEPTED not in handshakes.values():
-            finding = findings.not_joined(self._node.engine.me.name, handshakes)
+            finding = findings.not_joined(self._node.engine.me, handshakes)
             self._node.log_event("warning", f"{finding.found} {finding.remedy}")
 
     def _is_searching(self) -> bool:
@@ -174,7 +188,7 @@ class FirstContact:
             return _with_alarm(status, findings.other_pool(self._node.engine.me.name))
         if self._is_searching():
             handshakes = {address: self._handshakes.get(address) for address in self._addresses()}
-            return _with_alarm(status, findings.not_joined(self._node.engine.me.name, handshakes))
+            return _with_alarm(status, findings.not_joined(self._node.engine.me, handshakes))
         if self._standing() is Standing.FOUNDER and self._node.config.node.known_peers:
             return with_remarks(status, findings.missing_code(self._addresses()))
         return status

@@ -1,11 +1,11 @@
 """Keeps the users, keys, links, sharing, settings and features of a node's former pool out of the pool that it joins.
 
 A freshly installed machine often runs as its own pool before it joins another. Nodes with the same secret merge all their
-state, so node.json names the secret to which the saved state belongs. A start with another secret has two outcomes,
-however that secret has arrived:
+state, so node.json names the secret to which the saved state belongs. When a node starts with a different
+secret from any source, one of two things happens:
 
-- A node without files and without peers discards that state before it listens. It keeps its key, its capacity, and the
-  folders and lists that it follows.
+- A node that has no files and has never met a member discards that state before it listens. It keeps its key, its
+  capacity, and the folders and lists that it follows.
 - Any other node keeps everything, because it may only have missed a rotation. first_contact.py then lets it exchange
   state only with a pool that it knows.
 """
@@ -52,7 +52,7 @@ def is_lone_and_empty(data: DataDir) -> bool:
 
 
 def may_have_files(folder: Path) -> bool:
-    """Tell whether the stopped node in a folder has files, counting the trash. A lost or damaged list counts as files."""
+    """Tell whether the stopped node in a folder has files, counting the trash. Return True if names.db is lost or damaged."""
     if not (folder / table.FILE).exists():
         return any(folder.glob("segments/*.car"))
     try:
@@ -74,7 +74,7 @@ async def leave_former_pool(node: Node) -> None:
     data = node.data
     if not data.has_state_of_other_secret(node.identity.pool_fingerprint):
         return
-    if await _has_peers(node) or await asyncio.to_thread(may_have_files, data.path):
+    if await _has_met_member(node) or await asyncio.to_thread(may_have_files, data.path):
         return
     documents = await node.storage.load_state(b"")
     await node.storage.save_state(dict.fromkeys(documents))
@@ -85,13 +85,15 @@ async def leave_former_pool(node: Node) -> None:
     node.log_event("info", f"this node has left its former pool, whose users, keys and settings are now in {aside}")
 
 
-async def _has_peers(node: Node) -> bool:
-    """Tell whether the node's former pool has other members that are not forgotten."""
+async def _has_met_member(node: Node) -> bool:
+    """Tell whether the node has ever met another member of its former pool."""
+    if node.data.standing() is Standing.MEMBER:
+        return True
     if node.data.standing() is Standing.JOINING:
         return False
     records = NodeRecords(node.identity.id, node.identity)
     records.load(await node.storage.load_state(PREFIX))
-    return len(records.node_infos()) > 1
+    return len(records.known()) > 1
 
 
 def _set_aside(folder: Path, me: NodeId, machine: str) -> Path:

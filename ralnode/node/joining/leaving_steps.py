@@ -85,7 +85,7 @@ def _commands(invocation: Invocation, machine: str, disks: Sequence[str], *, sav
         commands.append(f"{ralnode} get / -o {saved}")
     commands += [f"{ralnode} disk remove {disk} --one-copy --yes" for disk in disks]
     commands.append(f"{ralnode} stop")
-    commands.append(sudo + shlex.join(["mv", str(invocation.folder), f"{invocation.folder}.{stamp}"]))
+    commands += [sudo + shlex.join(words) for words in _set_aside(invocation.folder.resolve(), stamp)]
     if invocation.is_service:
         commands.append(f"{ralnode} install --new-node")
     else:
@@ -95,3 +95,12 @@ def _commands(invocation: Invocation, machine: str, disks: Sequence[str], *, sav
     if saves_files:
         commands.append(f"{ralnode} add {saved} --keep-both --hidden --no-ralignore --wait")
     return commands
+
+
+def _set_aside(folder: Path, stamp: str) -> list[list[str]]:
+    """List the commands that move a node out of its data folder. A mount point cannot be renamed, and so is emptied."""
+    if not folder.is_mount():
+        return [["mv", str(folder), f"{folder}.{stamp}"]]
+    aside = str(folder / f"before-join-{stamp}")
+    entries = [str(folder), "-mindepth", "1", "-maxdepth", "1", "-not", "-name", "before-join-*"]
+    return [["mkdir", aside], ["find", *entries, "-exec", "mv", "-t", aside, "{}", "+"]]

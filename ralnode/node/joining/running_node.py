@@ -22,7 +22,9 @@ _WAIT_SECONDS_MAX: Final = 10.0
 _POLL_SECONDS: Final = 0.2
 
 
-def tell_member(client: NodeClient, code: JoinCode, invocation: Invocation, *, as_laptop: bool) -> bool:
+def pass_addresses_if_same_secret(
+    client: NodeClient, code: JoinCode, invocation: Invocation, *, as_laptop: bool
+) -> bool:
     """Give the code's addresses to a running node that has its secret already, and return whether there is such a node."""
     try:
         own_code = JoinCode.decode(client.command("invite")["code"])
@@ -48,8 +50,8 @@ def change_secret(client: NodeClient, code: JoinCode, invocation: Invocation, *,
         return save_code(invocation.folder, code, again=again, as_laptop=as_laptop, is_leaving=False)
     _check_outlives_the_node(invocation.folder, again=again)
     _check_same_node(status, invocation.folder)
-    is_leaving = not leaving_steps.has_peers(status) and not leaving_steps.has_files(status)
     has_had_peers = leaving_steps.has_peers(status) or read_standing(invocation.folder) is Standing.MEMBER
+    is_leaving = not has_had_peers and not leaving_steps.has_files(status)
     if not is_leaving and not (again and has_had_peers):
         raise leaving_steps.refusal(status, invocation)
     if as_laptop and not is_leaving and client.command("storage")["is_storing"]:

@@ -14,10 +14,10 @@ from ralnode.identity.data_dir_record import DataDirRecord
 from ralnode.identity.identity import (
     KEY_FILE,
     fingerprint_of,
+    has_used_secret,
     replace_secret,
     store_secret,
     stored_secret,
-    was_configured,
 )
 from ralnode.identity.join_code import JoinCode
 from ralnode.node.joining.former_pool import is_lone, is_lone_and_empty
@@ -60,13 +60,16 @@ def save_code(folder: Path, code: JoinCode, *, again: bool, as_laptop: bool, is_
 
 
 def _former_fingerprints(data: DataDir, secret: bytes) -> list[str]:
-    """List the fingerprints to which a node's state belongs. Return none if it has no state, or that of `secret`."""
+    """List the fingerprints to which a node's state belongs.
+
+    Return [] if the node has no state, or if its state already belongs to `secret`.
+    """
     if not (data.path / KEY_FILE).exists():
         return []
     fingerprints = data.pool_fingerprints()
     if not fingerprints:  # node.json was lost, or is from a release before 0.4.0
         stored = stored_secret(data.path)
-        if stored is None and was_configured(data.path, secret):
+        if stored is None and has_used_secret(data.path, secret):
             return []
         fingerprints = [fingerprint_of(stored) if stored else _UNKNOWN_SECRET]
     return [] if fingerprint_of(secret) in fingerprints else fingerprints
