@@ -1,7 +1,8 @@
 """Types the README's commands with a newcomer's mistakes, on two machines with a real systemd.
 
 After the commands, both machines are rebooted. The owner then reads the status, repeats the commands that have failed, and
-does what the messages say. That must end with every file on both machines, and the status must not say so earlier.
+does what the messages say. That must end with every file on both machines, also after another reboot. A machine
+that was given the code must not call itself safe while it is alone.
 
 packaging/systemd-test runs this file. It needs root, and what `sh packaging/build && sh packaging/deb` make.
 """
@@ -22,7 +23,10 @@ TAKE_PICTURES = "mkdir -p 'Pictures/Our holiday' && cd Pictures && echo cat >cat
 CHECKSUMS = "find . -type f -exec sha256sum {} + | cut -c1-64 | sort -u"
 FIREWALL = "for rule in '6 sport 10090' '17 dport 9090'; do sudo ip rule %s ipproto $rule blackhole; done"
 """Drops the answers of TCP (6) and all packets of UDP (17) on the nodes' ports."""
-MOUNT_DISK = "sudo mkdir -p /mnt/disk1 && sudo mount --bind /.disk1 /mnt/disk1"
+MOUNT_DISK = (
+    "echo '/.disk1 /mnt/disk1 none bind' | sudo tee /etc/fstab && sudo systemctl daemon-reload && "
+    "sudo mkdir -p /mnt/disk1 && sudo mount /mnt/disk1"
+)
 FORGET_DISK = "sudo sed -i /disk1/d /etc/fstab && sudo systemctl daemon-reload"
 REMOVE_DISK = f"sudo umount /mnt/disk1 && {FORGET_DISK}"
 TAKE_PORT_8080 = "sudo systemd-run --unit other --socket-property ListenStream=8080 sleep 1000"
@@ -77,6 +81,12 @@ def all_cases():
             on_attic(without_disk, "sudo ralnode add Pictures", join), "merged"
         ),
         "further disk before joining": Case(on_attic(without_disk, "sudo ralnode disk add /mnt/disk1", join), "merged"),
+        "files before joining, disk at the default folder": Case(
+            on_attic(
+                MOUNT_DISK.replace("/mnt/disk1", "/var/lib/ralnode"), without_disk, "sudo ralnode add Pictures", join
+            ),
+            "before-join",
+        ),
         "stale code": Case([INSTALL_NAS, INVITE, rotate, INSTALL_ATTIC, JOIN, WATCH], "refuses the join code"),
         "own code": Case([*on_attic(install), Line(NAS, join)], "code of this machine"),
         "no --now": Case(
@@ -96,15 +106,13 @@ def all_cases():
         ),
         "disk mounted late": Case(
             on_attic(
-                "sudo cp /etc/fstab fstab",
                 REMOVE_DISK,
                 f"{install} --same-disk",
                 join,
-                "sudo cp fstab /etc",
                 MOUNT_DISK,
                 install,
             ),
-            "covers it",
+            "hides the data folder",
         ),
         "port 8080 in use": Case(on_attic(TAKE_PORT_8080, install, join), "another program uses TCP 8080"),
     }
@@ -124,7 +132,7 @@ def name_of(line):
     return f"{line.command.split()[2]} on {line.machine}"
 
 
-FEW = ("no mistake", "firewall", "files before joining", "disk mounted late")
+CI_CASES = ("no mistake", "firewall", "files before joining", "disk mounted late")
 """The cases that CI runs."""
 
 
@@ -134,7 +142,9 @@ class Owner:
     def __init__(self, lab):
         self.lab = lab
         self.transcript = ""
+        self.has_followed_remedy = False
         self._code = "CODE"
+        self._has_attic_code = False
 
     def type(self, machine, command):
         """Run a command, and return its exit code and its screen."""
@@ -142,6 +152,8 @@ class Owner:
         self.transcript += f"{machine}$ {command}\n{screen}"
         if command == INVITE.command and exit_code == 0:
             self._code = screen.strip()
+        if Line(machine, command) == JOIN and exit_code == 0:
+            self._has_attic_code = True
         return exit_code, screen
 
     def must(self, machine, command):
@@ -170,12 +182,13 @@ class Owner:
     def follow(self, machine, screen):
         """Do what a message says, and return whether it has named a remedy."""
         text = " ".join(screen.split())
-        lines = [Line(machine, command) for command in local_remedy(screen, text)]
+        lines = [Line(machine, command) for command in local_remedy(screen)]
         if "firewalls of both machines let TCP 10090 and UDP 9090 through" in text and "does not answer" in text:
             lines = [Line(each, f"{FIREWALL % 'delete'}; true") for each in MACHINES]
         elif "`ralnode invite`" in text and "If its address has changed" not in text:
             lines = [INVITE, JOIN]
         for line in lines:
+            self.has_followed_remedy = True
             self.insist(line)
         return bool(lines)
 
@@ -186,6 +199,8 @@ class Owner:
             screens = {machine: self.type(machine, "sudo ralnode status --check")[1] for machine in (ATTIC, NAS)}
             if all(re.match("safe: .* on 2 machines", screen) for screen in screens.values()):
                 return
+            if self._has_attic_code and screens[ATTIC].startswith("safe"):
+                assert NAS in self.must(ATTIC, "sudo ralnode nodes"), "a machine that has not joined calls itself safe"
             if all("No files yet: add one with `ralnode add PATH`" in screen for screen in screens.values()):
                 self.must(NAS, "sudo ralnode add Pictures")
             for machine, screen in screens.items():
@@ -195,8 +210,9 @@ class Owner:
         raise AssertionError("the status has not led to a safe pool")
 
 
-def local_remedy(screen, text):
+def local_remedy(screen):
     """List the commands with which the owner follows a message on the machine that has printed it."""
+    text = " ".join(screen.split())
     if "ralnode: command not found" in text:
         return [INSTALL_NAS.command]
     if "Pools cannot be merged" in text:
@@ -227,6 +243,11 @@ def play(case, owner):
     for line in failed:
         owner.insist(line)
     owner.read_status_until_safe()
+    if owner.has_followed_remedy:
+        owner.has_followed_remedy = False
+        owner.reboot(ATTIC)
+        owner.read_status_until_safe()
+        assert not owner.has_followed_remedy, "the remedy has not outlasted a reboot"
     assert case.cause in " ".join(owner.transcript.split()), f"no message has said: {case.cause}"
     if any("plan use" in line.command for line in case.lines):
         assert not failed
@@ -244,20 +265,20 @@ def main():
     cases = all_cases()
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("names", nargs="*", help=f"the cases to run, of: {'; '.join(cases)}")
-    parser.add_argument("--few", action="store_true", help="run the cases of CI")
+    parser.add_argument("--ci", action="store_true", help="run the cases of CI")
     parser.add_argument("--verbose", action="store_true", help="also show the screens of the cases that pass")
     arguments = parser.parse_args()
     os.environ["RALNODE_LAB_BARE"] = "yes"
     wrong = []
-    for name in arguments.names or (FEW if arguments.few else cases):
+    for name in arguments.names or (CI_CASES if arguments.ci else cases):
         began = time.monotonic()
         with boot_lab(MACHINES) as lab:
             owner = Owner(lab)
             try:
                 play(cases[name], owner)
-                print(
-                    f"{owner.transcript * arguments.verbose}ok    {name} ({time.monotonic() - began:.0f} s)", flush=True
-                )
+                if arguments.verbose:
+                    print(owner.transcript)
+                print(f"ok    {name} ({time.monotonic() - began:.0f} s)", flush=True)
             except AssertionError as error:
                 print(f"{owner.transcript}WRONG {name}: {error}", flush=True)
                 wrong.append(name)
