@@ -68,12 +68,13 @@ def command(
             "--from",
             metavar="FOLDER",
             parser=file_path,
-            help="Carry over the node in this folder.",
+            help="Carry over the node in this folder, even if the service's is missing.",
             show_default="yours",
         ),
     ] = None,
     new_node: Annotated[
-        bool, typer.Option("--new-node", help="Start an empty node: carry none over, and give up one that is missing.")
+        bool,
+        typer.Option("--new-node", help="Start an empty node, even if you have a node or the service's is missing."),
     ] = False,
     postinst: Annotated[bool, typer.Option("--postinst", hidden=True, help="For the Debian package.")] = False,
 ) -> None:
@@ -130,7 +131,7 @@ def command(
         if shortage := describe_shortage(room, config):
             nodes.notes.append(shortage)
     has_main_node = layout.config in rooms and "ralnode" not in nodes.faults
-    if has_main_node and layout.is_running_system:
+    if has_main_node and layout.is_running_system and any(map(_is_change, reports)):
         nodes.notes += describe_disk(layout, rooms[layout.config])
     ports = ports_of(layout) if has_main_node and layout.config.exists() else []
     installed = Installed(program.build, reports, nodes.notes, list(rooms.values()), ports)
@@ -153,7 +154,7 @@ def _print_findings(installed: Installed, version: str, *, has_faults: bool) -> 
     has_changed = any(map(_is_change, installed.steps))
     if not has_changed and not has_faults:
         typer.echo(f"ralnode {version} is already installed; there is nothing to do")
-    for room in installed.nodes:
+    for room in installed.nodes if has_changed else ():
         typer.echo(clean(describe_room(room)))
     if has_changed and installed.ports:
         typer.echo(clean(describe_ports(installed.ports)))
@@ -167,7 +168,7 @@ def _plan(layout: Layout, choice: Choice) -> Plan:
         return Plan()
     if os.geteuid() != 0 and account.exists(layout):
         if choice.disk:
-            raise RefusedError("only root can check --disk beside an installed service. Repeat this command with sudo")
+            raise RefusedError("the service is installed, so checking --disk needs root. Repeat this command with sudo")
         return Plan(notes=["only root can see whether a node must be moved: sudo ralnode install --dry-run"])
     try:
         return plan_nodes(layout, choice)

@@ -20,7 +20,7 @@ from ralnode_install.plan import Plan
 
 _CHECK_STATUS: Final = "The service is running. To see whether your files are safe: sudo ralnode status"
 _SET_UP_POOL: Final = """
-The service is running. Next, make a pool of your machines, before you store files:
+The service is running. Next, make a pool. Let each further machine join before it stores files:
   sudo ralnode invite                  on the first machine: prints the join code
   sudo ralnode join CODE               on each of the others
   sudo ralnode user add NAME --admin   then opens the page to your other devices"""

@@ -40,6 +40,7 @@ from ralnode_install.relocation import check_move, check_stopped, make_data_fold
 from ralnode_install.user_nodes import UserNode
 from ralnode_install.user_settings import DATA_DIR, carry_settings
 
+_IF_LOST: Final = ". If that disk is lost for good, name another: sudo ralnode install --now --new-node --disk FOLDER"
 _OVERRIDE: Final = re.compile(
     r"^\s*(User=|StateDirectory=|ExecStart=|EnvironmentFile=|\w.*RALNODE_(DATA|CONFIG))", re.M
 )
@@ -73,7 +74,11 @@ def plan_nodes(layout: Layout, choice: Choice) -> Plan:
 
 
 def _plan_unit(layout: Layout, config: Path, choice: Choice, plan: Plan) -> None:
-    """Add the steps for one unit. Its fault is only noted, so that an upgrade goes on, unless an option depends on it."""
+    """Add the steps for one unit.
+
+    If its node cannot be found, the error is noted, so that an upgrade continues. It is raised on a first install, and
+    with --disk, --from or --new-node.
+    """
     unit = layout.unit_of(config)
     is_main = config == layout.config
     has_options = bool(choice.folder or choice.disk or choice.is_new)
@@ -84,7 +89,7 @@ def _plan_unit(layout: Layout, config: Path, choice: Choice, plan: Plan) -> None
         plan.notes.append(note)
         return
     try:
-        target, found = _locate(layout, config, choice, plan)
+        target, found = _plan_location(layout, config, choice, plan)
     except (ConfigError, LocalError) as error:
         if is_main and (has_options or not layout.state_dir(unit).exists()):
             raise
@@ -102,24 +107,27 @@ def _plan_unit(layout: Layout, config: Path, choice: Choice, plan: Plan) -> None
         _plan_move(layout, unit, found, target, plan)
 
 
-def _locate(layout: Layout, config: Path, choice: Choice, plan: Plan) -> tuple[Path, Path | None]:
+def _plan_location(layout: Layout, config: Path, choice: Choice, plan: Plan) -> tuple[Path, Path | None]:
     """Return the folder in which a unit's node should be, and the folder in which it is now, if there is a node.
 
-    This adds the steps that give up a missing node and that configure the disk, if the user has asked for them.
+    This adds the steps that forget a missing node and that configure the disk, if the user has asked for them.
     """
     configured = _configured_folder(layout, config)
     target = data_folder(choice.disk) if choice.disk else configured
+    is_main_disk = config == layout.config and choice.disk is None
     if layout.is_running_system and (point := node_units.missing_mount(target)):
-        raise LocalError(f"{point} is not mounted. Mount it, then run this again")
+        raise LocalError(f"{point} is not mounted. Mount it, then run this again{_IF_LOST if is_main_disk else ''}")
     try:
         found = _find_service_node(layout, config, configured)
     except (ConfigError, LocalError):
         if not (choice.is_new or choice.folder):
             raise
         found = locate(target)
-        plan.steps.append(Step("give up the service's former node, without deleting it", partial(_give_up, layout)))
+        plan.steps.append(
+            Step("forget the service's missing node (its data are not deleted)", partial(_forget_missing_node, layout))
+        )
     if choice.disk:
-        found = _plan_disk(layout, choice, choice.disk, found, plan)
+        found = _check_chosen_disk(layout, choice, choice.disk, found, plan)
         if target != configured.resolve():
             what = f"set data_dir to {target} in {config}"
             plan.steps.append(Step(what, partial(write_settings, layout, {DATA_DIR: str(target)})))
@@ -131,7 +139,7 @@ def _locate(layout: Layout, config: Path, choice: Choice, plan: Plan) -> tuple[P
     return target.resolve(), found
 
 
-def _plan_disk(layout: Layout, choice: Choice, place: Path, found: Path | None, plan: Plan) -> Path | None:
+def _check_chosen_disk(layout: Layout, choice: Choice, place: Path, found: Path | None, plan: Plan) -> Path | None:
     """Check the disk of `--disk`, and return the folder of the node that the service will have, if there is one yet."""
     folder = data_folder(place)
     if found == folder:
@@ -153,7 +161,7 @@ def _plan_disk(layout: Layout, choice: Choice, place: Path, found: Path | None, 
     return found
 
 
-def _give_up(layout: Layout) -> None:
+def _forget_missing_node(layout: Layout) -> None:
     """Delete everything by which the main service remembers a node that is gone."""
     state = layout.state_dir("ralnode")
     if read_marker(state) and not (state / SECRET_FILE).exists():

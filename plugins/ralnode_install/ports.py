@@ -57,7 +57,7 @@ def ports_of(layout: Layout) -> list[Port]:
 
 def describe_ports(ports: list[Port]) -> str:
     named = ", ".join(f"{port.protocol} {port.number} ({port.purpose})" for port in ports)
-    return f"Its ports are {named}. A firewall must let the other nodes through."
+    return f"The node uses {named}. Between your machines, a firewall must open the ports for other nodes."
 
 
 def gateway_port_steps(layout: Layout) -> Iterator[Step]:

@@ -61,7 +61,7 @@ class Listener:
         """Start listening, for HTTPS alone if the owner's `tls` is given. Raises LocalError if the port is unusable."""
         listener = bind_port(
             host, port, "the status page",
-            "Nothing was changed. Stop what uses that port, or set [node] page_port (0 picks a free one) or [ui.web] listen_host.",
+            "Nothing was changed. Stop what uses that port, or set [node] page_port (`ralnode run --page-port`; 0 picks a free one) or [ui.web] listen_host.",
         )  # fmt: skip
         self._tls = tls
         self._acceptor = Acceptor(

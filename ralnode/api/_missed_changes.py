@@ -1,4 +1,4 @@
-"""Words the problem `NAMES_IN_DOUBT`, which reads better as one clause than as a count followed by a text."""
+"""Builds the message for `NAMES_IN_DOUBT`, which reads better as one clause than as a count followed by a text."""
 
 from __future__ import annotations
 

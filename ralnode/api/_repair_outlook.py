@@ -1,10 +1,10 @@
 """Decides whether a repair may be announced. Every text that promises new copies asks this module first.
 
 The engine counts down for an offline machine even if no other can take its copies, because the pool waits that long for
-its return. The status then has the health `repairing`. The outlook changes neither value, and only chooses the words.
+its return. The status then has the health `repairing`. The outlook changes neither value, and only chooses what people are shown.
 It reads nothing but the status, so a command can also judge the answer of an older node.
 
-An *obstacle* is the health that the pool will have instead of a complete repair.
+An *obstacle* is the reason why a repair cannot finish, given as a `Health` value.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _OBSTACLE_SENTENCES: Final = {
 
 @dataclass(frozen=True, slots=True)
 class RepairOutlook:
-    """The means that the online machines have for replacing lost copies."""
+    """The machines and the room that remain for a repair."""
 
     machine_count: int
     """The number of online machines that take copies."""
@@ -38,7 +38,7 @@ class RepairOutlook:
     """Whether machines are fetching copies, and the pool waits for no offline machine."""
 
     def find_obstacle(self, entries: Iterable[EntryStatus], default_copies: int = 2) -> Health | None:
-        """Return why the lost copies of these entries cannot be replaced, or None if those of some entry can."""
+        """Return why the lost copies of these entries cannot be replaced, or None if at least one entry can be repaired."""
         if self.is_under_way:
             return None
         wanted_copies = _wanted_copies(entries) or {default_copies}
@@ -74,9 +74,9 @@ def assess_repair(nodes: Sequence[NodeStatus], entries: Sequence[EntryStatus], d
 
 def find_repair_obstacle(status: ClusterStatus) -> Health | None:
     """Return why the copies of the offline machines cannot be replaced, or None if they can."""
-    thinned = [entry for entry in status.entries if entry.health is Health.REPAIRING]
+    degraded = [entry for entry in status.entries if entry.health is Health.REPAIRING]
     outlook = assess_repair(status.nodes, status.entries, status.deficit_bytes)
-    return outlook.find_obstacle(thinned or status.entries, status.default_copies)
+    return outlook.find_obstacle(degraded or status.entries, status.default_copies)
 
 
 def why_not_replaced(status: ClusterStatus, node_id: str, copies: str = "its copies") -> str:

@@ -105,7 +105,7 @@ class NodeStatus:
     last_seen_seconds: float
     """The time since it was last heard of; 0 for this node."""
     repair_in_seconds: float | None
-    """The time until others start to replace a dead node's copies; 0 once they have started. It also runs if no
+    """The time until others start to replace a dead node's copies; 0 once they have started. The countdown runs even if no
     machine can take them. None if the pool does not wait for the node.
     """
     receive_bytes_per_second: float = 0.0

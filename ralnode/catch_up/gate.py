@@ -116,8 +116,6 @@ class CatchUp:
 
     def _format_last_contact(self) -> str:
         moment = datetime.fromtimestamp(self.contact.unix_ms / 1000).astimezone()
-        if moment.date() == datetime.now().astimezone().date():
-            return f"{moment:%H:%M %Z}"
         return f"{moment:%Y-%m-%d %H:%M %Z}"
 
     # --- falling behind -----------------------------------------------------------------------------------------------

@@ -61,8 +61,11 @@ def advice_if_stopped() -> str:
     """Say how to start the installed service, and why its last start has failed if it has."""
     if not _SYSTEMD_RUNS.is_dir():
         return f"Start the service: {_START_COMMAND}"
-    if _show("Result") not in ("", "success"):
-        reason = _last_error() or "`sudo journalctl -u ralnode -n 20` says why"
+    result = _show("Result")
+    if result not in ("", "success"):
+        has_exited_itself = _show("ExecMainCode") == str(os.CLD_EXITED) and _show("ExecMainStatus") != "0"
+        last_words = _last_log_line() if has_exited_itself else ""
+        reason = last_words or f"systemd reports {result}; see `sudo journalctl -u ralnode -n 20`"
         return f"The service has failed: {reason}. To start it again: sudo systemctl reset-failed ralnode && {_START_COMMAND}"
     if _show("ActiveState") == "activating":
         return "The service is starting; try again in a moment"
@@ -73,8 +76,8 @@ def advice_if_stopped() -> str:
     return f"Start the service: {_START_COMMAND}"
 
 
-def _last_error() -> str:
-    """Return the last error that the service's latest run has logged, or "" if this user cannot read the journal."""
+def _last_log_line() -> str:
+    """Return the last line that the service's latest run has logged, or "" if this user cannot read the journal."""
     run = f"_SYSTEMD_INVOCATION_ID={_show('InvocationID')}"
     lines = system.run(["journalctl", "--quiet", "--output=cat", "--lines=1", run]).stdout
     return lines.strip().removeprefix("ralnode: ").removesuffix(".")

@@ -124,12 +124,14 @@ class DataDirRecord:
         disk = self._disk()
         if disk != record["disk"] and Path(disk).is_relative_to(record["disk"]):
             remedy = (
-                f"The disk that is now mounted at {disk} covers it. Nothing was changed. Unmount that disk, take it out of "
+                f"Another disk is now mounted at {disk}, and hides the data folder. Nothing was changed. Unmount that disk, take it out of "
                 "/etc/fstab, and start again. "
                 "To move the node there, mount that disk elsewhere, and see `ralnode manual machines`"
             )
         else:
-            remedy = "Is that disk not mounted? Nothing was changed. Mount it and start again"
+            remedy = (
+                "Is that disk not mounted? Nothing was changed. Mount it, see that /etc/fstab names it, and start again"
+            )
         is_main_service = file.parent.parent.with_suffix("") == SYSTEM_DATA_DIR
         give_up = "run `sudo ralnode install --new-node`" if is_main_service and is_empty else f"remove {file}"
         return (

@@ -73,7 +73,7 @@ class Layout:
 
     @property
     def record_dir(self) -> Path:
-        """Return the service's second state folder, which records the node in the first."""
+        """Return the folder whose record names the node in /var/lib/ralnode, in case a mount hides that node."""
         return self.at("/var/lib/ralnode.record")
 
     def smart_report(self, config: Path) -> Path:

@@ -62,9 +62,9 @@ def build_store(
         yield identity, build_one(choose(plugins, config).one("storage"), config, context)
 
 
-def forget_replaced_node(folder: Path, restored: str, environ: Mapping[str, str]) -> None:
-    """Delete the records that expect another node in `folder` than the one that its owner has `restored` there."""
-    for file in DataDirRecord.of(folder, environ).files(except_node=restored):
+def forget_replaced_node(folder: Path, restored_node_id: str, environ: Mapping[str, str]) -> None:
+    """Delete a data folder's records unless they name the restored node."""
+    for file in DataDirRecord.of(folder, environ).files(except_node=restored_node_id):
         file.unlink()
 
 

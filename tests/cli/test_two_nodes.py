@@ -18,7 +18,7 @@ from ralnode.core.config.effective import ALIASES
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("flag", "kind"),
-    [("--port", socket.SOCK_STREAM), ("--gossip-port", socket.SOCK_DGRAM)],
+    [("--port", socket.SOCK_STREAM), ("--gossip-port", socket.SOCK_DGRAM), ("--page-port", socket.SOCK_STREAM)],
 )
 def test_the_error_about_a_port_in_use_names_its_flag(cli, flag, kind):
     options = list(LOOPBACK)

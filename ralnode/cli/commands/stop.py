@@ -33,7 +33,8 @@ def command(
     ] = None,
     wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait until it has stopped.")] = True,
 ) -> None:
-    """If it stays away and other machines can take its copies, they do: after a minute where only one is left, else after ten.
+    """Other machines replace its copies after ten minutes, if they can. They start after one minute if a file has only
+    one copy left.
 
     \b
     Examples:
