@@ -56,7 +56,7 @@ def command(
     \b
     Examples:
       ralnode restore ralnode-attic-20261122-201500.tar && ralnode run
-      sudo ralnode restore /mnt/usb/attic.tar && sudo systemctl enable --now ralnode
+      sudo ralnode restore /mnt/usb/attic.tar && sudo ralnode install --now
     """
     from ralnode_backup.restore import restore
 
@@ -130,7 +130,7 @@ def _format(about: Manifest, done: Restored) -> Text:
     for warning in done.warnings:
         text.append(f"! {clean(warning)}\n", "yellow")
     text.append(
-        "next: start it (ralnode run, or sudo systemctl enable --now ralnode). It fetches its blocks from the other machines; `ralnode "
+        "next: start it (ralnode run, or for the service: sudo ralnode install --now). It fetches its blocks from the other machines; `ralnode "
         "status` shows the progress. Files that only this machine had are lost, unless you had added them with --link and they "
         "are still here.\n"
     )

@@ -28,13 +28,18 @@ def write_config(layout: Layout, file: Path, content: bytes) -> None:
     share_with_service(layout, file)
 
 
-def write_settings(layout: Layout, settings: Mapping[Key, Any]) -> None:
-    """Write settings into the service's configuration file, atomically and durably."""
+def write_settings(layout: Layout, settings: Mapping[Key, Any], head: str = "") -> None:
+    """Write settings into the service's configuration file, atomically and durably. `head` is put before its text."""
     text = decode_text(layout.config.read_bytes()) if layout.config.exists() else ""
     new = layout.config.with_suffix(".new")  # a service that cannot read its configuration would run without it
-    write_config(layout, new, with_settings(text, settings).encode())
+    write_config(layout, new, with_settings(head + text, settings).encode())
     new.replace(layout.config)
     sync_folder(layout.config_dir)
+
+
+def chosen_disk_comment(folder: Path) -> str:
+    """Return the line by which `uninstall` tells the data folder of `install --disk` from one that was set by hand."""
+    return f"# `ralnode install --disk` chose {folder}, so `ralnode uninstall --purge-data` deletes it.\n"
 
 
 def share_with_service(layout: Layout, file: Path) -> None:

@@ -33,7 +33,7 @@ from ralnode.internal.held_folder import hold_folder
 from ralnode.internal.layout import USER, Layout
 from ralnode.internal.step import Step
 from ralnode_install import node_units, service_rights, user_nodes
-from ralnode_install.config_editor import write_settings
+from ralnode_install.config_editor import chosen_disk_comment, write_settings
 from ralnode_install.disk_checks import check_disk, check_no_other_files, data_folder
 from ralnode_install.plan import Plan
 from ralnode_install.relocation import check_move, check_stopped, make_data_folder, move_node
@@ -120,17 +120,23 @@ def _plan_location(layout: Layout, config: Path, choice: Choice, plan: Plan) -> 
     try:
         found = _find_service_node(layout, config, configured)
     except (ConfigError, LocalError):
-        if not (choice.is_new or choice.folder):
+        if choice.disk and _is_recorded_node(layout, configured, target):
+            found = target  # its disk has another mount point now
+        elif choice.is_new or choice.folder:
+            found = locate(target)
+            what = "forget the service's missing node (its data are not deleted)"
+            plan.steps.append(Step(what, partial(_forget_missing_node, layout)))
+            plan.notes.append("if its pool still lists the former node, take it out with `ralnode forget`")
+        else:
             raise
-        found = locate(target)
-        plan.steps.append(
-            Step("forget the service's missing node (its data are not deleted)", partial(_forget_missing_node, layout))
-        )
     if choice.disk:
         found = _check_chosen_disk(layout, choice, choice.disk, found, plan)
-        if target != configured.resolve():
-            what = f"set data_dir to {target} in {config}"
-            plan.steps.append(Step(what, partial(write_settings, layout, {DATA_DIR: str(target)})))
+    elif found and config == layout.config and _has_lost_data_dir(layout, found):
+        target = found
+    if target.resolve() != configured.resolve():
+        head = chosen_disk_comment(target) if choice.disk else ""
+        write = partial(write_settings, layout, {DATA_DIR: str(target)}, head)
+        plan.steps.append(Step(f"set data_dir to {target} in {config}", write))
     if not target.is_relative_to(layout.state_dir(layout.unit_of(config))) and not target.resolve().parent.is_dir():
         raise LocalError(
             f"there is no folder {target.resolve().parent} for the data_dir in {config}. Mount the disk there, or correct "
@@ -139,12 +145,25 @@ def _plan_location(layout: Layout, config: Path, choice: Choice, plan: Plan) -> 
     return target.resolve(), found
 
 
+def _is_recorded_node(layout: Layout, configured: Path, folder: Path) -> bool:
+    """Tell whether `folder` holds the node that the main service has recorded for its configured folder."""
+    record = DataDirRecord(configured, layout.state_dir("ralnode"))
+    return read_marker(folder) is None and bool(record.files()) and not record.files(except_node=node_id(folder))
+
+
+def _has_lost_data_dir(layout: Layout, found: Path) -> bool:
+    """Tell whether both `data_dir` and its drop-in are gone, as after a purge of the package. That asks for no move."""
+    is_configured = access.configured_path(layout.config, "data_dir") is not None
+    has_drop_in = bool(data_folder_dropin.allowed_folders(layout, "ralnode"))
+    return not is_configured and not has_drop_in and _is_service_owned(layout, found)
+
+
 def _check_chosen_disk(layout: Layout, choice: Choice, place: Path, found: Path | None, plan: Plan) -> Path | None:
     """Check the disk of `--disk`, and return the folder of the node that the service will have, if there is one yet."""
     folder = data_folder(place)
     if found == folder:
         return found
-    if found is not None:
+    if found is not None and layout.config.exists():  # without that file, no service is installed yet
         raise RefusedError(
             f"the service already has its node in {found}. Nothing was changed. To use {place} as a further disk: "
             f"sudo ralnode disk add {shlex.quote(str(place))}. To move the node there instead, set "
@@ -153,6 +172,8 @@ def _check_chosen_disk(layout: Layout, choice: Choice, place: Path, found: Path 
     configured = [access.configured_path(config, "data_dir") for config in layout.instances]
     others = [each for each in configured if each is not None]
     check_disk(layout, place, others, same_disk=choice.same_disk, dry_run=choice.dry_run)
+    if found is not None:
+        return found
     found = locate(folder)
     if found is None:
         check_no_other_files(folder)

@@ -19,6 +19,7 @@ from ralnode.internal.layout import USER, Layout
 from ralnode.internal.service_grants import Service
 from ralnode.internal.step import Step
 from ralnode_install import node_units
+from ralnode_install.config_editor import chosen_disk_comment
 
 
 def check(layout: Layout) -> None:
@@ -94,9 +95,13 @@ def _folder(folder: Path) -> Step:
 
 def purged_folders(layout: Layout) -> list[Path]:
     """List the folders that `--purge-data` deletes: the service's own folders, and the data folders that `ralnode disk
-    add` has made.
+    add` and `install --disk` have made.
     """
-    disks = _data_dirs(layout, layout.disk_configs)
+    configs = layout.disk_configs
+    main = configured_path(layout.config, "data_dir")
+    if main and chosen_disk_comment(main).encode() in layout.config.read_bytes():
+        configs.append(layout.config)
+    disks = _data_dirs(layout, configs)
     own = [folder for folder in disks if folder.name == USER and is_occupied(folder) and not folder.is_mount()]
     return [folder for folder in dict.fromkeys((*own, *layout.data_dirs, layout.config_dir)) if folder.exists()]
 

@@ -133,7 +133,12 @@ class DataDirRecord:
                 "Is that disk not mounted? Nothing was changed. Mount it, see that /etc/fstab names it, and start again"
             )
         is_main_service = file.parent.parent.with_suffix("") == SYSTEM_DATA_DIR
-        give_up = "run `sudo ralnode install --new-node`" if is_main_service and is_empty else f"remove {file}"
+        disk_option = "" if self._data_dir == SYSTEM_DATA_DIR else " --disk FOLDER"
+        give_up = (
+            f"run `sudo ralnode install --now --new-node{disk_option}`"
+            if is_main_service and is_empty
+            else f"remove {file}"
+        )
         return (
             f"cannot use the data folder {self._data_dir}: node {record['node']} had its key and blocks there, on the disk "
             f"mounted at {record['disk']}, and now {now}. {remedy}. If the node is lost for good: ralnode restore FILE, or, "

@@ -61,7 +61,10 @@ def refusal(status: ClusterStatus, invocation: Invocation) -> RefusedError:
             "`ralnode drain` copy its files to the others. Then run:"
         )
     else:
-        message += "Pools cannot be merged. These commands replace the node, and delete nothing:"
+        message += (
+            "Pools cannot be merged. If the other machine is still empty, let it join this one instead. Otherwise these "
+            "commands replace this node, and delete nothing:"
+        )
     saves_files = _has_live_files(status) and not has_other_machines
     machine = next(node.name for node in status.nodes if node.is_me)
     error = RefusedError(message)
@@ -71,7 +74,9 @@ def refusal(status: ClusterStatus, invocation: Invocation) -> RefusedError:
         error.add_note("Run them in a folder with room for the files. The files arrive in a new folder of the pool.")
     if saves_files and not invocation.is_service:
         error.add_note("Start the new node before the last command, and run that command in another terminal.")
-    error.add_note("The trash and the users stay in the old folder. Afterwards, repeat any `watch add` and `disk add`.")
+    error.add_note(
+        "The trash and the users stay in the old folder. Afterwards, repeat any `capacity`, `watch add` and `disk add`."
+    )
     return error
 
 

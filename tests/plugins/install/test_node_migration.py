@@ -21,7 +21,7 @@ from ralnode.internal.folder_list import WatchedFolder, read_folders, write_fold
 from ralnode.internal.layout import Layout
 from ralnode.internal.service_grants import Service
 from ralnode.node import assembly
-from ralnode_install import service_rights
+from ralnode_install import service_rights, uninstall_steps
 from ralnode_install.install_steps import install_steps
 from ralnode_install.node_migration import Choice, hold_service, plan_nodes
 from ralnode_install.plan import carry_out
@@ -344,3 +344,35 @@ def test_a_new_node_replaces_one_that_was_set_aside(machine, has_moved):
     aside = folder.rename(folder.with_suffix(".old"))
     machine.install(Choice("anna", is_new=True))
     assert machine.start_service() != former == stored_id(aside)
+
+
+def test_a_node_that_root_has_made_before_installing_moves_to_the_chosen_disk(machine):
+    me = open_identity(machine.state).id
+    machine.install(on_disk(machine))
+    assert machine.service_node() == stored_id(machine.disk) == me
+
+
+def test_the_option_finds_the_node_on_a_disk_that_has_another_mount_point_now(machine):
+    machine.install(on_disk(machine))
+    me = machine.start_service()
+    machine.disk = machine.disk.parent.rename(machine.layout.at("/mnt/renamed")) / "ralnode"
+    machine.install(on_disk(machine))
+    assert machine.start_service() == me
+
+
+def test_the_node_stays_on_its_disk_after_a_purge_of_the_configuration(machine):
+    machine.install(on_disk(machine))
+    me = machine.start_service()
+    for file in (machine.layout.config, *data_folder_dropin.installed(machine.layout)):
+        file.unlink()
+    machine.install()
+    assert machine.service_node() == stored_id(machine.disk) == me
+
+
+@pytest.mark.parametrize("is_by_option", [True, False])
+def test_a_purge_deletes_only_a_data_folder_that_the_option_has_chosen(machine, monkeypatch, is_by_option):
+    machine.configure("" if is_by_option else f'data_dir = "{machine.disk}"')
+    machine.install(on_disk(machine) if is_by_option else ANNA)
+    machine.start_service()
+    monkeypatch.setattr(uninstall_steps, "_data_dirs", lambda _layout, configs: [machine.disk for _ in configs])
+    assert (machine.disk in uninstall_steps.purged_folders(machine.layout)) == is_by_option
