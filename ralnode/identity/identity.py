@@ -247,8 +247,8 @@ def _check_secret(data_dir: Path, secret: bytes, found: bytes | None) -> None:
         raise ConfigError(
             f"cannot use the pool's secret that was given: {data_dir / SECRET_FILE} holds another one, so this node "
             "belongs to another pool. Nothing was changed. To change pools, start the node with its old secret, and run "
-            "`ralnode join CODE` for the steps. If the node has only missed a `ralnode rotate`, or has never run: "
-            "ralnode join CODE --again"
+            "`ralnode join CODE` for the steps. Use --again only for a node that has never run, or that had met this "
+            "pool before a `ralnode rotate`"
         )
 
 

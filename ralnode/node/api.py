@@ -399,7 +399,7 @@ class Peers:
         self._node = node
 
     async def answer_sync(self, peer: NodeId, seen_at: Address, body: bytes) -> bytes:
-        self._node.first_contact.check_incoming(peer)
+        self._node.first_contact.check_incoming()
         try:
             if have.is_request(body):
                 return await self._answer_have(peer, seen_at, body)
@@ -425,14 +425,14 @@ class Peers:
         return node.folders.extend_have_response(request.keys, response)
 
     async def answer_command(self, peer: NodeId, body: bytes) -> bytes:
-        self._node.first_contact.check_incoming(peer)
+        self._node.first_contact.check_incoming()
         if not self._node.is_open:
             raise UnavailableError("this node is still starting; try again in a moment")
         with self._node.fault_boundary.around():
             return await answer(self._node, peer, body)
 
     def answer_call(self, peer: NodeId, method: int, body: bytes) -> asyncio.Future[bytes]:
-        self._node.first_contact.check_incoming(peer)
+        self._node.first_contact.check_incoming()
         if not self._node.is_open:
             raise UnavailableError("this node is still starting; try again in a moment")
         with self._node.fault_boundary.around():

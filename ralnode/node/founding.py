@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING
 from ralnode.api import LocalError
 from ralnode.engine.cluster.features import FILE_GROUPS
 from ralnode.engine.events import FeatureActivated
-from ralnode.identity.data_dir import DataDir, Standing
+from ralnode.identity.data_dir import NODE_FILE, DataDir, Standing
 from ralnode.identity.identity import SECRET_FILE, NodeIdentity, open_identity, stored_secret
 from ralnode.identity.move_marker import is_occupied
-from ralnode.node.joining.former_pool import is_lone_and_empty
+from ralnode.node.joining.former_pool import find_former_fingerprints, is_lone_and_empty
 
 if TYPE_CHECKING:
     from ralnode.node.node import Node
@@ -28,6 +28,9 @@ def open_identity_noting_new_pool(data: DataDir, secret: bytes | None) -> NodeId
     A configured `secret` takes the place of the stored secret of a node without peers and files.
     """
     is_founding = secret is None and not is_occupied(data.path)
+    has_lost_node_file = not data.is_first_start and not (data.path / NODE_FILE).exists()
+    if secret is not None and has_lost_node_file and (former := find_former_fingerprints(data, secret)):
+        data.declare_pool(former)
     is_other_secret = secret is not None and stored_secret(data.path) not in (None, secret)
     if is_other_secret and data.pool_fingerprints() and is_lone_and_empty(data):
         (data.path / SECRET_FILE).unlink()

@@ -248,10 +248,14 @@ def _format(joined: Joined, *, runs: bool) -> Text:
 
 
 def _format_state(joined: Joined, *, runs: bool) -> Text:
+    from ralnode.node.joining.running_node import OWN_CODE
+
     where = f" (peers at {clean(', '.join(joined.addresses))})" if joined.addresses else ""
     reached = clean(join_words(joined.reached))
     if joined.state == "told" and reached:
         return Text(f"this machine is already a member of this pool, and has reached {reached}")
+    if joined.fault == OWN_CODE:
+        return Text("this machine is already a member of this pool")
     if joined.state == "told":
         return Text(f"this machine has this pool's secret already{where}")
     if joined.state == "started" and reached:

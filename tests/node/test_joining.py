@@ -4,7 +4,7 @@ import json
 import os
 
 import pytest
-from home_nodes import Home, add, know_each_other, whole
+from home_nodes import Home, add, whole
 from waits import free_port, until
 
 from ralnode.api import ConfigError, Health, Peer, RalnodeError
@@ -34,6 +34,12 @@ def code_of(node):
     return JoinCode.decode(join_code(node))
 
 
+def have_met(one, other):
+    """Tell whether each node has the other's record, and sees it online."""
+    pairs = [(one.engine, other.identity.id), (other.engine, one.identity.id)]
+    return all(peer in engine.ever_met() and peer in engine.live() for engine, peer in pairs)
+
+
 def kinds(node):
     return [finding.kind for finding in node.status().findings]
 
@@ -60,9 +66,9 @@ def assert_private(node):
 def give_code(home, name, code, way):
     """Give the code to a stopped node in one of the ways in which an owner can."""
     folder = home.path / name
-    if way in ("removed secret", "lost node.json", "settings without a secret"):
+    if way in UNCHECKED_WAYS and way != "copied secret":
         (folder / SECRET_FILE).unlink()
-    if way == "lost node.json":
+    if way.endswith("lost node.json"):
         (folder / "node.json").unlink()
     if way.startswith("settings"):
         home.code = code.encode()
@@ -73,7 +79,13 @@ def give_code(home, name, code, way):
 
 
 CHECKED_WAYS = ["join", "join --again", "settings"]
-UNCHECKED_WAYS = ["removed secret", "lost node.json", "settings without a secret", "copied secret"]
+UNCHECKED_WAYS = [
+    "removed secret",
+    "lost node.json",
+    "settings without a secret",
+    "settings, lost node.json",
+    "copied secret",
+]
 
 
 @pytest.mark.parametrize("way", CHECKED_WAYS + UNCHECKED_WAYS)
@@ -150,20 +162,20 @@ async def test_a_member_that_joins_again_with_a_foreign_code_is_kept_apart_and_c
                 await assert_kept_apart(second, private)
         store(tmp_path / "second", code_of(first), again=True)
         async with Home(tmp_path).node("second") as second:
-            await until(lambda: know_each_other(first, second) and not kinds(second))
+            await until(lambda: have_met(first, second) and not kinds(second))
 
 
 async def test_a_member_that_missed_a_rotation_brings_its_changes_through_a_machine_that_it_never_met(tmp_path):
     home = Home(tmp_path)
     async with home.node("first") as first, home.node("away") as away:
-        await until(lambda: know_each_other(first, away))
+        await until(lambda: have_met(first, away))
     async with home.node("away") as away:
         await add(away, tmp_path / "file", 100)
     async with Home(tmp_path).node("first") as first:
         await first.rotation.begin([], None)
     rotated = Home(tmp_path)
     async with rotated.node("first"), rotated.node("new") as new:
-        await until(lambda: len(new.engine.nodes()) == 3)
+        await until(lambda: len(new.engine.ever_met()) == 3)
         store(tmp_path / "away", code_of(new), again=True)
         async with Home(tmp_path).node("away") as away:
             await until(lambda: "file" in new.engine.content_set.entries)
@@ -207,12 +219,12 @@ async def test_two_machines_with_an_outdated_code_do_not_become_a_healthy_pool(t
             store(tmp_path / name, JoinCode(bytes(32), code_of(first).addresses))
         async with Home(tmp_path).node("second") as second, Home(tmp_path).node("third") as third:
             await third.inbox.put(PeerHinted(second.engine.me.addresses[0], "mdns"))
-            await until(lambda: know_each_other(second, third))
+            await until(lambda: have_met(second, third))
             assert kinds(second) == kinds(third) == ["not joined"]
             await until(lambda: says(second, "refuses the join code"))
         store(tmp_path / "second", code_of(first))
         async with Home(tmp_path).node("second") as second:
-            await until(lambda: know_each_other(first, second))
+            await until(lambda: have_met(first, second))
             assert len(first.engine.ever_met()) == 2
 
 
@@ -224,7 +236,7 @@ async def test_known_peers_without_a_code_give_a_remark_whose_remedy_works(tmp_p
             assert second.status().health is Health.HEALTHY
             assert says(second, address) and says(second, "RALNODE_JOIN_CODE")
         async with home.node("second", **{"node.known_peers": address}) as second:
-            await until(lambda: know_each_other(first, second))
+            await until(lambda: have_met(first, second))
             assert not says(second, "RALNODE_JOIN_CODE")
 
 
@@ -236,7 +248,7 @@ async def test_a_node_that_has_rotated_away_from_a_code_brings_nothing_when_it_g
         await open_up(fresh)
     store(tmp_path / "fresh", code_of(private), again=True)
     async with Home(tmp_path).node("fresh") as fresh:
-        await until(lambda: know_each_other(private, fresh))
+        await until(lambda: have_met(private, fresh))
         assert_private(private)
 
 
@@ -245,14 +257,27 @@ async def test_a_fellow_newcomer_that_has_joined_a_pool_does_not_vouch_for_a_nod
         store(tmp_path / name, JoinCode(bytes(32), code_of(private).addresses))
     async with Home(tmp_path).node("empty") as empty, Home(tmp_path).node("used") as used:
         await used.inbox.put(PeerHinted(empty.engine.me.addresses[0], "mdns"))
-        await until(lambda: know_each_other(empty, used))
+        await until(lambda: have_met(empty, used))
     async with Home(tmp_path).node("used") as used:
         await used.admin.share("lan")
         await add(used, tmp_path / "file", 100)
     for name in ("empty", "used"):
         (tmp_path / name / SECRET_FILE).write_bytes(code_of(private).secret)
     async with Home(tmp_path).node("empty") as empty:
-        await until(lambda: know_each_other(private, empty))
+        await until(lambda: have_met(private, empty))
         async with Home(tmp_path).node("used") as used:
             await until(lambda: kinds(used) == ["other pool"] or private.readers() == "lan")
             assert_private(private)
+
+
+async def test_two_members_with_a_foreign_code_do_not_vouch_for_each_other(tmp_path, private):
+    home = Home(tmp_path)
+    async with home.node("first") as first, home.node("second") as second:
+        await until(lambda: have_met(first, second))
+        await open_up(first)
+    for name in ("first", "second"):
+        store(tmp_path / name, code_of(private), again=True)
+    async with Home(tmp_path).node("first") as first, Home(tmp_path).node("second") as second:
+        with pytest.raises(RalnodeError, match="former pool"):
+            await second.first_contact.check_outgoing(Peer(None, first.engine.me.addresses))
+        await assert_kept_apart(second, private)

@@ -19,7 +19,8 @@ _CHECK_MACHINE: Final = (
 _WORDS: Final = {
     Handshake.ACCEPTED: (
         "{host} accepts the join code on TCP {port}, but the nodes have exchanged nothing yet.",
-        "If this lasts, run `ralnode doctor` on both machines, and compare their clocks.",
+        "If this lasts, run `ralnode doctor` on both machines, and compare their clocks. After `ralnode rotate`, "
+        "switch on a machine that took part in it.",
     ),
     Handshake.OTHER_SECRET: (
         "{host} refuses the join code on TCP {port}.",

@@ -52,12 +52,10 @@ class FirstContact:
 
     # --- isolation --------------------------------------------------------------------------------------------------
 
-    def check_incoming(self, peer: NodeId) -> None:
-        """Raise RefusedError for a request from an unknown peer while this node is isolated."""
-        if not self._is_isolated:
-            return
-        if not self._node.is_open or peer not in self._known_members():
-            raise RefusedError("this node has data of a former pool, and does not know the sender")
+    def check_incoming(self) -> None:
+        """Raise RefusedError while this node is isolated. Otherwise two isolated nodes could vouch for each other."""
+        if self._is_isolated:
+            raise RefusedError("this node has data of a former pool, and waits for a member that knows it")
 
     async def check_outgoing(self, peer: Peer) -> None:
         """End the isolation if the peer is of this node's pool. Raise RalnodeError if the node stays isolated."""
@@ -66,11 +64,8 @@ class FirstContact:
         answer = decode_answer(await self._node.transport.command(peer, encode("nodes", {})))
         try:
             members = {each["id"] for each in answer["nodes"]}
-            responders = [each["id"] for each in answer["nodes"] if each["is_me"]]
         except (KeyError, TypeError) as error:
             raise PeerError("the peer's list of nodes is malformed") from error
-        if responders == [cid.peer_id(self._node.identity.id)]:
-            raise RefusedError("this address leads to the node itself")
         if members.isdisjoint(map(cid.peer_id, self._known_members())):
             self._has_found_other_pool = True
             raise RefusedError("the peer belongs to another pool than this node's data")

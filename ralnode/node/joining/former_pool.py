@@ -26,7 +26,7 @@ from ralnode.api import LocalError, NodeId
 from ralnode.api.files import sync_folder
 from ralnode.engine.cluster.node_records import PREFIX, NodeRecords
 from ralnode.identity.data_dir import DataDir, Standing
-from ralnode.identity.identity import NEXT_FILE
+from ralnode.identity.identity import KEY_FILE, NEXT_FILE, fingerprint_of, has_used_secret, stored_secret
 from ralnode.namespace.model import table
 from ralnode.namespace.query.totals import has_any_file
 from ralnode.namespace.store import NamespaceStore
@@ -34,11 +34,29 @@ from ralnode.namespace.store import NamespaceStore
 if TYPE_CHECKING:
     from ralnode.node.node import Node
 
+_UNKNOWN_SECRET: Final = "unknown"  # noqa: S105
+"""The fingerprint that stands for a former secret of which nothing is left."""
 _POOL_FILES: Final = (
     NEXT_FILE, "page.json", "pinning.token", "pins.sqlite*", "https-*.pem", "files.db*", "block-lists.*", "mounted",
     "names.witness", "names.db*",
 )  # fmt: skip
 """Patterns for the entries of the data folder that describe the former pool, or that grant access to it."""
+
+
+def find_former_fingerprints(data: DataDir, secret: bytes) -> list[str]:
+    """List the fingerprints to which a node's state belongs.
+
+    Return [] if the node has no state, or if its state already belongs to `secret`.
+    """
+    if not (data.path / KEY_FILE).exists():
+        return []
+    fingerprints = data.pool_fingerprints()
+    if not fingerprints:  # node.json was lost, or is from a release before 0.4.0
+        stored = stored_secret(data.path)
+        if stored is None and has_used_secret(data.path, secret):
+            return []
+        fingerprints = [fingerprint_of(stored) if stored else _UNKNOWN_SECRET]
+    return [] if fingerprint_of(secret) in fingerprints else fingerprints
 
 
 def is_lone(data: DataDir) -> bool:

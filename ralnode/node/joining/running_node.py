@@ -17,6 +17,7 @@ from ralnode.node.joining import leaving_steps
 from ralnode.node.joining.leaving_steps import Invocation
 from ralnode.node.joining.saved_secret import STORES_ALREADY, save_code
 
+OWN_CODE: Final = "This is the code of this machine, which is alone in its pool. Use it on another machine."
 _WAIT_SECONDS_MAX: Final = 10.0
 """The longest wait for the node to meet a member. It is long enough for the node to have dialled every address."""
 _POLL_SECONDS: Final = 0.2
@@ -96,7 +97,7 @@ def await_members(client: NodeClient, code: JoinCode) -> tuple[tuple[str, ...], 
         if fault is None and reached:
             return reached, ""
         if fault is None and not others:
-            return (), "This is the code of this machine, which is alone in its pool. Use it on another machine."
+            return (), OWN_CODE
         if time.monotonic() >= deadline:
             break
         time.sleep(_POLL_SECONDS)

@@ -13,21 +13,17 @@ from ralnode.identity.data_dir import DataDir
 from ralnode.identity.data_dir_record import DataDirRecord
 from ralnode.identity.identity import (
     KEY_FILE,
-    fingerprint_of,
-    has_used_secret,
     replace_secret,
     store_secret,
     stored_secret,
 )
 from ralnode.identity.join_code import JoinCode
-from ralnode.node.joining.former_pool import is_lone, is_lone_and_empty
+from ralnode.node.joining.former_pool import find_former_fingerprints, is_lone, is_lone_and_empty
 
 STORES_ALREADY: Final = (
     "this machine is a member already, and may have copies that the pool needs. Nothing was changed. "
     "Leave --no-storage out, and run `ralnode storage off` while its node is online"
 )
-_UNKNOWN_SECRET: Final = "unknown"  # noqa: S105
-"""The fingerprint that stands for a former secret of which nothing is left."""
 
 
 def save_code(folder: Path, code: JoinCode, *, again: bool, as_laptop: bool, is_leaving: bool) -> bool:
@@ -39,7 +35,7 @@ def save_code(folder: Path, code: JoinCode, *, again: bool, as_laptop: bool, is_
     DataDirRecord.of(folder, os.environ).check()
     try:
         with DataDir(folder) as data:
-            former_fingerprints = _former_fingerprints(data, code.secret)
+            former_fingerprints = find_former_fingerprints(data, code.secret)
             if former_fingerprints:
                 is_leaving = is_leaving or is_lone_and_empty(data)
             may_have_missed_rotation = again and not (former_fingerprints and is_lone(data))
@@ -57,22 +53,6 @@ def save_code(folder: Path, code: JoinCode, *, again: bool, as_laptop: bool, is_
         if folder.is_dir():
             systemd_service.chown_to_folder_owner(folder)
     return is_leaving
-
-
-def _former_fingerprints(data: DataDir, secret: bytes) -> list[str]:
-    """List the fingerprints to which a node's state belongs.
-
-    Return [] if the node has no state, or if its state already belongs to `secret`.
-    """
-    if not (data.path / KEY_FILE).exists():
-        return []
-    fingerprints = data.pool_fingerprints()
-    if not fingerprints:  # node.json was lost, or is from a release before 0.4.0
-        stored = stored_secret(data.path)
-        if stored is None and has_used_secret(data.path, secret):
-            return []
-        fingerprints = [fingerprint_of(stored) if stored else _UNKNOWN_SECRET]
-    return [] if fingerprint_of(secret) in fingerprints else fingerprints
 
 
 def _make_laptop(data: DataDir, *, is_leaving: bool) -> None:
