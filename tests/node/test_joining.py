@@ -281,3 +281,13 @@ async def test_two_members_with_a_foreign_code_do_not_vouch_for_each_other(tmp_p
         with pytest.raises(RalnodeError, match="former pool"):
             await second.first_contact.check_outgoing(Peer(None, first.engine.me.addresses))
         await assert_kept_apart(second, private)
+
+
+async def test_a_secret_without_an_address_raises_an_alarm_only_on_a_new_node(tmp_path):
+    home = Home(tmp_path)
+    home.code = JoinCode(bytes(32)).encode()
+    async with home.node("lone") as lone:
+        assert kinds(lone) == ["not joined"]
+    as_release_0_5_left_it(tmp_path / "lone")
+    async with home.node("lone") as lone:
+        assert lone.status().health is Health.HEALTHY

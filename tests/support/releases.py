@@ -71,6 +71,9 @@ def _entries_of(status):
 class Machine(SpawnedNode):
     """A node's folder, ports and configuration, which all stay when its program changes."""
 
+    is_founder = False
+    """Whether the node counts as its pool's founder, although the test has made the secret for it."""
+
     def __init__(self, folder, code, first, gateway):
         super().__init__(CURRENT, folder, "run")
         self.data, self.watched, self.host = folder / "data", folder / "watched", self.name
@@ -117,6 +120,9 @@ class Machine(SpawnedNode):
 
     def start(self, program=CURRENT):
         self.program = program
+        if self.is_founder and program is CURRENT and self.process is None and not (self.data / "node.json").exists():
+            self.data.mkdir(mode=0o700, exist_ok=True)
+            (self.data / "node.json").write_text('{"standing": "founder"}')
         return super().start()
 
     def stop(self):
@@ -178,6 +184,7 @@ class Pool:
     def machine(self, name, *, gateway="", joins=True):
         first = self.members[0] if joins and self.members else None
         made = self.machine_class(Path(self._temporary.name) / name, self.code if joins else "", first, gateway)
+        made.is_founder = joins and first is None
         self._all.append(made)
         self.members += [made] if joins else []
         return made

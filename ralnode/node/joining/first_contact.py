@@ -158,9 +158,10 @@ class FirstContact:
         """Return the standing of a lone node from a release up to 0.5.0, which did not record it."""
         if FILE_GROUPS in self._node.engine.active_features:  # founders activate this feature
             return Standing.FOUNDER
-        has_join_addresses = not set(self._node.data.hints()).isdisjoint(self._addresses())
-        was_given_secret = has_join_addresses or not self._is_secret_stored
-        return Standing.JOINING if was_given_secret else Standing.FOUNDER
+        inviters = set(self._addresses())
+        if self._is_secret_stored:  # a founder may have known peers, but only a join code leaves hints
+            inviters &= set(self._node.data.hints())
+        return Standing.JOINING if inviters else Standing.FOUNDER
 
     def _has_met_only_newcomers(self) -> bool:
         """Tell whether nothing links this node's peers to the pool of its join code.
