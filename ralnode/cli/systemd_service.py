@@ -21,6 +21,10 @@ _START_SECONDS_MAX: Final = 100.0
 _UNIT_FILES: Final = (f"/etc/systemd/system/{UNIT}", f"/lib/systemd/system/{UNIT}")
 """The service's unit, as `ralnode install` and the Debian package install it."""
 _START_COMMAND: Final = "sudo systemctl enable --now ralnode"
+_RESTART_COMMAND: Final = (
+    "sudo systemctl enable ralnode && sudo systemctl reset-failed ralnode && sudo systemctl restart ralnode"
+)
+"""A plain start would wait for an automatic retry that may have begun before the fault was mended."""
 
 
 def is_installed() -> bool:
@@ -66,7 +70,7 @@ def advice_if_stopped() -> str:
         has_exited_itself = _show("ExecMainCode") == str(os.CLD_EXITED) and _show("ExecMainStatus") != "0"
         last_words = _last_log_line() if has_exited_itself else ""
         reason = last_words or f"systemd reports {result}; see `sudo journalctl -u ralnode -n 20`"
-        return f"The service has failed: {reason}. To start it again: sudo systemctl reset-failed ralnode && {_START_COMMAND}"
+        return f"The service has failed: {reason}. To start it again: {_RESTART_COMMAND}"
     if _show("ActiveState") == "activating":
         return "The service is starting; try again in a moment"
     for unit in _show("Requires").split():

@@ -63,7 +63,7 @@ def readme_lines(introduction):
 
 WAY_IN = readme_lines("For real use")
 *SWAP_PLANNER, SWAP_BACK = readme_lines("Swap the planner")
-INSTALL_NAS, INSTALL_ATTIC, INVITE, JOIN, WATCH, *_ = WAY_IN
+INSTALL_NAS, INSTALL_ATTIC, INVITE, JOIN, WATCH, ADD_USER, *_ = WAY_IN
 
 
 def all_cases():
@@ -102,7 +102,7 @@ def all_cases():
         "disk not in fstab": Case(on_attic(FORGET_DISK, install, join), "not in /etc/fstab"),
         "disk missing at boot": Case(
             on_attic(install, join, "sudo sed -i '/disk1/c /dev/nothing /mnt/disk1 ext4 nofail' /etc/fstab"),
-            "which is not mounted",
+            "not mounted",
         ),
         "disk mounted late": Case(
             on_attic(
@@ -169,9 +169,9 @@ class Owner:
         """Repeat a command that has failed, and follow its messages until it succeeds."""
         for _ in range(REMEDIES_MAX):
             exit_code, screen = self.type(*line)
-            if exit_code == 0:
+            if exit_code == 0 or "there is a user 'parent' already" in screen:
                 return
-            if found := re.search(r"To do it: (sudo .*)", screen):
+            if found := re.search(r"(?:To do it|Run): (sudo .*)", screen):
                 line = Line(line.machine, found[1])
             elif "try sudo" in screen or "with sudo" in screen:
                 line = Line(line.machine, f"sudo {line.command}")
@@ -215,6 +215,8 @@ def local_remedy(screen):
     text = " ".join(screen.split())
     if "ralnode: command not found" in text:
         return [INSTALL_NAS.command]
+    if "add a user" in text:
+        return [ADD_USER.command]
     if "Pools cannot be merged" in text:
         return re.findall(r"^  (sudo .*)", screen, re.MULTILINE)
     if found := re.search(r'set (data_dir = ".*?") under \[node\] in (\S+), and run: (.*)', text):
@@ -224,9 +226,7 @@ def local_remedy(screen):
         commands.append(REMOVE_DISK)
     elif re.search(r"Mount it|Connect that disk|Is the new disk mounted|where the disk is mounted", text):
         commands.append(MOUNT_DISK)
-    return commands + re.findall(
-        r": (sudo systemctl .*enable --now ralnode|sudo systemctl enable --now ralnode)$", text
-    )
+    return commands + re.findall(r": (sudo systemctl enable .*)$", text)
 
 
 def play(case, owner):
