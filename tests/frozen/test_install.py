@@ -74,7 +74,7 @@ def test_without_root_nothing_is_installed_and_the_remedy_is_printed(executable:
             line = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", *line]
         done = subprocess.run(line, env={"PATH": "/usr/bin:/bin"}, capture_output=True, text=True, check=False)
         assert done.returncode == 77, done
-        assert "sudo ralnode install" in done.stderr
+        assert re.search(r"sudo /\S+/ralnode install --root", done.stderr)
         assert list(Path(folder).iterdir()) == []
 
 

@@ -14,7 +14,7 @@ from typing import Any, Final, Self
 
 import lan_relay
 from lan import Lan
-from spawned_node import SOURCE, SpawnedNode
+from spawned_node import SOURCE, SpawnedNode, mark_as_founder
 from waits import LIMIT_SECONDS, wait_for, wait_until_settled
 
 from ralnode.api import RalnodeError
@@ -112,6 +112,8 @@ class LanNode(SpawnedLanNode):
             gateways=list(self._recipe.gateways),
         )  # fmt: skip
         self.configure(text + self._recipe.more)
+        if self.number == 1 and self.process is None:
+            mark_as_founder(self.folder / "data")
         return super().launch(**popen_options)
 
     def status(self) -> dict[str, Any] | None:

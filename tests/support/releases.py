@@ -14,7 +14,7 @@ import cli_fork
 import pytest
 from private_network import machine_network
 from removed_plugins import ABSENT
-from spawned_node import CURRENT, Ports, SpawnedNode
+from spawned_node import CURRENT, Ports, SpawnedNode, mark_as_founder
 from waits import free_port, wait_for
 
 from ralnode.identity.join_code import JoinCode
@@ -120,9 +120,8 @@ class Machine(SpawnedNode):
 
     def start(self, program=CURRENT):
         self.program = program
-        if self.is_founder and program is CURRENT and self.process is None and not (self.data / "node.json").exists():
-            self.data.mkdir(mode=0o700, exist_ok=True)
-            (self.data / "node.json").write_text('{"standing": "founder"}')
+        if self.is_founder and program is CURRENT and self.process is None:
+            mark_as_founder(self.data)
         return super().start()
 
     def stop(self):

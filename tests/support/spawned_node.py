@@ -171,6 +171,13 @@ class SpawnedNode:
         return "\n".join(f"  {self.name}: {line}" for line in self.read_log().splitlines()[-line_count:])
 
 
+def mark_as_founder(data_dir: Path) -> None:
+    """Let a new node count as its pool's founder, although the test has made the secret for it."""
+    if not (data_dir / "node.json").exists():
+        data_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
+        (data_dir / "node.json").write_text('{"standing": "founder"}')
+
+
 def end_all(nodes: Iterable[SpawnedNode]) -> None:
     """Stop all nodes that are running, at the same time. None is left running, even if one crashes or hangs."""
     started = [node for node in nodes if node.process is not None]
