@@ -109,6 +109,7 @@ from ralnode.node import founding
 from ralnode.node.effects import Dispatcher
 from ralnode.node.joining.first_contact import FirstContact
 from ralnode.node.joining.former_pool import leave_former_pool
+from ralnode.node.joining.standing_copy import recover_from_copy
 from ralnode.node.metrics.meters import Meters
 from ralnode.node.metrics.rates import Rates
 from ralnode.node.planner_switch import PlannerSwitch
@@ -127,6 +128,7 @@ async def open_node(node: Node, stack: AsyncExitStack, on_open: OnOpen | None) -
     build_plugins(node)
     await open_store(node, stack)
     await _fit_capacity(node)
+    await recover_from_copy(node)
     await leave_former_pool(node)
     node.first_contact = FirstContact(node)
     await _open_network(node, stack)

@@ -66,13 +66,13 @@ def assert_private(node):
 def give_code(home, name, code, way):
     """Give the code to a stopped node in one of the ways in which an owner can."""
     folder = home.path / name
-    if way in UNCHECKED_WAYS and way != "copied secret":
+    if way in UNCHECKED_WAYS and not way.startswith("copied secret"):
         (folder / SECRET_FILE).unlink()
     if way.endswith("lost node.json"):
         (folder / "node.json").unlink()
     if way.startswith("settings"):
         home.code = code.encode()
-    elif way == "copied secret":
+    elif way.startswith("copied secret"):
         (folder / SECRET_FILE).write_bytes(code.secret)
     else:
         store(folder, code, again=way == "join --again")
@@ -85,6 +85,7 @@ UNCHECKED_WAYS = [
     "settings without a secret",
     "settings, lost node.json",
     "copied secret",
+    "copied secret, lost node.json",
 ]
 
 
@@ -291,3 +292,11 @@ async def test_a_secret_without_an_address_raises_an_alarm_only_on_a_new_node(tm
     as_release_0_5_left_it(tmp_path / "lone")
     async with home.node("lone") as lone:
         assert lone.status().health is Health.HEALTHY
+
+
+async def test_a_newcomer_that_loses_its_node_file_still_knows_that_it_has_not_joined(tmp_path):
+    store(tmp_path / "lone", JoinCode(bytes(32)))
+    for _ in range(2):
+        async with Home(tmp_path).node("lone") as lone:
+            assert kinds(lone) == ["not joined"]
+        (tmp_path / "lone/node.json").unlink()

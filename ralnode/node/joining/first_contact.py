@@ -29,6 +29,7 @@ from ralnode.identity.data_dir import Standing
 from ralnode.identity.handshake import Handshake, try_handshake
 from ralnode.identity.identity import SECRET_FILE
 from ralnode.node.joining import findings
+from ralnode.node.joining.standing_copy import save_copy
 
 if TYPE_CHECKING:
     from ralnode.node.node import Node
@@ -47,6 +48,7 @@ class FirstContact:
         self._is_isolated = node.data.has_state_of_other_secret(node.identity.pool_fingerprint)
         self._has_found_other_pool = False
         self._is_secret_stored = (node.data.path / SECRET_FILE).exists()
+        self._copied_standing: Standing | None = None
         self._handshakes: dict[Address, Handshake] = {}
         """The latest result for each address that was dialled."""
 
@@ -100,8 +102,11 @@ class FirstContact:
         node = self._node
         if self._is_isolated:
             return
+        standing = self._standing()
+        if standing is not self._copied_standing:
+            self._copied_standing = standing
+            save_copy(node, standing)
         with suppress(LocalError):  # a node must run on a full disk, and the next call tries again
-            standing = self._standing()
             if standing is not node.data.standing():
                 await node.admin.write_data_folder(partial(node.data.declare_standing, standing))
             if not self._is_secret_noted():
