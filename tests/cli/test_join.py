@@ -84,3 +84,12 @@ def test_the_printed_steps_bring_the_files_of_a_lone_node_and_replace_nothing(ma
     assert nas.cli.ok("cat", "notes/todo").out == nas.name
     assert nas.cli.ok("cat", f"{saved}/notes/todo").out == attic.name
     assert nas.cli.ok("cat", f"{saved}/notes/.hidden").out == "hidden"
+
+
+def test_a_running_node_with_another_data_folder_is_not_stopped(machine):
+    attic = machine("attic")
+    elsewhere = attic.folder / "elsewhere"
+    attic.cli.env["RALNODE_DATA_DIR"] = str(elsewhere)
+    refused = attic.cli("join", JoinCode(bytes(32)).encode())
+    assert refused.code == 77 and "does not keep its data in" in words(refused.err)
+    assert attic.ask("status") and not elsewhere.exists()

@@ -5,11 +5,13 @@ from __future__ import annotations
 import shutil
 import socket
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from page_status import node
 
 from ralnode.api import Liveness, NotFoundError, RefusedError, UnavailableError, UsageError
+from ralnode.api._joining import NOT_JOINED
 from ralnode.core.config.effective import load
 from ralnode.dag import cid
 from ralnode.identity.data_dir import DataDir
@@ -18,7 +20,7 @@ from ralnode.internal.config_file import read_settings
 from ralnode.internal.devices import disks_below, mount_of
 from ralnode.internal.layout import DISK_HEAD, Layout
 from ralnode_install import disk_settings, node_units
-from ralnode_install.disk_add_steps import check_folder, data_folder
+from ralnode_install.disk_add_steps import _ask_main, check_folder, data_folder
 from ralnode_install.disks import Disk, all_disks, find_disk
 from ralnode_install.plan import carry_out
 from ralnode_install.uninstall_steps import kept_folders, uninstall_steps
@@ -190,3 +192,10 @@ def test_a_purge_deletes_added_disks_and_names_every_folder_that_it_leaves(layou
     assert kept_folders(layout, purge_data=True) == [main, unplugged]
     list(carry_out(uninstall_steps(layout, purge_data=True), dry_run=False))
     assert (main.exists(), red.exists(), (red.parent / "photo").exists()) == (True, False, True)
+
+
+def test_a_disk_gets_no_secret_from_a_machine_that_has_not_joined() -> None:
+    main = Mock()
+    main.client.ask.return_value.findings = [Mock(kind=NOT_JOINED, found="nas does not answer.", remedy="")]
+    with pytest.raises(RefusedError, match=r"once this machine has joined.*nas does not answer"):
+        _ask_main(main)
