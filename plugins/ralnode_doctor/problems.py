@@ -41,7 +41,7 @@ def check(target: Target) -> Iterator[Finding]:
             elif node.is_me and problem.kind in DISK_KINDS:
                 yield bad(problem.kind, found, problem.advice)
             else:
-                yield warning(problem.kind, found, problem.advice)
+                yield warning(problem.kind, found, problem_remedy(node, problem))
     if target.status:
         for each in target.status.findings:
             yield warning(_SUBJECTS.get(each.kind, "files"), each.found, each.remedy)

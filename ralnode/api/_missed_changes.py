@@ -1,18 +1,48 @@
-"""Builds the message for `NAMES_IN_DOUBT`, which reads better as one clause than as a count followed by a text."""
+"""Builds and reads the problem `NAMES_IN_DOUBT`, whose text names the absent machines and the time of the last contact.
+
+Release 0.5.0 sends the same form without names, and shows any text as it is.
+"""
 
 from __future__ import annotations
 
+import re
+from collections.abc import Sequence
 from typing import Final
 
 from ralnode.api.problems import NAMES_IN_DOUBT, Problem
 
-TEXT_BEFORE_TIME: Final = "those made on other machines since "
-"""The beginning of the problem's text. Release 0.5.0 sends these words too, and shows them as they are."""
+_TEXT: Final = re.compile(r"those made on (?P<machines>.+) since (?P<time>.+)")
+_UNNAMED: Final = "other machines"
+_SEPARATOR: Final = ", "
+
+
+def missed_changes_problem(absent_names: Sequence[str], since: str) -> Problem:
+    """Return the problem of a node that may lack changes. There are no names if their authors are all online."""
+    machines = _SEPARATOR.join(absent_names) or _UNNAMED
+    return Problem(NAMES_IN_DOUBT, text=f"those made on {machines} since {since}")
 
 
 def describe_missed_changes(problem: Problem) -> str:
     """Return the words that follow the machine's name, or "" if the problem has another kind or names no time."""
-    if problem.kind != NAMES_IN_DOUBT:
-        return ""
-    since = problem.text.partition(TEXT_BEFORE_TIME)[2]
-    return f"may lack changes made since {since}" if since else ""
+    match = _parse(problem)
+    return f"may lack changes made since {match['time']}" if match else ""
+
+
+def absent_machines(problem: Problem) -> list[str]:
+    """Return the names of the absent machines whose changes may be missing, as far as the problem has them."""
+    match = _parse(problem)
+    if match is None or match["machines"] == _UNNAMED:
+        return []
+    return match["machines"].split(_SEPARATOR)
+
+
+def describe_remedy(absent_names: Sequence[str]) -> str:
+    """Return the clause that tells the owner what to do about these absent machines."""
+    if len(absent_names) == 1:
+        return f"switch on {absent_names[0]}, or `ralnode forget` it if it is gone for good"
+    listed = f"{_SEPARATOR.join(absent_names[:-1])} and {absent_names[-1]}"
+    return f"switch on {listed}, or `ralnode forget` any that is gone for good"
+
+
+def _parse(problem: Problem) -> re.Match[str] | None:
+    return _TEXT.fullmatch(problem.text) if problem.kind == NAMES_IN_DOUBT else None

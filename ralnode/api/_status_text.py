@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
-from ralnode.api._missed_changes import describe_missed_changes
+from ralnode.api._missed_changes import absent_machines, describe_missed_changes, describe_remedy
 from ralnode.api.model import Liveness
 from ralnode.api.problems import Problem
 from ralnode.api.status import ClusterStatus, Health, NodeStatus
@@ -92,7 +92,9 @@ def _without_text(node: NodeStatus, problem: Problem) -> str:
 def problem_remedy(node: NodeStatus, problem: Problem) -> str:
     """Return what the owner should do about a problem, as a clause."""
     if node.liveness is Liveness.DEAD and not node.laptop:
-        return f"switch on {node.name}, or `ralnode forget` it if it is gone for good; once it is on: {problem.advice}"
+        return f"{describe_remedy([node.name])}; once it is on: {problem.advice}"
+    if absent_names := absent_machines(problem):
+        return f"{describe_remedy(absent_names)}; until then, pause any two-way sync program"
     return problem.advice
 
 

@@ -91,7 +91,7 @@ _TEXTS: Final = {
     NAMES_MISSING: ("list of files is incomplete", "lists of files are incomplete", f"switch on the other machines, or restore a backup; if the missing names are gone for good, run {_ACCEPT}"),
     NAMES_TOO_LARGE: ("list of files does not fit the capacity", "lists of files do not fit the capacity", "share more of that machine's disk with `ralnode capacity`"),
     NAMES_BEHIND: ("list of files is behind and catching up", "lists of files are behind and catching up", "keep the machines on until it is done; requests for files wait meanwhile"),
-    NAMES_IN_DOUBT: ("list of files may be missing recent changes", "lists of files may be missing recent changes", "switch on another machine before a two-way sync program runs; if the others are gone for good, `ralnode forget` them"),
+    NAMES_IN_DOUBT: ("list of files may be missing recent changes", "lists of files may be missing recent changes", "switch on the other machines and mend their problems before a two-way sync program runs; `ralnode forget` any that is gone for good"),
     NAMES_DIFFERED: ("file differed from another machine's list", "files differed from another machine's list", f"bring back what you miss from `ralnode ls --deleted`, then run {_ACCEPT}"),
     CLOCK_WRONG: ("clock is wrong", "clocks are wrong", "set it right on that machine: timedatectl set-ntp true"),
     MOUNT_DOWN: ("mount is down", "mounts are down", "on that machine, see `journalctl -u UNIT` and run `sudo systemctl restart UNIT`; disable the unit if you no longer need it"),

@@ -10,68 +10,95 @@ from datetime import datetime
 from typing import Final
 
 from ralnode.api import NodeId, RalnodeError, UnavailableError
-from ralnode.api._missed_changes import TEXT_BEFORE_TIME
+from ralnode.api._missed_changes import missed_changes_problem
 from ralnode.api._ticks import next_tick
-from ralnode.api.problems import NAMES_BEHIND, NAMES_IN_DOUBT, Problem
+from ralnode.api.problems import NAMES_BEHIND, Problem
+from ralnode.catch_up import states
+from ralnode.catch_up.attempt import RETRY_SECONDS, Attempt, NodeParts
 from ralnode.catch_up.last_contact import LastContact
-from ralnode.catch_up.members import storing_members
-from ralnode.catch_up.pull_round import RETRY_SECONDS, PullRound
+from ralnode.catch_up.members import is_on_this_machine, storing_members
+from ralnode.catch_up.states import Reason, State
+from ralnode.catch_up.summary import Summary
 from ralnode.core.clock import clock, seconds_since_boot
-from ralnode.core.loop.tasks import Tasks
-from ralnode.engine.pool_view import PoolView
-from ralnode.namespace.service.peer_sync import NamespaceSync
 
 HTTP_WAIT_SECONDS: Final = 10.0
-"""The longest wait of one HTTP request. Its client is then told to try again."""
+"""The longest wait of one HTTP request, without the node's own pauses. Its client is then told to try again."""
 LOCAL_WAIT_SECONDS: Final = 45.0
 """The time after which a node that is still behind serves mounts and commands. A mount fails a call after 60 s."""
-SUSPENSION_SECONDS: Final = 3.0
-"""A pause of this length between two reviews counts as a suspension."""
+PAUSE_SECONDS: Final = 3.0
+"""A gap of this length between two reviews counts as a pause, such as heavy swapping causes."""
+SUSPENSION_SECONDS: Final = 30.0
+"""A pause of this length counts as an absence, because other machines may have started meanwhile."""
+_REUNION_SECONDS: Final = 60.0
+"""The time in which a node that was alone finds all running peers again. The engine tries lost peers every 30 s."""
 _REVIEW_SECONDS: Final = 1.0
+_POLL_SECONDS: Final = 0.05
 
 
 class CatchUp:
     """The state of catching up on one node. Call `start` once the engine runs, and keep `run` running."""
 
-    def __init__(self, engine: PoolView, sync: NamespaceSync, contact: LastContact, tasks: Tasks) -> None:
+    def __init__(self, parts: NodeParts, contact: LastContact) -> None:
         self.contact = contact
-        self._engine = engine
-        self._sync = sync
-        self._tasks = tasks
-        self._round: PullRound | None = None
+        self._parts = parts
+        self._engine = parts.engine
+        self._attempts: dict[NodeId, Attempt] = {}
+        """The unfinished attempt for each peer with which this node has not caught up."""
+        self._online: frozenset[NodeId] = frozenset()
         self._reviewed_at = seconds_since_boot()
-        self._live_storing: frozenset[NodeId] = frozenset()
+        self._paused_seconds = 0.0
+        """The sum of all pauses since the start."""
+        self._returned_at = 0.0
+        """The monotonic time of the start, or of the end of the latest long suspension."""
+        self._alone_at = 0.0
+        """The latest monotonic time at which no other storing machine was online."""
         self._doubt_began_at = 0.0
         self._is_resuming = False
-        """Whether the latest round began after a suspension of a node that was not in doubt before."""
+        """Whether a pause has caused the doubt, and the pulls after it may still end that doubt soon."""
 
     # --- for the entrances --------------------------------------------------------------------------------------------
 
     def is_behind(self) -> bool:
         """Tell whether requests for files must wait."""
-        self._review()  # after a suspension, a request may be handled before any timer
-        return self._is_in_round
+        return bool(self._awaited())
 
     async def wait_or_refuse(self) -> None:
         """Hold an HTTP request or a plugin's call until the node has caught up. Raise UnavailableError after `HTTP_WAIT_SECONDS`."""
-        if self.is_behind() and not await self._wait(HTTP_WAIT_SECONDS):
-            raise UnavailableError("this machine is catching up with its pool; try again in a moment")
+        if not self.is_behind():
+            return
+        deadline = self._running_seconds() + HTTP_WAIT_SECONDS
+        while self.is_behind():
+            if self._running_seconds() >= deadline:
+                raise UnavailableError("this machine is catching up with its pool; try again in a moment")
+            await asyncio.sleep(_POLL_SECONDS)
 
     async def wait_or_go_on(self) -> None:
         """Hold a command or a mount's request until the node has caught up, or has been behind for `LOCAL_WAIT_SECONDS`."""
-        if self.is_behind() and self._round is not None:
-            behind_seconds = time.monotonic() - self._round.began_at
-            await self._wait(LOCAL_WAIT_SECONDS - behind_seconds)
+        behind_since = time.monotonic()
+        while awaited := self._awaited():
+            behind_since = min(behind_since, *(attempt.began_at for attempt in awaited))
+            if time.monotonic() - behind_since >= LOCAL_WAIT_SECONDS:
+                return
+            await asyncio.sleep(_POLL_SECONDS)
 
-    async def _wait(self, seconds: float) -> bool:
-        """Wait at most this long, and tell whether the node has caught up."""
-        with suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                while self.is_behind() and self._round is not None:
-                    await self._round.has_ended.wait()
-        return not self._is_in_round
+    def _awaited(self) -> list[Attempt]:
+        self._review()  # after a pause, a request may be handled before any timer
+        if self._engine.me.laptop:
+            return []
+        return [attempt for attempt in self._attempts.values() if attempt.state().holds_requests]
 
-    # --- for the status and the pool's name ---------------------------------------------------------------------------
+    def _running_seconds(self) -> float:
+        """Return the time of the latest review on a clock that stands still during pauses."""
+        return self._reviewed_at - self._paused_seconds
+
+    # --- for peers, the status and the pool's name --------------------------------------------------------------------
+
+    def summary(self) -> Summary:
+        """Return the answer for a peer that catches up with this node."""
+        self._review()
+        has_unannounced_changes = self._parts.namespace_db.gate.has_deferred
+        digest = b"" if has_unannounced_changes else self._engine.content_set.vector_digest
+        return Summary(digest, self.contact.heard_peers(), self.contact.unheard_peers(), self.contact.unix_ms)
 
     async def pull_from_live_peers(self) -> None:
         """Merge the changes that the live peers have now, even if this node is not behind. The caller limits the wait."""
@@ -80,94 +107,133 @@ class CatchUp:
     async def _pull_while_live(self, peer: NodeId) -> None:
         while peer in self._engine.live_others():
             with suppress(RalnodeError, OSError):
-                await self._sync.pull(self._engine.peer(peer))
+                await self._parts.sync.pull(self._engine.peer(peer))
                 return
             await asyncio.sleep(RETRY_SECONDS)
 
     def seconds_in_doubt(self) -> float | None:
         """Return for how long the running node has been in doubt, or None if it is not.
 
-        After a suspension, the doubt counts only once the round of pulls has ended. A short hang thus does not cost the node
-        the pool's name.
+        After a pause, the doubt counts only once no pull makes progress. A short hang thus does not cost the node the
+        pool's name.
         """
-        if (self.is_behind() and self._is_resuming) or not self.contact.is_in_doubt:
+        self._review()
+        if self._is_resuming or not self.contact.is_in_doubt:
             return None
         return time.monotonic() - self._doubt_began_at
 
     def problems(self) -> Iterator[Problem]:
-        """Yield the problem of a node that is behind, or that has found nobody to catch up with."""
+        """Yield the problem of a node that is behind, or that has unheard peers."""
         if self.is_behind():
             yield Problem(NAMES_BEHIND, is_transient=True)
-        elif self.contact.is_in_doubt:
-            yield Problem(NAMES_IN_DOUBT, text=TEXT_BEFORE_TIME + self._format_last_contact())
-
-    def warning(self) -> str:
-        """Name the absent machines whose changes may be missing although the node has caught up with others, or return "".
-
-        This is no problem of the pool's health, because it is also the state after a power cut that has broken one machine.
-        """
-        if self.is_behind() or self.contact.is_in_doubt:
-            return ""
-        unheard = self.contact.unheard_peers()
-        if not unheard:
-            return ""
-        names = ", ".join(info.name for info in self._engine.nodes() if info.id in unheard)
-        return f"recent changes may be missing: those made on {names} since {self._format_last_contact()}"
-
-    def _format_last_contact(self) -> str:
-        moment = datetime.fromtimestamp(self.contact.unix_ms / 1000).astimezone()
-        return f"{moment:%Y-%m-%d %H:%M %Z}"
+        elif unheard := self.contact.unheard_peers():
+            absent = unheard - self._online
+            names = [info.name for info in self._engine.nodes() if info.id in absent]
+            moment = datetime.fromtimestamp(self.contact.unix_ms / 1000).astimezone()
+            yield missed_changes_problem(sorted(names), f"{moment:%Y-%m-%d %H:%M %Z}")
 
     # --- falling behind -----------------------------------------------------------------------------------------------
 
     def start(self) -> None:
         """Begin to catch up after the node's start."""
         self._reviewed_at = seconds_since_boot()
-        self._note_absence()
+        self._doubt_began_at = time.monotonic()
+        self._return_from_absence()
 
     async def run(self) -> None:
-        """Notice suspensions and peers that appear, and keep the record of the last contact, until cancelled."""
+        """Notice pauses and peers that come online, and keep the record of the last contact, until cancelled."""
         while True:
             await next_tick(_REVIEW_SECONDS)
             self.renew_contact()
 
     def renew_contact(self, *, is_stopping: bool = False) -> None:
-        """Record which storing peers are online now, unless the node is behind or in doubt."""
-        if not self.is_behind():
-            self.contact.renew(max(0, clock().unix_ms), is_stopping=is_stopping)
-
-    @property
-    def _is_in_round(self) -> bool:
-        return self._round is not None and not self._round.has_ended.is_set()
+        """Record which storing peers are online now."""
+        self._review()
+        self.contact.renew(max(0, clock().unix_ms), is_stopping=is_stopping)
 
     def _review(self) -> None:
-        """Fall behind after a suspension, and when a node that is new or may lack changes meets a storing peer."""
+        """Begin the attempts that a pause or a peer's appearance since the previous review calls for."""
         now = seconds_since_boot()
-        was_suspended = now - self._reviewed_at > SUSPENSION_SECONDS
+        gap_seconds = now - self._reviewed_at
         self._reviewed_at = now
-        live_storing = frozenset(self._engine.live_storing())
-        has_met_peer = not live_storing <= self._live_storing
-        self._live_storing = live_storing
-        if was_suspended:
-            self._is_resuming = not self.contact.is_in_doubt or (self._is_resuming and self._is_in_round)
-            self._note_absence()
-        elif has_met_peer and not self._is_in_round:
-            is_new_node = not self._engine.version_vector()
-            if is_new_node or self.contact.is_in_doubt or self.contact.unheard_peers():
-                self._is_resuming = False
-                self._begin_round()
+        if gap_seconds > PAUSE_SECONDS:
+            self._resume(gap_seconds)
+        if not any(map(self._is_other_storing_machine, self._online)):
+            self._alone_at = time.monotonic()
+        online = frozenset(() if self._engine.me.laptop else self._engine.live_others())
+        for peer in online - self._online:
+            self._meet(peer)
+        self._online = online
+        if self._is_resuming:
+            peer_states = {attempt.state() for attempt in self._attempts.values()}
+            self._is_resuming = State.SEARCHING in peer_states or State.PULLING in peer_states
 
-    def _note_absence(self) -> None:
+    def _resume(self, paused_seconds: float) -> None:
+        """Catch up after a pause. A short pause starts no search, and renews no wait."""
+        self._paused_seconds += paused_seconds
         if not self.contact.is_in_doubt:
             self._doubt_began_at = time.monotonic()
-        self.contact.note_absence()
-        self._begin_round()
-
-    def _begin_round(self) -> None:
-        has_storing_peers = bool(self._live_storing or storing_members(self._engine))
-        if self._engine.me.laptop or not has_storing_peers:
+            self._is_resuming = True
+        if paused_seconds >= SUSPENSION_SECONDS:
+            self._return_from_absence()
             return
-        if self._round is not None:
-            self._round.abandon()
-        self._round = PullRound(self._engine, self._sync, self._tasks, self.contact.note_caught_up)
-        self._tasks.spawn("catching up", self._round.run())
+        self.contact.note_pause()
+        for peer in self._online:
+            attempt = self._attempts.get(peer)
+            if attempt is None or attempt.reason is Reason.ROUTINE:
+                self._begin(peer, Reason.LOST_CONTACT)
+
+    def _return_from_absence(self) -> None:
+        self._returned_at = time.monotonic()
+        self._alone_at = self._returned_at
+        self.contact.note_absence()
+        if not self._engine.me.laptop:
+            for peer in storing_members(self._engine) | self._online:
+                self._begin(peer, Reason.ABSENCE)
+
+    def _meet(self, peer: NodeId) -> None:
+        """Catch up with a peer that has come online. A peer that flaps keeps its unfinished attempt, and so its limits."""
+        attempt = self._attempts.get(peer)
+        if attempt is not None and attempt.has_met_peer and attempt.reason is not Reason.ROUTINE:
+            is_flapping = time.monotonic() - attempt.began_at < states.REQUIRED_SECONDS
+            if is_flapping:
+                attempt.start()
+                return
+        attempt = self._begin(peer, self._reason_to_catch_up(peer))
+        attempt.has_peer_appeared = True
+
+    def _reason_to_catch_up(self, peer: NodeId) -> Reason:
+        """Return the reason for a peer that has just come online."""
+        now = time.monotonic()
+        is_searching = now - self._returned_at <= states.SEARCH_SECONDS
+        if self._is_laptop(peer) and not is_searching:
+            return Reason.ROUTINE
+        is_new_node = not self._engine.version_vector()
+        may_lack_changes = is_searching or is_new_node or bool(self.contact.unheard_peers())
+        if may_lack_changes and peer not in self.contact.heard_peers():
+            return Reason.ABSENCE
+        if may_lack_changes or now - self._alone_at < _REUNION_SECONDS:
+            return Reason.LOST_CONTACT
+        return Reason.ROUTINE
+
+    def _begin(self, peer: NodeId, reason: Reason) -> Attempt:
+        """Begin an attempt in place of the peer's earlier one. A pull from a laptop never has to succeed."""
+        if self._is_laptop(peer) and reason is not Reason.ROUTINE:
+            reason = Reason.LOST_CONTACT if storing_members(self._engine) else Reason.ROUTINE
+        if peer in self._attempts:
+            self._attempts[peer].abandon()
+        attempt = Attempt(self._parts, peer, reason, self._returned_at, self._note_caught_up)
+        self._attempts[peer] = attempt
+        attempt.start()
+        return attempt
+
+    def _note_caught_up(self, peer: NodeId, summary: Summary | None) -> None:
+        del self._attempts[peer]
+        self.contact.note_caught_up(peer, summary)
+
+    def _is_laptop(self, peer: NodeId) -> bool:
+        info = self._engine.node(peer)
+        return info is not None and info.laptop is not None
+
+    def _is_other_storing_machine(self, peer: NodeId) -> bool:
+        return not self._is_laptop(peer) and not is_on_this_machine(self._engine, peer)

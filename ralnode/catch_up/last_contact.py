@@ -1,10 +1,11 @@
-"""`LastContact` remembers which storing peers were running when this node was last current, and when that was.
+"""`LastContact` knows the storing peers whose changes this node may lack, and since when.
 
-The record is a document in the block store's index, so it survives a power cut. It stays unchanged until the node
-knows that it lacks nothing, so a doubt survives further restarts.
+The peers that are running when this node stops or pauses become *unheard*. A peer is *heard* once this node has caught up
+with it, or with a node that has heard it. An absence makes a node forget whom it has heard. So a machine that stayed on
+vouches for one that is off, but machines that were off or asleep together do not. A node also takes over the unheard peers
+of each node with which it catches up.
 
-The node knows that once it has caught up with all those peers, or with any peer that has run ever since that
-time. Machines that were off together may all lack the changes of a third one that is still off.
+The record is a document in the block store's index, so it survives a power cut.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from typing import Final
 
 from ralnode.api import NodeId
 from ralnode.catch_up.members import is_on_this_machine, storing_members
+from ralnode.catch_up.summary import UNIX_MS_MAX, Summary
 from ralnode.engine.events import SaveState
 from ralnode.engine.pool_view import PoolView
 
@@ -24,8 +26,6 @@ _SAVE_INTERVAL_MS: Final = 60_000
 """The least time between two saves that only renew the time."""
 _RECORD_SECONDS: Final = 15.0
 """The time after a pull within which the peer's present record arrives. Its older record may show an earlier start."""
-_UNIX_MS_MAX: Final = 10**14
-"""A later time has a year that cannot be printed."""
 
 
 class LastContact:
@@ -33,13 +33,16 @@ class LastContact:
 
     def __init__(self, engine: PoolView, save: Callable[[SaveState], None]) -> None:
         self.unix_ms = 0
-        self.is_in_doubt = False
-        """Whether a storing peer was running at `unix_ms`, and the node has caught up with none since."""
+        """The latest time at which the node is known to have had no unheard peer."""
         self._engine = engine
         self._save = save
-        self._peers: frozenset[NodeId] = frozenset()
-        self._caught_up_at: dict[NodeId, float] | None = None
-        """The monotonic time of the first pull from each peer since the absence. It is None once nothing can be missing."""
+        self._heard: set[NodeId] = set()
+        self._unheard: set[NodeId] = set()
+        self._has_caught_up = True
+        """Whether the node has caught up with another machine since its latest pause."""
+        self._old_release_pulled_at: dict[NodeId, float] = {}
+        """The monotonic time of the pull from each peer that gave no summary, since the latest pause."""
+        self._saved_peers: frozenset[NodeId] = frozenset()
         self._saved_unix_ms = 0
         self._saved_latest_ms = 0
 
@@ -48,75 +51,98 @@ class LastContact:
         if DOCUMENT not in documents:
             return
         match json.loads(documents[DOCUMENT]):
-            case {"unix_ms": int(unix_ms), "peers": list(peers)} if 0 <= unix_ms <= _UNIX_MS_MAX:
-                self._peers = frozenset(NodeId(bytes.fromhex(str(peer))) for peer in peers)
+            case {"unix_ms": int(unix_ms), "peers": list(peers)} if 0 <= unix_ms <= UNIX_MS_MAX:
+                self._saved_peers = frozenset(NodeId(bytes.fromhex(str(peer))) for peer in peers)
                 self.unix_ms = unix_ms
             case _:
                 raise ValueError("it lacks the time or the peers")
 
+    @property
+    def is_in_doubt(self) -> bool:
+        """Tell whether the node has unheard peers, and has caught up with no other machine."""
+        return not self._has_caught_up and bool(self.unheard_peers())
+
+    def heard_peers(self) -> frozenset[NodeId]:
+        """Return the peers for whose changes this node vouches."""
+        return frozenset(self._heard)
+
+    def unheard_peers(self) -> frozenset[NodeId]:
+        """Return the storing members whose changes since `unix_ms` may be missing here."""
+        if not self._unheard or self._engine.me.laptop:
+            return frozenset()
+        if any(map(self._has_run_throughout, self._old_release_pulled_at)):
+            return frozenset()
+        return storing_members(self._engine) & self._unheard
+
     def note_absence(self) -> None:
-        """Note that the node has been stopped or suspended. It is then in doubt if a storing peer was running before."""
-        self.is_in_doubt = bool(self._peers)
-        self._caught_up_at = {}
-        self._end_pointless_doubt()
+        """Note that the node has been stopped or suspended for so long that any peer may have run meanwhile."""
+        self._heard.clear()
+        self.note_pause()
 
-    def note_caught_up(self, peer: NodeId) -> None:
-        """Note that a peer's names have been merged. That ends the doubt, unless the peer is a laptop.
+    def note_pause(self) -> None:
+        """Note that the peers which were running have gone on without this node."""
+        self._unheard = set(self._saved_peers)
+        self._heard -= self._unheard
+        self._has_caught_up = False
+        self._old_release_pulled_at.clear()
 
-        A peer on this machine was off together with this node, so it cannot end a doubt about another machine.
-        """
+    def note_caught_up(self, peer: NodeId, summary: Summary | None) -> None:
+        """Note that this node has all changes of a peer. A laptop vouches for nothing."""
         info = self._engine.node(peer)
         if info is not None and info.laptop:
             return
-        if self._caught_up_at is not None:
-            self._caught_up_at.setdefault(peer, time.monotonic())
-        concerns_other_machines = not all(is_on_this_machine(self._engine, each) for each in self._remaining_peers())
-        if not (concerns_other_machines and is_on_this_machine(self._engine, peer)):
-            self.is_in_doubt = False
+        self._heard.add(peer)
+        if summary is None:
+            self._old_release_pulled_at.setdefault(peer, time.monotonic())
+        else:
+            self._take_over(summary)
+        self._unheard -= self._heard
+        doubts_other_machines = not all(is_on_this_machine(self._engine, each) for each in self.unheard_peers())
+        if not (doubts_other_machines and is_on_this_machine(self._engine, peer)):
+            self._has_caught_up = True
 
-    def unheard_peers(self) -> frozenset[NodeId]:
-        """Return the peers that ran at `unix_ms`, and whose later changes may be missing here."""
-        if (
-            self._caught_up_at is None
-            or self._engine.me.laptop
-            or any(map(self._has_run_throughout, self._caught_up_at))
-        ):
-            return frozenset()
-        return self._remaining_peers().difference(self._caught_up_at)
+    def _take_over(self, summary: Summary) -> None:
+        me = {self._engine.me.id}
+        self._heard |= summary.heard_peers - me
+        newly_unheard = summary.unheard_peers - self._heard - self._unheard - me
+        if newly_unheard:
+            self._unheard |= newly_unheard
+            self.unix_ms = min(self.unix_ms or UNIX_MS_MAX, summary.last_contact_unix_ms)
 
     def renew(self, unix_ms: int, *, is_stopping: bool = False) -> None:
-        """Note the peers that run now, unless changes may be missing. An idle node saves nothing, so that its disk may sleep."""
-        self._end_pointless_doubt()
-        if self.is_in_doubt or not self._is_sure():
-            return
-        self._caught_up_at = None
-        peers = frozenset() if self._engine.me.laptop else frozenset(self._engine.live_storing())
+        """Record the peers that are running or unheard now. An idle node saves nothing, so that its disk may sleep."""
+        self._let_old_releases_vouch()
+        peers: frozenset[NodeId] = frozenset()
+        unheard: frozenset[NodeId] = frozenset()
+        if not self._engine.me.laptop:
+            if self._unheard:
+                unheard = storing_members(self._engine) & self._unheard
+            peers = unheard.union(self._engine.live_storing())
+        if not unheard:
+            self.unix_ms = unix_ms
         latest_ms = self._engine.content_set.latest_ms
-        is_busy = latest_ms != self._saved_latest_ms and abs(unix_ms - self._saved_unix_ms) >= _SAVE_INTERVAL_MS
-        needs_saving = peers != self._peers or (bool(peers) and (is_stopping or is_busy))
-        self._peers = peers
-        self.unix_ms = unix_ms
-        if needs_saving:
-            self._saved_unix_ms = unix_ms
+        is_busy = latest_ms != self._saved_latest_ms and abs(self.unix_ms - self._saved_unix_ms) >= _SAVE_INTERVAL_MS
+        if peers != self._saved_peers or (peers and (is_stopping or is_busy)):
+            self._saved_peers = peers
+            self._saved_unix_ms = self.unix_ms
             self._saved_latest_ms = latest_ms
-            record = {"unix_ms": unix_ms, "peers": sorted(peer.hex() for peer in peers)}
+            record = {"unix_ms": self.unix_ms, "peers": sorted(peer.hex() for peer in peers)}
             self._save(SaveState({DOCUMENT: json.dumps(record).encode() if peers else None}))
+
+    def _let_old_releases_vouch(self) -> None:
+        """Count all peers as heard if a peer of a release up to 0.5.0 has run since the last contact.
+
+        Such a peer gives no summary. Its start counts for good only once its present record must have arrived.
+        """
+        settled_before = time.monotonic() - _RECORD_SECONDS
+        for peer, pulled_at in list(self._old_release_pulled_at.items()):
+            if pulled_at > settled_before:
+                continue
+            del self._old_release_pulled_at[peer]
+            if self._has_run_throughout(peer):
+                self._heard |= self._unheard
+                self._unheard.clear()
 
     def _has_run_throughout(self, peer: NodeId) -> bool:
         info = self._engine.node(peer)
         return info is not None and info.started_unix_ms <= self.unix_ms
-
-    def _is_sure(self) -> bool:
-        """Tell whether nothing can be missing. A peer's start counts only once its present record must have arrived."""
-        if self._caught_up_at is None or self._engine.me.laptop or self._remaining_peers().issubset(self._caught_up_at):
-            return True
-        settled_before = time.monotonic() - _RECORD_SECONDS
-        return any(self._has_run_throughout(peer) and at <= settled_before for peer, at in self._caught_up_at.items())
-
-    def _end_pointless_doubt(self) -> None:
-        """End the doubt of a laptop, and a doubt whose peers have all left the pool."""
-        if self.is_in_doubt and (self._engine.me.laptop or not self._remaining_peers()):
-            self.is_in_doubt = False
-
-    def _remaining_peers(self) -> frozenset[NodeId]:
-        return self._peers & storing_members(self._engine)

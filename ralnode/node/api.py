@@ -47,6 +47,7 @@ from ralnode.blocks.bandwidth import BandwidthLimit
 from ralnode.blocks.derived import DerivedCache
 from ralnode.blocks.finder import WantedBlocks
 from ralnode.blocks.read_groups import find_blocks
+from ralnode.catch_up import summary
 from ralnode.catch_up.gate import CatchUp
 from ralnode.control.commands.links import links_of
 from ralnode.control.commands.registry import Origin, answer, dispatch
@@ -404,14 +405,20 @@ class Peers:
             if have.is_request(body):
                 return await self._answer_have(peer, seen_at, body)
             if peer_sync.is_request(body):
-                if not self._node.is_open:
-                    raise UnavailableError("this node is still starting; try again in a moment")
+                self._check_is_open()
                 return await self._node.namespace_sync.answer(peer, body)
+            if summary.is_request(body):
+                self._check_is_open()
+                return self._node.catch_up.summary().encode()
             if peer_vectors.is_page(body):
                 return self._node.peer_vectors.answer_page(peer, body)
         except peer_vectors.UnknownBaseError:
             return peer_vectors.UNKNOWN_BASE
         return await self._node.exchanges.answer(peer, seen_at, body)
+
+    def _check_is_open(self) -> None:
+        if not self._node.is_open:
+            raise UnavailableError("this node is still starting; try again in a moment")
 
     async def _answer_have(self, peer: NodeId, seen_at: Address, body: bytes) -> bytes:
         node = self._node
@@ -426,15 +433,13 @@ class Peers:
 
     async def answer_command(self, peer: NodeId, body: bytes) -> bytes:
         self._node.first_contact.check_incoming()
-        if not self._node.is_open:
-            raise UnavailableError("this node is still starting; try again in a moment")
+        self._check_is_open()
         with self._node.fault_boundary.around():
             return await answer(self._node, peer, body)
 
     def answer_call(self, peer: NodeId, method: int, body: bytes) -> asyncio.Future[bytes]:
         self._node.first_contact.check_incoming()
-        if not self._node.is_open:
-            raise UnavailableError("this node is still starting; try again in a moment")
+        self._check_is_open()
         with self._node.fault_boundary.around():
             return self._node.peer_calls.answer(peer, method, body)
 

@@ -40,6 +40,7 @@ from ralnode.blocks.scrub import VerifyJob
 from ralnode.blocks.small_blocks import SmallBlocks
 from ralnode.blocks.staging_grace import StagingGrace
 from ralnode.catch_up import last_contact
+from ralnode.catch_up.attempt import NodeParts
 from ralnode.catch_up.gate import CatchUp
 from ralnode.catch_up.reliability import are_names_reliable
 from ralnode.compat.format1.readd import make_way
@@ -346,7 +347,8 @@ def open_cluster(node: Node, names: NamespaceStore) -> None:
         node.namespace_db, node.peer_vectors, node.inbox, node.tasks, lambda: engine.active_features, engine.is_outdated
     )
     contact = last_contact.LastContact(engine, lambda effect: node.effects.carry_out([effect]))
-    node.catch_up = CatchUp(engine, node.namespace_sync, contact, node.tasks)
+    parts = NodeParts(engine, node.namespace_db, node.namespace_sync, node.transport, node.tasks)
+    node.catch_up = CatchUp(parts, contact)
     node.problems.sources.append(node.catch_up.problems)
     node.effects = Dispatcher(
         saver=node.saver,

@@ -26,7 +26,7 @@ def build_status(node: Node) -> ClusterStatus:
     if limit:
         rates = {**rates, node.identity.id: limit.steady(rates[node.identity.id])}
     status = node.engine.status(clock(), rates, node.problems.current())
-    warnings = [each.warning() for each in (node.services, node.plugins, node.extensions, node.catch_up)]
+    warnings = [each.warning() for each in (node.services, node.plugins, node.extensions)]
     me = next(each for each in status.nodes if each.is_me)
     warning = "; ".join(filter(None, (me.warning, *warnings, me.problem_warning)))
     nodes = (replace(n, problems=tuple(p.with_words() for p in n.problems)) if n.problems else n for n in status.nodes)

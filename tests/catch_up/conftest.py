@@ -7,7 +7,7 @@ import pytest
 from home_nodes import Home, add, know_each_other
 from waits import NEVER_SECONDS, free_port, until
 
-from ralnode.catch_up import gate, pull_round
+from ralnode.catch_up import attempt, gate, states
 
 
 class Pool:
@@ -48,7 +48,7 @@ class Pool:
         await add(node, self.folder / name, to="notes")
 
     def hold_pulls(self, node):
-        """Let a node answer no pull until the returned event is set."""
+        """Let a node answer no pull until the returned event is set. It still gives its summary."""
         may_answer, answer = asyncio.Event(), node.namespace_sync.answer
 
         async def held_answer(peer, body):
@@ -63,10 +63,11 @@ class Pool:
 @pytest.fixture
 async def pool(tmp_path, monkeypatch):
     """No limit expires in this pool, unless the test shortens it."""
-    for name in ("HTTP_WAIT_SECONDS", "LOCAL_WAIT_SECONDS", "SUSPENSION_SECONDS"):
+    for name in ("HTTP_WAIT_SECONDS", "LOCAL_WAIT_SECONDS", "PAUSE_SECONDS", "SUSPENSION_SECONDS"):
         monkeypatch.setattr(gate, name, NEVER_SECONDS)
-    for name in ("SEARCH_SECONDS", "STALL_SECONDS"):
-        monkeypatch.setattr(pull_round, name, NEVER_SECONDS)
+    for name in ("SEARCH_SECONDS", "STALL_SECONDS", "REQUIRED_SECONDS"):
+        monkeypatch.setattr(states, name, NEVER_SECONDS)
+    monkeypatch.setattr(attempt, "_LATE_RETRY_SECONDS", 0.2)
     made = Pool(tmp_path)
     yield made
     for hold in made.holds:

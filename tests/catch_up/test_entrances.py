@@ -153,9 +153,7 @@ def test_mounting_and_storing_an_open_file_do_not_wait(machines):
         write_synced(draft, 0, b"before")
         b.kill()
         a.kill()
-        patient = (
-            "from ralnode.catch_up import gate, pull_round as p; p.SEARCH_SECONDS = gate.LOCAL_WAIT_SECONDS = 3600"
-        )
+        patient = "from ralnode.catch_up import gate, states; states.SEARCH_SECONDS = gate.LOCAL_WAIT_SECONDS = 3600"
         b.program = (sys.executable, "-c", f"{patient}; from ralnode.cli.main import entry; entry()")
         b.start()
         write_synced(draft, 6, b" and after")

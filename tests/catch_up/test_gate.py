@@ -2,15 +2,19 @@
 
 import asyncio
 import time
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from status_words import words_of
 from waits import NEVER_SECONDS, until
 
-from ralnode.api import PeerError, UnavailableError
+from ralnode.api import Health, PeerError, UnavailableError
 from ralnode.api.problems import NAMES_BEHIND, NAMES_IN_DOUBT
-from ralnode.catch_up import gate, last_contact, pull_round
+from ralnode.catch_up import gate, last_contact, states
+from ralnode.catch_up.reliability import are_names_reliable
+from ralnode.catch_up.states import State
 from ralnode.control.commands.registry import Origin, run
+from ralnode.files.tree import node_tree
 from ralnode.namespace.service import peer_sync
 
 pytestmark = pytest.mark.slow
@@ -33,10 +37,33 @@ async def leave_b_behind(pool):
     return a
 
 
-def suspend(monkeypatch):
-    """Make every node believe that it has slept."""
-    read_clock = gate.seconds_since_boot
-    monkeypatch.setattr(gate, "seconds_since_boot", lambda: read_clock() + 2 * NEVER_SECONDS)
+def pause(node, monkeypatch, *, is_long):
+    """Make a node believe that it has not run for a while."""
+    monkeypatch.setattr(gate, "SUSPENSION_SECONDS", NEVER_SECONDS * (1 if is_long else 3))
+    node.catch_up._reviewed_at -= 2 * NEVER_SECONDS
+    node.catch_up._paused_seconds -= 2 * NEVER_SECONDS
+    node.catch_up.is_behind()
+
+
+def state_of(node, peer):
+    node.catch_up.is_behind()
+    return node.catch_up._attempts[peer.identity.id].state()
+
+
+def flap(node):
+    """Let a node see all its peers go offline and come back."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(node.engine, "live_others", list)
+        node.catch_up.is_behind()
+    node.catch_up.is_behind()
+
+
+async def write_unseen(pool, node, name):
+    """Make a change that reaches no peer until the returned event is set."""
+    await until(lambda: not any(each.namespace_sync.is_busy for each in pool.running.values()))
+    may_answer = pool.hold_pulls(node)
+    await node.namespace_db.change(lambda batch: batch.put(f"notes/{name}", node_tree._FOLDER))
+    return may_answer
 
 
 async def test_the_first_listing_after_a_start_has_what_was_written_meanwhile(pool):
@@ -74,10 +101,18 @@ async def test_a_plugin_is_refused_and_a_command_is_served_when_catching_up_take
     assert "On b, 1 list of files is behind and catching up." in words_of(b.status())
 
 
-async def test_a_peer_that_does_not_answer_is_not_awaited_but_asked_further(pool, monkeypatch):
-    may_answer = pool.hold_pulls(await leave_b_behind(pool))
-    monkeypatch.setattr(pull_round, "STALL_SECONDS", 0.2)
+async def test_a_peer_that_checks_its_database_is_awaited_until_the_limit_and_then_asked_further(pool, monkeypatch):
+    a = await leave_b_behind(pool)
+    may_answer = a.namespace_db.is_checked
+    may_answer.clear()
+    monkeypatch.setattr(states, "STALL_SECONDS", 0.1)
     b = await pool.start("b")
+    await until(lambda: b.engine.live_storing() and state_of(b, a) is State.REQUIRED)
+    flap(b)
+    with monkeypatch.context() as patch, pytest.raises(UnavailableError):
+        patch.setattr(gate, "HTTP_WAIT_SECONDS", 0.3)
+        await notes(b)
+    monkeypatch.setattr(states, "REQUIRED_SECONDS", 0.3)
     assert await notes(b) == ["notes/one"]
     assert kinds(b) == [NAMES_IN_DOUBT]
     may_answer.set()
@@ -105,8 +140,7 @@ async def test_only_a_growing_delta_counts_as_progress(pool, monkeypatch, grows)
     b = await pool.start("b")
     await until(lambda: len(answers) >= 5)
     fourth_at = answers[3]
-    stalled_seconds = b.namespace_sync.stalled_seconds(a.identity.id, 0.0)
-    assert (time.monotonic() - stalled_seconds > fourth_at) == grows
+    assert (b.namespace_sync.progress_at(a.identity.id) > fourth_at) == grows
 
 
 async def test_a_node_that_finds_nobody_serves_and_says_since_when_changes_may_be_missing(pool, monkeypatch):
@@ -114,7 +148,7 @@ async def test_a_node_that_finds_nobody_serves_and_says_since_when_changes_may_b
     await leave_b_behind(pool)
     await pool.stop("a")
     after_ms = time.time_ns() // 1_000_000
-    monkeypatch.setattr(pull_round, "SEARCH_SECONDS", 0.1)
+    monkeypatch.setattr(states, "SEARCH_SECONDS", 0.1)
     for _ in range(2):  # the doubt outlasts a run without peers
         b = await pool.start("b")
         assert await notes(b) == ["notes/one"]
@@ -136,7 +170,7 @@ async def test_the_last_machine_to_stop_has_no_doubt(pool, monkeypatch):
     a = await leave_b_behind(pool)
     await until(lambda: not a.engine.live_storing())
     await pool.stop("a")
-    monkeypatch.setattr(pull_round, "SEARCH_SECONDS", 0.1)
+    monkeypatch.setattr(states, "SEARCH_SECONDS", 0.1)
     a = await pool.start("a")
     assert await notes(a) == ["notes/one", "notes/two"]
     assert kinds(a) == []
@@ -145,7 +179,7 @@ async def test_the_last_machine_to_stop_has_no_doubt(pool, monkeypatch):
 async def test_forgetting_the_absent_machine_ends_the_doubt(pool, monkeypatch):
     await leave_b_behind(pool)
     await pool.stop("a")
-    monkeypatch.setattr(pull_round, "SEARCH_SECONDS", 0.1)
+    monkeypatch.setattr(states, "SEARCH_SECONDS", 0.1)
     b = await pool.start("b")
     await until(lambda: kinds(b), equals=[NAMES_IN_DOUBT])
     await b.admin.forget(next(info.id for info in b.engine.nodes() if info.name == "a"))
@@ -156,7 +190,7 @@ async def test_a_second_disk_of_this_machine_does_not_end_the_doubt_about_anothe
     await pool.start_together("a")
     await pool.start_together("b1", "b2", host="b")
     await pool.stop("b1", "b2", "a")
-    monkeypatch.setattr(pull_round, "SEARCH_SECONDS", 0.1)
+    monkeypatch.setattr(states, "SEARCH_SECONDS", 0.1)
     b1, _ = await pool.start_together("b1", "b2", host="b")
     assert kinds(b1) == [NAMES_IN_DOUBT]
 
@@ -194,13 +228,13 @@ async def test_a_node_that_has_just_joined_waits_once_it_has_met_the_pool(pool):
 async def test_a_node_is_behind_after_a_suspension_but_not_yet_in_doubt(pool, monkeypatch):
     a, b = await pool.start_together("a", "b")
     b.catch_up.renew_contact()
-    may_answer = pool.hold_pulls(a)
-    suspend(monkeypatch)
+    may_answer = await write_unseen(pool, a, "one")
+    pause(b, monkeypatch, is_long=True)
     assert b.catch_up.is_behind()
     assert b.catch_up.seconds_in_doubt() is None
-    monkeypatch.setattr(pull_round, "STALL_SECONDS", 0.1)
-    await until(lambda: kinds(b), equals=[NAMES_IN_DOUBT])
-    assert b.catch_up.seconds_in_doubt() is not None
+    monkeypatch.setattr(states, "STALL_SECONDS", 0.1)
+    await until(lambda: b.catch_up.seconds_in_doubt() is not None)
+    assert kinds(b) == [NAMES_BEHIND]
     may_answer.set()
     await until(lambda: kinds(b), equals=[])
 
@@ -216,50 +250,106 @@ async def test_a_damaged_record_is_named_and_ignored(pool, document, caplog):
     assert "damaged record of the last contact" in caplog.text
 
 
-@pytest.mark.parametrize(("failure_count", "has_given_up"), [(1, False), (1000, True)])
-async def test_one_late_failure_does_not_end_the_wait_but_repeated_ones_do(
-    pool, monkeypatch, failure_count, has_given_up
-):
-    await leave_b_behind(pool)
-    pull, failures = peer_sync.NamespaceSync.pull, [PeerError("its delta is malformed")] * failure_count
+async def test_a_node_that_refuses_the_changes_of_an_online_peer_stays_behind(pool, monkeypatch):
+    a = await leave_b_behind(pool)
+    with monkeypatch.context() as patch:
+        patch.setattr(type(a.namespace_db), "merge", AsyncMock(side_effect=PeerError("they are dated ahead")))
+        b = await pool.start("b")
+        await until(lambda: state_of(b, a) is State.REQUIRED)
+        assert kinds(b) == [NAMES_BEHIND]
+    assert await notes(b) == ["notes/one", "notes/two"]
 
-    async def failing_pull(sync, peer):
-        if asyncio.current_task().get_name() == "catching up" and failures:
-            raise failures.pop()
-        return await pull(sync, peer)
 
-    monkeypatch.setattr(peer_sync.NamespaceSync, "pull", failing_pull)
-    monkeypatch.setattr(peer_sync.NamespaceSync, "stalled_seconds", lambda *_: 0.0)
-    monkeypatch.setattr(pull_round, "STALL_SECONDS", 0.0)
-    monkeypatch.setattr(pull_round, "SEARCH_SECONDS", 0.0)
+async def test_an_equal_digest_ends_the_wait_although_the_peer_answers_no_pull(pool):
+    a, b = await pool.start_together("a", "b")
+    await pool.write(a, "one")
+    await until(lambda: b.engine.has_same_names(a.identity.id) and "notes" in b.engine.content_set.entries)
+    await pool.stop("b")
+    pool.hold_pulls(a)
     b = await pool.start("b")
-    await until(lambda: not b.catch_up.is_behind())
-    assert b.catch_up.contact.is_in_doubt == has_given_up
+    await until(lambda: kinds(b), equals=[])
 
 
-async def test_machines_that_were_off_together_name_the_one_that_ran_last(pool, monkeypatch):
+async def test_a_node_that_was_alone_waits_only_for_progress_and_flapping_renews_nothing(pool, monkeypatch):
+    a, b = await pool.start_together("a", "b")
+    await pool.write(b, "one")
+    monkeypatch.setattr(states, "SEARCH_SECONDS", 0.0)
+    monkeypatch.setattr(b.engine, "has_same_names", lambda _: True)  # a remembered digest proves nothing
+    await write_unseen(pool, a, "two")
+    flap(b)
+    assert state_of(b, a) is State.PULLING
+    monkeypatch.setattr(states, "STALL_SECONDS", 0.5)
+    assert await notes(b) == ["notes/one"]
+    flap(b)
+    assert kinds(b) == []
+    pause(b, monkeypatch, is_long=False)
+    assert not b.catch_up.is_behind()
+
+
+async def test_a_machine_that_stayed_does_not_wait_for_a_hung_peer_with_a_former_digest(pool):
+    a, b = await pool.start_together("a", "b")
+    await pool.write(a, "one")
+    await until(lambda: a.engine.has_same_names(b.identity.id))
+    pool.hold_pulls(b)
+    await write_unseen(pool, a, "two")
+    flap(a)
+    await until(lambda: kinds(a), equals=[])
+
+
+async def test_a_short_pause_starts_no_search_for_a_machine_that_is_off(pool, monkeypatch):
+    a = await leave_b_behind(pool)
+    await until(lambda: not a.engine.live_storing())
+    a.catch_up.renew_contact()
+    pause(a, monkeypatch, is_long=False)
+    assert kinds(a) == []
+    pause(a, monkeypatch, is_long=True)
+    assert kinds(a) == [NAMES_BEHIND]
+
+
+async def test_machines_that_were_off_together_are_at_risk_until_the_one_that_ran_last_returns(pool, monkeypatch):
     a, _, _ = await pool.start_together("a", "b", "c")
     await pool.stop("b", "c")
     await pool.write(a, "one")
     await pool.stop("a")
-    monkeypatch.setattr(pull_round, "SEARCH_SECONDS", 0.1)
+    monkeypatch.setattr(states, "SEARCH_SECONDS", 0.1)
     b, _ = await pool.start_together("b", "c")
+    assert b.status().health is Health.AT_RISK
+    await until(lambda: "Switch on a, or `ralnode forget` it" in words_of(b.status()))
+    assert b.catch_up.seconds_in_doubt() is None and are_names_reliable(b.namespace_db, b.engine, b.catch_up)
+    preview = await run(b, "preview", {"action": "forget", "node": "a"})
+    assert "a may have the only copies" in preview["warnings"][0]
 
-    def own_warning():
-        return next(node.warning for node in b.status().nodes if node.is_me)
-
-    await until(lambda: "recent changes may be missing: those made on a since" in own_warning())
-    assert kinds(b) == []
+    newcomer = await pool.start("d")
+    await until(newcomer.catch_up.contact.unheard_peers, equals={a.identity.id})
     await pool.start("a")
-    await until(lambda: len(b.engine.live_storing()) == 2)
+    await until(lambda: a.identity.id in b.engine.live_storing())
     assert await notes(b) == ["notes/one"]
-    assert "may be missing" not in own_warning()
+    await until(lambda: kinds(b) + kinds(newcomer), equals=[])
 
 
-async def test_a_peer_that_has_run_all_the_time_vouches_for_an_absent_one(pool, monkeypatch):
-    await pool.start_together("a", "b", "c")
-    await pool.stop("b", "a")
-    monkeypatch.setattr(pull_round, "SEARCH_SECONDS", 0.1)
+async def test_machines_that_slept_together_do_not_vouch_for_one_that_is_off(pool, monkeypatch):
+    a, *sleepers = await pool.start_together("a", "b", "c")
+    for node in sleepers:
+        node.catch_up.renew_contact()
+        monkeypatch.setattr(node.catch_up.contact, "renew", lambda *_, **__: None)
+    await pool.stop("a")
+    monkeypatch.setattr(states, "SEARCH_SECONDS", 0.1)
+    for node in sleepers:
+        pause(node, monkeypatch, is_long=True)
+    await until(lambda: [kinds(node) for node in sleepers], equals=[[NAMES_IN_DOUBT]] * 2)
+    assert sleepers[0].catch_up.contact.unheard_peers() == {a.identity.id}
+
+
+@pytest.mark.parametrize("witness", ["stayed on", "restarted in the evening", "gives no summary"])
+async def test_a_machine_that_saw_another_one_stop_vouches_for_it(pool, monkeypatch, witness):
+    _, _, c = await pool.start_together("a", "b", "c")
+    await pool.stop("b")
+    monkeypatch.setattr(states, "SEARCH_SECONDS", 0.1)
+    if witness == "restarted in the evening":
+        await pool.stop("c")
+        await pool.start_together("c")
+    if witness == "gives no summary":
+        monkeypatch.setattr(c.catch_up, "summary", Mock(side_effect=PeerError("made by another version")))
+    await pool.stop("a")
     b = await pool.start("b")
     await until(lambda: kinds(b), equals=[])
-    assert b.catch_up.warning() == ""

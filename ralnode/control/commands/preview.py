@@ -5,9 +5,11 @@ It changes nothing. Clients send it to the node that would be changed, since onl
 from __future__ import annotations
 
 from ralnode.api import ClusterStatus, RefusedError, Usage, UsageError
+from ralnode.api._missed_changes import absent_machines, describe_missed_changes
 from ralnode.api._repair_outlook import why_not_replaced
 from ralnode.api.laptop import LaptopReport
 from ralnode.api.policy_text import undo_sentence
+from ralnode.api.problems import NAMES_IN_DOUBT
 from ralnode.api.quantities import format_duration, format_size
 from ralnode.blocks.capacity import refusal as capacity_refusal
 from ralnode.control.access import ControlAccess
@@ -146,7 +148,24 @@ def _forget(engine: PoolView, status: ClusterStatus, name_or_id: str) -> ChangeP
             lines[1],
         )
         return ChangePreview(found.name, lines, _unstored(found.name, found.laptop))
-    return ChangePreview(found.name, lines, () if engine.copies().is_whole else _only_here(found.name))
+    warnings = _unheard(status, found.name)
+    if not engine.copies().is_whole:
+        warnings += _only_here(found.name)
+    return ChangePreview(found.name, lines, warnings)
+
+
+def _unheard(status: ClusterStatus, name: str) -> tuple[str, ...]:
+    """Warn if any node may lack changes that were made on the machine `name`."""
+    doubts = [problem for node in status.nodes for problem in node.problems if problem.kind == NAMES_IN_DOUBT]
+    for doubt in doubts:
+        if absent_machines(doubt) and name not in absent_machines(doubt):
+            continue
+        missed = describe_missed_changes(doubt) or "may lack recent changes"
+        return (
+            f"The pool {missed}: {name} may have the only copies of files that were added or changed there.",
+            f"Those files are lost unless {name} comes back. If it still works, switch it on before you wipe its disk.",
+        )
+    return ()
 
 
 def _unstored(name: str, report: LaptopReport) -> tuple[str, ...]:

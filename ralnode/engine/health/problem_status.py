@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Final
 
 from ralnode.api import ClusterStatus, Health, NodeStatus
+from ralnode.api._missed_changes import absent_machines, describe_remedy
 from ralnode.api._status_text import problem_statement, with_faults, with_text
 from ralnode.api.problems import WATCH_KINDS, Problem
 from ralnode.engine.cluster.membership import LIVE
@@ -27,6 +28,10 @@ def with_problems(status: ClusterStatus) -> ClusterStatus:
     sentences = [problem_statement(node, problem) for node, problem in found[:_HEADLINES_MAX]]
     if more := len(found[_HEADLINES_MAX:]):
         sentences.append(f"There {'is 1 more problem' if more == 1 else f'are {more:,} more problems'}.")
+    absent_names = {name for _, problem in found for name in absent_machines(problem)}
+    if absent_names:
+        remedy = describe_remedy(sorted(absent_names))
+        sentences.append(f"{remedy[0].upper()}{remedy[1:]}.")
     if needs_help:
         sentences.append(f"See `ralnode {'watch left-out' if found[0][1].kind in WATCH_KINDS else 'doctor'}`.")
     if status.health is Health.FULL:

@@ -119,8 +119,9 @@ class NamespaceSync:
         self._pull_count = 0
         self._pull_locks: defaultdict[NodeId, asyncio.Lock] = defaultdict(asyncio.Lock)
         """A lock for each peer that was ever pulled from. A second pull would make the peer drop the delta of the first."""
-        self._stalled_since: dict[NodeId, float] = {}
-        """For each peer that owes an answer, the monotonic time since which it has made no progress."""
+        self._progress_at: dict[NodeId, float] = {}
+        """For each peer that was ever pulled from, the monotonic time at which a pull last made progress."""
+        self._merging: set[NodeId] = set()
         self._pushed_at: dict[NodeId, tuple[float, float]] = {}
         """For each peer that has ever pushed names, the monotonic times of its last two pushes."""
         self._too_large: dict[NodeId | None, tuple[NamesTooLargeError, float]] = {}
@@ -141,13 +142,11 @@ class NamespaceSync:
         """Tell whether a pull is in progress."""
         return self._pull_count > 0
 
-    def stalled_seconds(self, peer: NodeId, not_before: float) -> float:
-        """Return for how long pulls have waited in vain for a peer, counted from the monotonic time `not_before` at the
-        earliest. The time that this node needs for merging does not count.
-        """
-        if peer not in self._stalled_since:
-            return 0.0
-        return time.monotonic() - max(not_before, self._stalled_since[peer])
+    def progress_at(self, peer: NodeId) -> float:
+        """Return the monotonic time at which a pull from a peer last made progress. Merging counts as progress."""
+        if peer in self._merging:
+            return time.monotonic()
+        return self._progress_at.get(peer, float("-inf"))
 
     @property
     def _version(self) -> int:
@@ -220,18 +219,27 @@ class NamespaceSync:
         with closing(self._namespace_db.new_spool()) as spool:
             try:
                 await self._fetch(peer, vector, spool)
-                await self._namespace_db.merge(spool, vector)
+                agrees = await self._merge(peer, spool, vector)
             except NamesTooLargeError as error:
                 self._too_large[peer.id] = (error.with_traceback(None), time.monotonic() + _FULL_PULL_SECONDS)
                 raise
             self._too_large.pop(peer.id, None)
+            return agrees
+
+    async def _merge(self, peer: Peer, spool: DeltaSpool, vector: VersionVector) -> bool | None:
+        assert peer.id is not None
+        self._merging.add(peer.id)
+        try:
+            await self._namespace_db.merge(spool, vector)
             return await self._namespace_db.agrees_with(spool, vector)
+        finally:
+            self._merging.discard(peer.id)
+            self._progress_at[peer.id] = time.monotonic()
 
     async def _fetch(self, peer: Peer, vector: VersionVector, spool: DeltaSpool) -> None:
         assert peer.id is not None
         number, deadline = 0, time.monotonic() + _READY_SECONDS_MAX
         prepared_bytes = 0
-        self._stalled_since.setdefault(peer.id, time.monotonic())
         while True:
             encode = partial(encode_request, number=number, offset=len(spool), version=self._version)
             async with asyncio.timeout(SYNC_SECONDS_MAX):
@@ -240,7 +248,7 @@ class NamespaceSync:
             if 0 < (capacity_bytes := self._namespace_db.store.capacity_bytes()) < total:
                 raise NamesTooLargeError(PEAK_PER_DELTA_BYTE * total, capacity_bytes)
             if piece is not None or total > prepared_bytes:
-                self._stalled_since[peer.id] = time.monotonic()
+                self._progress_at[peer.id] = time.monotonic()
             if piece is None:
                 prepared_bytes = max(prepared_bytes, total)
                 if time.monotonic() > deadline:
@@ -249,7 +257,6 @@ class NamespaceSync:
                 continue
             await asyncio.to_thread(spool.append, piece)
             if len(spool) == total:
-                del self._stalled_since[peer.id]
                 return
             del body, piece  # not to hold two pieces while the next comes
 

@@ -182,7 +182,7 @@ async def test_a_machine_has_its_peers_changes_before_it_claims_the_name(start, 
             raise PeerError("its list of files is being checked")
 
     engine = SimpleNamespace(live_others=lambda: [b"peer"], peer=bytes)
-    with_a_peer = CatchUp(engine, SimpleNamespace(pull=pull), node.catch_up.contact, node.tasks)
+    with_a_peer = CatchUp(SimpleNamespace(engine=engine, sync=SimpleNamespace(pull=pull)), node.catch_up.contact)
     monkeypatch.setattr(peers, "_CATCH_UP_SECONDS", 600)
     monkeypatch.setattr(gate, "RETRY_SECONDS", 0.01)
     monkeypatch.setattr(node.catch_up, "pull_from_live_peers", with_a_peer.pull_from_live_peers)

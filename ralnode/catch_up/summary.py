@@ -1,0 +1,71 @@
+"""The sync message in which a node tells a peer which changes it has.
+
+A node answers from memory, so it answers even while it checks its database or its disk hangs. Releases up to 0.5.0 refuse
+the request. Unknown trailing elements are ignored, so that fields can be added.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass
+from typing import Any, Final
+
+from ralnode.api import NodeId, Peer, RalnodeError, Transport
+from ralnode.api.limits import AUTHORS_MAX
+from ralnode.core.limits import SYNC_SECONDS_MAX
+from ralnode.engine.encoding import dagcbor, fields
+
+VERSION: Final = 1
+TYPE_SUMMARY: Final = 6
+"""The message type, which follows the one in core/loop/peer_vectors.py."""
+UNIX_MS_MAX: Final = 10**14
+"""A later time has a year that cannot be printed."""
+_DIGEST_BYTES_MAX: Final = 16
+_NODE_ID_BYTES: Final = 32
+
+
+@dataclass(frozen=True, slots=True)
+class Summary:
+    """One node's answer. `LastContact` explains the last three fields."""
+
+    digest: bytes
+    """The vector digest of the node's names. It is empty while the node has changes that the digest would not cover."""
+    heard_peers: frozenset[NodeId]
+    unheard_peers: frozenset[NodeId]
+    last_contact_unix_ms: int
+
+    def encode(self) -> bytes:
+        peers = [sorted(self.heard_peers), sorted(self.unheard_peers)]
+        return dagcbor.encode([VERSION, TYPE_SUMMARY, self.digest, *peers, self.last_contact_unix_ms])
+
+
+def is_request(body: bytes) -> bool:
+    """Tell whether a sync message asks for a summary."""
+    return body[1:3] == bytes([VERSION, TYPE_SUMMARY])
+
+
+async def request_summary(transport: Transport, peer: Peer) -> Summary | None:
+    """Return a peer's present summary, or None if the peer gives no valid answer."""
+    try:
+        async with asyncio.timeout(SYNC_SECONDS_MAX):
+            _, _, body = await transport.sync(peer, dagcbor.encode([VERSION, TYPE_SUMMARY]))
+        return _decode(body)
+    except (RalnodeError, OSError, TimeoutError, ValueError):
+        return None
+
+
+def _decode(body: bytes) -> Summary:
+    version, kind, digest, heard, unheard, unix_ms = fields.array(dagcbor.decode(body), "the summary", 6)[:6]
+    if (version, kind) != (VERSION, TYPE_SUMMARY):
+        raise ValueError("the answer is not a summary")
+    return Summary(
+        fields.binary(digest, "the digest", _DIGEST_BYTES_MAX),
+        _decode_peers(heard),
+        _decode_peers(unheard),
+        fields.integer(unix_ms, "the last contact", UNIX_MS_MAX),
+    )
+
+
+def _decode_peers(value: Any) -> frozenset[NodeId]:
+    items = fields.array(value, "the peers", 0, AUTHORS_MAX)
+    return frozenset(NodeId(fields.binary(each, "a node's id", _NODE_ID_BYTES)) for each in items)
