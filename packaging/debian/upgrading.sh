@@ -17,13 +17,13 @@ own_unit=/etc/systemd/system/ralnode-reader.service
 debian_tree trixie
 boot upgraded; here=$booted
 on "$here" useradd --create-home --key HOME_MODE=0700 anna
-must "a first installation says how to set up a pool" says 'To set up a pool' on "$here" /root/trial install --now
+must "a first installation says how to set up a pool" says 'make a pool' on "$here" /root/trial install --now
 reader_of_0_3_0 $own_unit /opt/ralnode/ralnode
 must "... and so does \`watch add\`" says 'cannot confine itself' by_sudo ralnode watch add /home/anna
 must "... and the reader's log" until_true "$patience" says 'cannot become anna' on "$here" journalctl -u ralnode-reader
 as_earlier_build
 must "an upgrade by \`install --now\`" says 'The service is running' on "$here" /root/trial install --now
-must "... does not say how to set up a pool" not grep -q 'set up a pool' "$place/said"
+must "... still gives the next step to a machine that is alone" grep -q 'make a pool' "$place/said"
 must "... and mends the reader" watch_works One
 
 reader_of_0_3_0 $own_unit /opt/ralnode/ralnode
