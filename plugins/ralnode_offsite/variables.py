@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -18,6 +19,7 @@ import typer
 
 from ralnode.api import ConfigError, LocalError
 from ralnode.api.files import atomic_write
+from ralnode.api.typed_text import decode_text
 from ralnode.internal.layout import Layout
 from ralnode_offsite.env_file import EnvFile, parse_env_file
 
@@ -64,6 +66,7 @@ def load_variables(files: SetupFiles) -> list[str]:
         if any(_repository_in(found.values)):
             typer.echo(f"Warning: {files.settings} names another repository, so it is not used.", err=True)
         return []
+    _check_is_absolute(found, files.settings)
     if os.environ.get("RESTIC_PASSWORD_FILE") == str(files.password):
         del os.environ["RESTIC_PASSWORD_FILE"]  # this is the unit's default, which is set again below
         has_own_password = False
@@ -94,6 +97,20 @@ def _repository_in(variables: Mapping[str, str]) -> list[str]:
     return values
 
 
+def _check_is_absolute(found: EnvFile, settings: Path) -> None:
+    """Raise ConfigError if the file names a local repository whose place would depend on the working folder."""
+    repositories = {settings: found.values.get("RESTIC_REPOSITORY", "")}
+    if name := found.values.get("RESTIC_REPOSITORY_FILE"):
+        with suppress(OSError):  # restic reports a file that it cannot read
+            repositories[Path(name)] = decode_text(Path(name).read_bytes()).strip()
+    for source, repository in repositories.items():
+        is_local = is_local_path(repository) or repository.startswith(("local:", ".", "~"))
+        if is_local and not repository.removeprefix("local:").startswith("/"):
+            raise ConfigError(
+                f"in {source}, the repository needs an absolute path such as /mnt/usb/pool, without ~ or $HOME"
+            )
+
+
 def is_local_path(repository: str) -> bool:
     """Tell whether a repository is named by a plain path. A name with a colon counts as an address, like `s3:host/pool`."""
     return bool(repository) and ":" not in repository
@@ -102,6 +119,7 @@ def is_local_path(repository: str) -> bool:
 def export_variables(files: SetupFiles, target: Path) -> None:
     """Write the variables to a private file, in a form of which systemd accepts every line. Raises RalnodeError."""
     found = _read(files.settings)
+    _check_is_absolute(found, files.settings)
     lines = []
     for clause in found.skipped:  # the run itself may be unable to read the file
         typer.echo(f"Warning: In {files.settings}, {clause}.", err=True)

@@ -90,11 +90,11 @@ def test_an_open_quote_does_not_take_the_next_secret_into_the_repository(files):
 
 
 def test_the_files_serve_an_earlier_unit_but_neither_override_a_drop_in_nor_another_repository(files):
-    files.settings.write_text("RESTIC_REPOSITORY=a\nexport KEY=file\nLIMIT=file\nPATH=/file\n")
+    files.settings.write_text("RESTIC_REPOSITORY=/a\nexport KEY=file\nLIMIT=file\nPATH=/file\n")
     files.password.touch()
     os.environ["RESTIC_REPOSITORY"] = "another"
     assert load_variables(files) == [] and not {"KEY", "RESTIC_PASSWORD_FILE"} & os.environ.keys()
-    os.environ.update(RESTIC_REPOSITORY="a", LIMIT="drop-in", RESTIC_PASSWORD="own")
+    os.environ.update(RESTIC_REPOSITORY="/a", LIMIT="drop-in", RESTIC_PASSWORD="own")
     assert load_variables(files) == [f"The environment overrides LIMIT of {files.settings}"]
     found = [os.environ.get(name) for name in ("KEY", "LIMIT", "PATH", "RESTIC_PASSWORD_FILE")]
     assert found == ["file", "drop-in", "/file", None]
@@ -145,3 +145,35 @@ def test_a_relative_path_to_the_same_repository_loads_the_settings(files, tmp_pa
     assert load_variables(files) == []
     assert capsys.readouterr().err == ""
     assert os.environ["KEY"] == "file"
+
+
+@pytest.mark.parametrize("path", ["~/usb/pool", "'~/usb'", "~ann/usb", "usb", "../a:b", "local:usb", "'$HOME/usb'"])
+@pytest.mark.parametrize("prefix", ["", "export "])
+def test_a_local_repository_in_the_file_needs_an_absolute_path(files, prefix, path):
+    files.settings.write_text(f"RESTIC_REPOSITORY=/earlier\n{prefix}RESTIC_REPOSITORY={path}\n")
+    with pytest.raises(ConfigError, match="absolute path"):
+        load_variables(files)
+    with pytest.raises(ConfigError, match="absolute path"):
+        export_variables(files, files.settings.with_name("copy"))
+    os.environ["RESTIC_REPOSITORY"] = path.strip("'")  # as an earlier unit sets it
+    with pytest.raises(ConfigError, match="absolute path"):
+        load_variables(files)
+    os.environ["RESTIC_REPOSITORY"] = "/another"
+    assert load_variables(files) == []
+
+
+def test_a_repository_in_a_file_of_its_own_needs_an_absolute_path(files, tmp_path):
+    files.settings.write_text(f"RESTIC_REPOSITORY_FILE={tmp_path}/place\n")
+    (tmp_path / "place").write_text("~/usb\n")
+    with pytest.raises(ConfigError, match="absolute path"):
+        load_variables(files)
+    for place in ("/usb", "local:/usb", "sftp:host:~/pool"):
+        (tmp_path / "place").write_text(f"{place}\n")
+        assert load_variables(files) == []
+
+
+@pytest.mark.parametrize("line", ["export A=~/a", "export A=~", "RESTIC_CACHE_DIR=~/a", "OFFSITE_MOUNT_IN='~ann'"])
+def test_a_tilde_is_not_taken_for_the_name_of_a_folder(line):
+    parsed = parse_env_file(f"{line}\nexport RESTIC_PASSWORD=~/a\nexport KEY=~a1".encode())
+    assert parsed.values == {"RESTIC_PASSWORD": "~/a", "KEY": "~a1"}
+    assert parsed.skipped == ["line 1 needs an absolute path in place of ~"]
