@@ -7,6 +7,7 @@ from __future__ import annotations
 from typing import Final
 
 from ralnode.api import ClusterStatus, Health, NodeStatus
+from ralnode.api._joining import join_fault
 from ralnode.api.problems import (
     NAMES_BEHIND,
     NAMES_DAMAGED,
@@ -18,15 +19,20 @@ from ralnode.api.problems import (
 )
 from ralnode.cli.text import count
 
-_LACKS_NAMES: Final = (
-    NAMES_BEHIND,
-    NAMES_DAMAGED,
-    NAMES_IN_DOUBT,
-    NAMES_MISSING,
-    NAMES_STUCK,
-    NAMES_TOO_LARGE,
-    UNREACHABLE,
-)
+_LACKS_NAMES: Final = (NAMES_BEHIND, NAMES_DAMAGED, NAMES_MISSING, NAMES_STUCK, NAMES_TOO_LARGE, UNREACHABLE)
+
+
+def is_catching_up(status: ClusterStatus) -> bool:
+    return any(problem.kind == NAMES_BEHIND for problem in _me(status).problems)
+
+
+def describe_doubt(status: ClusterStatus) -> str:
+    """Return a sentence if the node may lack the changes of an absent machine, or an empty string.
+
+    Such a doubt is only a remark, because it lasts as long as that machine is broken. known_snapshots.py has the exception.
+    """
+    me = _me(status)
+    return " ".join(me.headline(problem) for problem in me.problems if problem.kind == NAMES_IN_DOUBT)
 
 
 def reason_not_to_start(status: ClusterStatus) -> str:
@@ -56,6 +62,8 @@ def reason_not_to_count(before: ClusterStatus, after: ClusterStatus, size_bytes:
 
 def _reason_in(status: ClusterStatus) -> str:
     """Return the reason why a snapshot made under this status may lack files, or an empty string."""
+    if join_fault(status):
+        return "this machine has not joined its pool; `ralnode status` says what to do"
     for problem in _me(status).problems:
         if problem.kind in _LACKS_NAMES:
             return f"the node may not know all files: {problem.summary}"

@@ -151,7 +151,10 @@ def _format_status(copy: OffsiteStatus) -> Text:
 
 
 def _format_snapshot(snapshot: Snapshot) -> Text:
-    return Text(
+    text = Text(
         f"Snapshot {snapshot.id} is complete: {count(snapshot.file_count, 'file')}, {format_size(snapshot.size_bytes)}. "
         f"Read {count(snapshot.read_count, 'file')}, and added {format_size(snapshot.added_bytes)}."
     )
+    if snapshot.remark:
+        text.append(f"\n{clean(snapshot.remark)}")
+    return text

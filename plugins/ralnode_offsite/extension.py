@@ -20,7 +20,7 @@ from ralnode.api.offsite import OffsiteStatus
 from ralnode.control.streams import Route
 from ralnode.core.clock import clock
 from ralnode.internal.extension import NodeAccess, NodeExtension
-from ralnode_offsite import household_commands, pool_ids
+from ralnode_offsite import household_commands, known_snapshots, pool_ids
 from ralnode_offsite.record import OWNER, REPORT_SECONDS, cached_record, load_record, recorded_run, with_offsite
 from ralnode_offsite.restore.marker import check_may_copy, offsite_restore
 from ralnode_offsite.restore.messages import COMMAND, ROUTE, RestoreParams
@@ -116,6 +116,7 @@ class OffsiteExtension(NodeExtension):
         NodeCommand("offsite", offsite, OffsiteParams, from_peer=True),
         NodeCommand(COMMAND, offsite_restore, RestoreParams),
         NodeCommand(pool_ids.COMMAND, pool_ids.offsite_pool, pool_ids.PoolIds),
+        NodeCommand(known_snapshots.COMMAND, known_snapshots.offsite_snapshots, known_snapshots.SnapshotNote),
         *household_commands.COMMANDS,
     )
 

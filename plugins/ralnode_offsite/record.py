@@ -11,6 +11,7 @@ it.
 | `failure` | the reason why a later run failed |
 | `run` | the time in ms at which a run that is under way began, and its node's id in hex |
 | `pool` | the ids with which the pool tags its snapshots (pool_ids.py) |
+| `snapshots` | the times in ms of the latest snapshots that were allowed to count (known_snapshots.py) |
 | `restore` | the time in ms at which an unfinished restore began, its snapshot, its mode (`keep`, `merge` or `overwrite`) with a comma and `Restore.access`, and its folder |
 | `untagged` | the time in ms at which the unfinished restore began, if it has `Restore.untagged` |
 | `restored` | the time in ms at which the last restore was finished or given up |
@@ -100,6 +101,11 @@ def unfinished_restore(values: Mapping[str, str]) -> Restore | None:
     mode, _, access = mode.partition(",")
     untagged = values.get("untagged") == str(began_ms)
     return Restore(snapshot, folder, mode == "overwrite", began_ms, mode == "merge", access, untagged)
+
+
+def success_began_ms(values: Mapping[str, str]) -> int:
+    """Return the time at which the last complete run began, or 0."""
+    return _number_and_rest(values.get("success", ""))[0]
 
 
 def restore_ended_ms(values: Mapping[str, str]) -> int:

@@ -65,6 +65,8 @@ class Snapshot:
     read_count: int
     """The number of new or changed files."""
     added_bytes: int
+    remark: str = ""
+    """A sentence on the changes of absent machines that the snapshot may lack, although it counts."""
 
 
 def check_installed() -> None:

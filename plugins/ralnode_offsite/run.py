@@ -1,5 +1,5 @@
 """Performs one `ralnode offsite run`. It mounts the pool read-only, has restic make a snapshot of the mount, checks
-with caveats.py that the snapshot is complete, and records the outcome in the pool.
+with caveats.py and known_snapshots.py that the snapshot is complete, and records the outcome in the pool.
 """
 
 from __future__ import annotations
@@ -16,6 +16,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+import typer
+
 from ralnode.api import (
     ClusterStatus,
     ConfigError,
@@ -26,21 +28,25 @@ from ralnode.api import (
     RefusedError,
     UnavailableError,
 )
+from ralnode.api._phrases import join_words
 from ralnode.api._wall_clock import wall_ms
 from ralnode.cli import system
 from ralnode.cli.client import NodeClient
-from ralnode_offsite import restic
-from ralnode_offsite.caveats import reason_not_to_count, reason_not_to_start
+from ralnode_offsite import known_snapshots, restic
+from ralnode_offsite.caveats import describe_doubt, is_catching_up, reason_not_to_count, reason_not_to_start
 from ralnode_offsite.configuration import HOUSEHOLD_NAME, Household, encode_household
 from ralnode_offsite.folder_settings import SCRIPT_NAME, settings_script
 from ralnode_offsite.pool_ids import ask_pool_ids
 from ralnode_offsite.record import REPORT_SECONDS
+from ralnode_offsite.restore.repository import SavedSnapshot, list_snapshots
 from ralnode_offsite.variables import SetupFiles, check_variables, load_variables
 
 _MOUNT_VARIABLE: Final = "OFFSITE_MOUNT_IN"
 """Names a private folder for the mount point. Its path must stay the same, or restic reads every file again."""
 _CHECKING_SECONDS_MAX: Final = 60.0
 """The longest wait for the health CHECKING to end. A node reports it briefly after a start or a large change."""
+_CATCHING_UP_SECONDS_MAX: Final = 3600.0
+"""The longest wait for a node to catch up. It gives up after minutes by itself, unless names are still arriving."""
 _MOUNT_SECONDS_MAX: Final = 120.0
 """The longest wait for the mount. `ralnode mount` itself gives up sooner."""
 _POLL_SECONDS: Final = 0.2
@@ -112,16 +118,52 @@ def _make_snapshot(
     before = settled_status(client)
     if reason := reason_not_to_start(before):
         raise UnavailableError(reason)
+    pool_ids = ask_pool_ids(client)
+    # This is asked before and after, since an absent machine may return, or finish a snapshot, during the run.
+    was_stale = _reason_if_stale(client, before, list_snapshots(only_untagged=False), pool_ids)
     records, omission = make_records(client, before)
     with _mounted(ralnode, mount_point, lock):
-        snapshot = restic.back_up(mount_point, records, read_all=read_all, tags=ask_pool_ids(client))
+        snapshot = restic.back_up(mount_point, records, read_all=read_all, tags=pool_ids)
     if not snapshot.file_count:
         raise UnavailableError("the mount showed no files")
-    if reason := reason_not_to_count(before, settled_status(client), snapshot.size_bytes) or omission:
+    after = settled_status(client)
+    if reason := reason_not_to_count(before, after, snapshot.size_bytes) or omission or was_stale:
+        raise UnavailableError(reason)
+    saved = list_snapshots(only_untagged=False)
+    if reason := _reason_if_stale(client, after, saved, pool_ids):
         raise UnavailableError(reason)
     # The node refuses this if a restore has overlapped the run, whose snapshot then lacks files.
     client.command("offsite", {"action": "begin", "began_unix_ms": before.unix_ms})
-    return replace(snapshot, id=restic.mark_complete(snapshot)), before.unix_ms
+    _note_snapshot(client, saved, snapshot.id)
+    complete_id = restic.mark_complete(snapshot)
+    remark = describe_doubt(before) or describe_doubt(after)
+    return replace(snapshot, id=complete_id, remark=remark), before.unix_ms
+
+
+def _reason_if_stale(
+    client: NodeClient, status: ClusterStatus, saved: Sequence[SavedSnapshot], pool_ids: Sequence[str]
+) -> str:
+    """Return the reason why this node's snapshot must not displace the pool's newest one, or an empty string."""
+    try:
+        known = client.ask(known_snapshots.KnownSnapshots, known_snapshots.COMMAND)
+    except NotFoundError:
+        return "the node may lack changes, and runs an older release; restart it" if describe_doubt(status) else ""
+    unheard = known.find_unheard(saved, pool_ids)
+    if unheard is None:
+        return ""
+    return (
+        f"another machine has made the {unheard.describe()}, whose changes this one may lack. "
+        f"Switch on {join_words(known.absent)}, or use `ralnode forget` for a machine that is gone for good"
+    )
+
+
+def _note_snapshot(client: NodeClient, saved: Sequence[SavedSnapshot], snapshot_id: str) -> None:
+    """Tell the pool of a snapshot before it is tagged, so that no later run takes it for that of an absent machine."""
+    matches = [each for each in saved if each.id.startswith(snapshot_id)]
+    if not matches:
+        raise LocalError("the repository does not list the new snapshot")
+    with suppress(NotFoundError):  # an earlier release records only the success
+        client.command(known_snapshots.COMMAND, {"unix_ms": matches[0].unix_ms})
 
 
 def make_records(client: NodeClient, status: ClusterStatus) -> tuple[dict[str, bytes], str]:
@@ -139,12 +181,19 @@ def make_records(client: NodeClient, status: ClusterStatus) -> tuple[dict[str, b
 
 
 def settled_status(client: NodeClient) -> ClusterStatus:
-    """Return the pool's status once its health is no longer CHECKING, or when `_CHECKING_SECONDS_MAX` have passed."""
-    deadline = time.monotonic() + _CHECKING_SECONDS_MAX
-    while (status := client.ask(ClusterStatus, "status")).stored_health is Health.CHECKING:
-        if time.monotonic() > deadline:
+    """Return the pool's status once the node has caught up and is no longer checking, or when a wait has run out."""
+    status = client.ask(ClusterStatus, "status")
+    if is_catching_up(status):
+        typer.echo("Waiting until this machine has caught up with its pool.", err=True)
+    deadline = time.monotonic() + _CATCHING_UP_SECONDS_MAX
+    checking_deadline = time.monotonic() + _CHECKING_SECONDS_MAX
+    while time.monotonic() <= deadline:
+        if is_catching_up(status):
+            checking_deadline = time.monotonic() + _CHECKING_SECONDS_MAX
+        elif status.stored_health is not Health.CHECKING or time.monotonic() > checking_deadline:
             break
         time.sleep(1)
+        status = client.ask(ClusterStatus, "status")
     return status
 
 

@@ -29,6 +29,7 @@ BUNDLED_COMMANDS: Final = {
     "offsite.key": "offsite",
     "offsite.pool": "offsite",
     "offsite.readers": "offsite",
+    "offsite.snapshots": "offsite",
     "unstored": "mount",
     "large_attributes": "mount",
     "watched_originals": "watch",

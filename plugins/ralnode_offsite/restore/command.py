@@ -171,4 +171,6 @@ def _format_report(request: Request, report: procedure.RestoreReport) -> str:
             "quotas and `sync` may not be applied yet. Remove the cause and repeat the command, or accept the loss and "
             f"apply them: {request.without_choices().command_line} --give-up"
         )
+    if report.newer_snapshots:
+        lines += ["" if report.is_finished else "Once it has ended, consider this too:", *report.newer_snapshots]
     return "\n".join(map(clean, lines))

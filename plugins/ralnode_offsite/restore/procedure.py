@@ -15,11 +15,13 @@ from ralnode.cli.client import NodeClient
 from ralnode.cli.confirmation import confirm
 from ralnode.cli.text import count
 from ralnode_offsite import household
+from ralnode_offsite.caveats import is_catching_up
 from ralnode_offsite.configuration import Configuration, read_configuration
 from ralnode_offsite.pool_ids import ask_pool_ids
 from ralnode_offsite.remaining import remaining_steps
 from ralnode_offsite.restore import repository
 from ralnode_offsite.restore.messages import COMMAND, DECLINED, RESTORED, Restore, RestoreParams, RestoreState
+from ralnode_offsite.restore.newer_snapshots import describe_newer
 from ralnode_offsite.restore.progress import RestoreMeter, say
 from ralnode_offsite.restore.request import Request
 from ralnode_offsite.restore.snapshot_tree import SnapshotTree
@@ -42,6 +44,8 @@ class RestoreReport:
     remaining_steps: list[str]
     readers: str
     """A sentence on who can read the files, if no users came with them."""
+    newer_snapshots: list[str]
+    """Sentences on the pool's newer snapshots, each with the command that takes it."""
 
 
 def restore_pool(
@@ -63,6 +67,8 @@ def restore_pool(
         say(f"{'Resuming the restore of' if earlier else 'Reading'} the {snapshot.describe()}.")
         if not snapshot.is_complete:
             say("Warning: this snapshot is incomplete, so it may lack files.")
+        for line in describe_newer(snapshots, snapshot, replace(request, untagged=untagged)):
+            say(line)
         tree.find(params.folder)
         settled = earlier.access if earlier else ""
         if settled:
@@ -99,7 +105,9 @@ def restore_pool(
     steps = remaining_steps(newest, files) if newest else []
     has_users = bool(newest and newest.household and newest.household.users and access and (settled or access.users))
     readers = "" if has_users else _describe_readers(client, params.folder)
-    return RestoreReport(snapshot.short_id, not counts.failed_count, counts, access, notes, steps, readers)
+    # A second restore would take the same users, and replacing them would end their new keys and sign-ins.
+    newer = describe_newer(snapshots, snapshot, replace(request, untagged=untagged, no_users=True))
+    return RestoreReport(snapshot.short_id, not counts.failed_count, counts, access, notes, steps, readers, newer)
 
 
 def give_up(client: NodeClient, *, with_settings: bool, yes: bool) -> Restore:
@@ -216,7 +224,7 @@ def _end(client: NodeClient, restore: Restore) -> None:
 def _check_knows_pool(client: NodeClient) -> None:
     """Raise UnavailableError if the pool may have files of which this node has not heard."""
     status = settled_status(client)
-    if status.is_away or status.stored_health is Health.CHECKING:
+    if status.is_away or is_catching_up(status) or status.stored_health is Health.CHECKING:
         raise UnavailableError(
             "this machine does not know yet which files the pool has. Nothing was changed. See `ralnode status`"
         )

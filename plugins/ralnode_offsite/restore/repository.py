@@ -49,6 +49,14 @@ class SavedSnapshot:
     def short_id(self) -> str:
         return self.id[:8]
 
+    @property
+    def unix_ms(self) -> int:
+        return round(self.time.timestamp() * 1000)
+
+    def belongs_to(self, pool_ids: frozenset[str]) -> bool:
+        """Tell whether the snapshot is of the pool with these ids, or of a pool that has adopted one of them."""
+        return self.pool_ids == pool_ids or bool(self.pool_ids & pool_ids)
+
     def describe(self) -> str:
         return f"snapshot {self.short_id} of {self.time.astimezone():%Y-%m-%d %H:%M}"
 
@@ -87,7 +95,7 @@ def _parse_snapshot(listed: Mapping[str, Any]) -> SavedSnapshot:
 def newest_of_pool(snapshots: Sequence[SavedSnapshot], pool_ids: frozenset[str]) -> SavedSnapshot | None:
     """Return the newest complete snapshot of a pool, or of the pool that has adopted its ids."""
     for each in snapshots:
-        if each.is_complete and (each.pool_ids == pool_ids or each.pool_ids & pool_ids):
+        if each.is_complete and each.belongs_to(pool_ids):
             return each
     return None
 

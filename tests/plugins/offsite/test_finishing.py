@@ -7,7 +7,7 @@ import shlex
 import subprocess
 
 import pytest
-from interop_recipes import recipe
+from interop_recipes import filled, recipe
 from mounts import Mount
 from offsite_repository import Repository, is_unfinished, needs_tools
 from releases import Pool, write_tree
@@ -210,6 +210,15 @@ def test_an_incomplete_snapshot_does_not_carry_its_pool_on(repository, new):
     assert whole[:8] in repository.attempt(new, "--merge").stderr
 
 
+def test_a_restore_names_the_newer_snapshot_that_it_passes_over_and_takes_it_as_printed(repository, new):
+    repository.save({"docs/a": b"old"}, tag="complete,pool-ours")
+    newer = repository.save({"docs/a": b"changed", "docs/b": b"new"}, tag="incomplete,pool-ours")[:8]
+    before, _, result = repository.shell(new, repository.typed()).partition("Restoring 1 file")
+    assert f"{printed(before, newer)} --no-users" == printed(result, newer)
+    assert "passes over" not in repository.shell(new, printed(result, newer))
+    assert new.read("docs") == {"a": b"changed", "b": b"new"}
+
+
 def test_an_early_snapshot_carries_on_all_the_pools_that_its_own_has_carried_on(repository, new):
     first = repository.save({"a": b"a"}, tag="complete,pool-first")
     early = repository.save({"b": b"b"}, tag="complete,pool-second")
@@ -233,17 +242,23 @@ def test_a_restore_without_users_names_the_readers_and_does_not_carry_the_pool_o
     assert "pool-0123abcd" not in json.loads(repository.restic("snapshots", "--json"))[-1]["tags"]
 
 
-def test_the_manuals_forget_spares_the_snapshots_of_a_lost_pool(repository, new):
+def test_the_manuals_forget_spares_the_snapshots_of_a_lost_pool_and_thins_those_that_the_owner_has_tagged(
+    repository, new
+):
     lost = {repository.save({"a": b"a"}), repository.save({"a": b"b"}, tag="complete,pool-0123abcd")}
+    own = [repository.save({"a": content})[:8] for content in (b"c", b"d")]
     new.add("note", b"new")
-    repository.copy(new)
+    ids = new.client.command("offsite.pool", {"ids": ["pool-b", "pool-a"]})["ids"]
     newest = repository.copy(new)
     write_tree(
         new.config.parent, {"offsite.env": "".join(f"{k}={v}\n" for k, v in repository.variables.items()).encode()}
     )
-    repository.shell(new, "\n".join(recipe("offsite thin")))
+    script = "\n".join([*recipe("offsite inspect"), *recipe("offsite tag"), *recipe("offsite thin")])
+    repository.shell(new, filled(script, TAGS=",".join(sorted(ids)), ID=own[0], IDS=" ".join(own)))
     left = {each["short_id"] for each in json.loads(repository.restic("snapshots", "--json"))}
-    assert left >= {*(each[:8] for each in lost), newest}
+    spared = {*(each[:8] for each in lost), newest}
+    assert left >= spared and left.isdisjoint(own)
+    assert len(left - spared) <= 1  # restic 0.17 keeps a group's oldest snapshot too
 
 
 def test_dates_that_the_mount_of_restic_cannot_show_come_back(repository, pool, new):

@@ -9,6 +9,7 @@ import sys
 import urllib.request
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from helper_processes import wait_while_running
@@ -21,9 +22,11 @@ from status_words import words_of
 from waits import wait_for
 
 from ralnode.api import Health, LocalError
+from ralnode.api._joining import NOT_JOINED, OTHER_POOL
 from ralnode.api.offsite import OffsiteStatus
-from ralnode.api.problems import NAMES_MISSING, Problem
-from ralnode_offsite import restic
+from ralnode.api.problems import NAMES_BEHIND, NAMES_MISSING, Problem
+from ralnode.api.status import PoolFinding
+from ralnode_offsite import restic, run
 from ralnode_offsite.caveats import reason_not_to_count, reason_not_to_start
 from ralnode_offsite.configuration import RECORD_NAMES
 
@@ -361,6 +364,9 @@ def test_a_node_that_checks_or_lacks_files_makes_no_copy_that_counts():
     for changes, reason in (
         ({"health": Health.AT_RISK, "health_without_problems": Health.CHECKING}, "still checking"),
         ({"entries": ()}, "no files"),
+        ({"findings": (PoolFinding(NOT_JOINED, "", ""),)}, "has not joined"),
+        ({"findings": (PoolFinding(OTHER_POOL, "", ""),)}, "has not joined"),
+        ({"nodes": (node("attic", is_me=True, problems=(Problem(NAMES_BEHIND),)),)}, "may not know all files"),
         ({"unreadable_count": 2}, "2 files cannot be read"),
         ({"nodes": (node("attic", is_me=True, problems=(Problem(NAMES_MISSING),)),)}, "may not know all files"),
         ({"nodes": (node("attic", is_me=True, started_unix_ms=7),)}, "restarted"),
@@ -368,6 +374,16 @@ def test_a_node_that_checks_or_lacks_files_makes_no_copy_that_counts():
         bad = replace(well, **changes)
         assert reason in reason_not_to_count(bad, well, size_bytes)
         assert reason in reason_not_to_count(well, bad, size_bytes)
+
+
+@pytest.mark.parametrize(("behind_seconds", "is_awaited"), [(400, True), (10**6, False)])
+def test_a_run_waits_while_its_node_catches_up_but_not_for_ever(monkeypatch, behind_seconds, is_awaited):
+    well = replace(status(1), nodes=(node("attic", is_me=True),), health=Health.HEALTHY)
+    behind = replace(well, nodes=(node("attic", is_me=True, problems=(Problem(NAMES_BEHIND),)),))
+    pauses = []
+    monkeypatch.setattr(run, "time", SimpleNamespace(sleep=pauses.append, monotonic=lambda: len(pauses)))
+    client = SimpleNamespace(ask=lambda *_: behind if len(pauses) < behind_seconds else well)
+    assert run.settled_status(client) is (well if is_awaited else behind)
 
 
 @pytest.mark.slow
