@@ -7,6 +7,7 @@ Changes go through `actions.py` and `upload_views.py`.
 
 from __future__ import annotations
 
+import asyncio
 import dataclasses
 import time
 from datetime import UTC, datetime
@@ -28,14 +29,15 @@ _CACHE_SECONDS_MAX = 1.0
 
 
 class JsonApi:
-    """The read-only JSON routes. The status is cached for ten times as long as it took to compute, at most one second,
-    so that frequent requests stay cheap.
+    """The read-only JSON routes. Requests for the status share its computation, so that frequent requests stay cheap.
+    The pause between two computations is ten times as long as the last one took, and at most one second.
     """
 
     def __init__(self, node: NodeApi) -> None:
         self._node = node
         self._status: ClusterStatus | None = None
-        self._good_until = 0.0
+        self._computed_at = 0.0
+        self._rested_at = 0.0
         self._old = OldStatus(node)
 
     def routes(self) -> list[Route]:
@@ -59,7 +61,7 @@ class JsonApi:
         `entries_offset` and `entries_limit` (1,000) choose a page of its entries, and `q` and `health` filter them. The
         answer also has `entries_total`, `entries_matching` and `entries_offset`.
         """
-        query, status = request.query_params, self._fresh()
+        query, status = request.query_params, await self._fresh()
         offset = parse_number(query.get("entries_offset", "0"), "entries_offset", 0, 10**9)
         limit = parse_number(query.get("entries_limit", str(STATUS_ENTRIES)), "entries_limit", 0, STATUS_ENTRIES_MAX)
         found = [each for each in status.entries if _fits(each, query.get("q", ""), query.get("health", ""))]
@@ -116,7 +118,7 @@ class JsonApi:
         """
         query = request.query_params
         limit = parse_number(query.get("limit", str(EVENT_LOG_MAX)), "limit", 1, EVENT_LOG_MAX)
-        lines = self._fresh().events[-limit:]
+        lines = (await self._fresh()).events[-limit:]
         form = query.get("format", "json")
         if form == "text":
             headers = NO_STORE | {"Content-Disposition": 'attachment; filename="ralnode-events.txt"'}
@@ -125,13 +127,16 @@ class JsonApi:
             raise UsageError(f"format = {form[:40]!r}: must be json or text")
         return as_json({"events": [dataclasses.asdict(line) for line in lines]})
 
-    def _fresh(self) -> ClusterStatus:
-        """Return the cached status, after computing it again if it has expired."""
-        began = time.monotonic()
-        if self._status is None or began >= self._good_until:
+    async def _fresh(self) -> ClusterStatus:
+        """Return a status that is newer than this call. An older one might be green although a new file waits."""
+        asked_at = time.monotonic()
+        await asyncio.sleep(max(0.0, self._rested_at - asked_at))
+        if self._status is None or self._computed_at <= asked_at:
+            began = time.monotonic()
             self._status = self._node.status()
+            self._computed_at = began
             cost = time.monotonic() - began
-            self._good_until = began + cost + min(_CACHE_SECONDS_MAX, cost * _CACHE_FACTOR)
+            self._rested_at = began + cost + min(_CACHE_SECONDS_MAX, cost * _CACHE_FACTOR)
         return self._status
 
 

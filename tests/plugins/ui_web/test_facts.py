@@ -63,6 +63,15 @@ async def test_the_event_log_is_a_file_to_keep(web: Web) -> None:
         assert (await web.client().get(f"/api/v1/events?{query}")).status == 400
 
 
+async def test_the_status_is_never_older_than_its_request(web: Web, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("ralnode_ui_web.json_api._CACHE_FACTOR", 10**9)
+    monkeypatch.setattr("ralnode_ui_web.json_api._CACHE_SECONDS_MAX", 0.2)
+    client = web.client()
+    for sentence in ("All is stored.", "A file waits."):
+        web.node.now = replace(web.node.status(), sentence=sentence)
+        assert (await client.get("/api/v1/status")).json["sentence"] == sentence
+
+
 async def test_a_node_that_is_starting_is_alive_and_not_ready(web: Web) -> None:
     web.node.now = None
     client = web.client()

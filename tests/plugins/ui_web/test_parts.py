@@ -154,7 +154,7 @@ def test_the_machine_that_lacks_most_comes_first() -> None:
 @pytest.mark.parametrize(
     ("health", "awaited", "said"),
     [
-        (Health.HEALTHY, (), "Every file has all its copies."),
+        (Health.HEALTHY, (), "Every stored file has all its copies."),
         (Health.CHECKING, ("desk", "lap", "nas"), "Not known yet: waiting for desk, lap and nas."),
         (Health.CHECKING, (), "Not known yet: this machine is checking its files."),
         (Health.TOO_FEW_MACHINES, (), "Nothing is being copied at the moment. The top of this page says why."),
