@@ -10,6 +10,8 @@ changed. `registry.py` owns the list of folders. All stages read a folder throug
 folder that root has granted to the system service. Nothing here writes to a watched folder, and deleting a local file
 does not delete it from the pool. Between batches, `removals.py` finds the files that were removed from the pool, and
 `pruning.py` deletes the index entries of files that have left both the disk and the pool.
+
+`FolderState.verdict` in `model.py` decides for every interface whether a folder is up to date.
 """
 
 from ralnode.cli.command_table import BuiltinCommand

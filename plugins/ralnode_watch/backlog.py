@@ -60,6 +60,17 @@ class Backlog:
             path = parent
         return bool(path)
 
+    def accounts_for_writes(self, path: bytes) -> bool:
+        """Tell whether a write to this file leaves the counts true, because it is counted as unstored or never read."""
+        if entry := self._waiting.get(path):
+            return entry.left_out is None or entry.left_out.reason.is_problem
+        skipped = self._skipped_at(path)
+        return skipped is not None and skipped.reason is Reason.OTHER_USER
+
+    def has_waiting_entries(self) -> bool:
+        """Tell whether a file or a directory merely waits."""
+        return any(each.left_out is None for each in self._waiting.values())
+
     def update(self, found: ScanResult, now: float, wall_ns: int) -> None:
         """Apply a scan's result, which replaces all that was known about the scanned paths."""
         stale = [path for path in found.examined if path in self._waiting]
@@ -70,15 +81,20 @@ class Backlog:
             old = before.get(candidate.path) or self._waiting.get(candidate.path)
             self._waiting[candidate.path] = _schedule(candidate, old, now, wall_ns)
         dropped = [each for each in self._skipped if is_within_any(each, found.dropped)] if found.dropped else []
+        skipped = filter(None, map(self._skipped_at, found.deferred))
+        still_failing = [each for each in skipped if each.reason.is_problem]
         for directory in (*found.listed, *dropped):
             self._skipped_counts.subtract(each.reason for each in self._skipped.pop(directory, {}).values())
         for path in found.examined:
             self._unskip(path)
-        for each in found.left_out:
+        for each in (*still_failing, *found.left_out):
             self._waiting.pop(each.path, None)
             self._unskip(each.path)
             self._skipped.setdefault(split_local(each.path)[0], {})[each.path] = each
             self._skipped_counts[each.reason] += 1
+
+    def _skipped_at(self, path: bytes) -> LeftOut | None:
+        return self._skipped.get(split_local(path)[0], {}).get(path)
 
     def _unskip(self, path: bytes) -> None:
         if old := self._skipped.get(split_local(path)[0], {}).pop(path, None):
@@ -141,6 +157,8 @@ def _schedule(candidate: Candidate, old: _QueuedEntry | None, now: float, wall_n
         return _QueuedEntry(candidate, now, now + SETTLE_SECONDS - min(max(age_seconds, 0), SETTLE_SECONDS))
     if old.candidate == candidate or candidate.item.kind == DIRECTORY:
         return _QueuedEntry(candidate, old.since, old.due, old.left_out)
+    if old.left_out is not None and not old.left_out.reason.is_problem:  # it may be no private key any more
+        return _QueuedEntry(candidate, now, now + SETTLE_SECONDS)
     if old.left_out is not None and old.left_out.reason is not Reason.BUSY:
         return _QueuedEntry(candidate, now, now + SETTLE_SECONDS, old.left_out)
     busy = LeftOut(candidate.path, Reason.BUSY, "it keeps changing; it is stored when the writing pauses")

@@ -210,7 +210,7 @@ def _wait_for_scan(ctx: typer.Context, line: FolderLine) -> FolderLine:
     end = time.monotonic() + _SCAN_SECONDS
     while line.removed_count is None and not line.problem and time.monotonic() < end:
         time.sleep(_SCAN_PAUSE_SECONDS)
-        line = next((each for each in _folders(ctx).folders if each.id == line.id), line)
+        line = next((each for each in _folders(ctx, count_uncopied=False).folders if each.id == line.id), line)
     return line
 
 
@@ -325,7 +325,7 @@ def _folders(ctx: typer.Context, *, count_uncopied: bool = True) -> FoldersAnswe
     """List the watched folders.
 
     To count the files that have no copy yet, the node reads each folder's index and waits for its peers. Without that
-    count a folder may wrongly be `up to date`, so the caller must not show its state.
+    count a folder may be `storing` although it is up to date.
     """
     query = {} if count_uncopied else {"count_uncopied": "false"}
     return from_jsonable(FoldersAnswer, node_client(ctx).post("/v1/folders/list", query, {}))
@@ -380,6 +380,8 @@ def _format(answer: FoldersAnswer) -> RenderableType:
     notes = [f"! {line.problem}" for line in answer.folders if line.problem]
     if any(line.state == "missing" for line in answer.folders):
         notes.append("If you have moved a folder: ralnode watch move OLD NEW")
+    if any(line.state == "storing" for line in answer.folders):
+        notes.append("Keep the originals until their files have all copies. If that takes long, see: ralnode status")
     if any(line.left_out_count or line.withheld_count for line in answer.folders):
         notes.append("To see what is left out, and why: ralnode watch left-out")
     return Group(table, *map(plain, notes))

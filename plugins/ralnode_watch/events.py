@@ -34,8 +34,9 @@ _PAUSE_SECONDS: Final = 0.05
 """The pause between two reads of inotify, in which the kernel merges the events of a busy file."""
 _LEFT: Final = int(flags.DELETE | flags.MOVED_FROM)
 _ARRIVED: Final = int(flags.CREATE | flags.MOVED_TO)
-_WRITTEN: Final = int(flags.MODIFY | flags.CLOSE_WRITE | flags.ATTRIB)
-_MASK: Final = _LEFT | _ARRIVED | _WRITTEN | flags.DELETE_SELF | flags.ONLYDIR | flags.EXCL_UNLINK
+_WRITTEN: Final = int(flags.MODIFY | flags.CLOSE_WRITE)
+_SELF_LEFT: Final = int(flags.DELETE_SELF | flags.MOVE_SELF)
+_MASK: Final = _LEFT | _ARRIVED | _WRITTEN | _SELF_LEFT | flags.ATTRIB | flags.ONLYDIR | flags.EXCL_UNLINK
 _ADD_WATCH: Final = ctypes.CDLL(None, use_errno=True).inotify_add_watch
 _LIMITS: Final = {errno.ENOSPC: "max_user_watches", errno.EMFILE: "max_user_instances"}
 
@@ -54,6 +55,10 @@ class InotifyMonitor:
         """
         self.dirty: set[bytes] = set()
         """The paths that have changed, and that the scanner has yet to examine."""
+        self.reported: dict[bytes, bool] = {}
+        """The paths that the kernel has named since the last scan began, each with whether it was only written to.
+        `dirty` also has paths that are merely due for another look.
+        """
         self.vanished: dict[bytes, float] = {}
         """The names that have been free for no more than MOMENT_SECONDS, each with the time when it became free."""
         self.arrived: dict[bytes, float] = {}
@@ -110,6 +115,7 @@ class InotifyMonitor:
     def take_gone(self) -> set[bytes]:
         """Return the paths whose file or directory has gone since the last call, whatever is there now."""
         self.drain()
+        self.reported.update(dict.fromkeys(self._gone, False))  # whatever is there now has to be read anew
         limit = self._now() - MOMENT_SECONDS
         gone, self._gone = self._gone | {path for path, since in self.vanished.items() if since < limit}, set()
         for path in gone:
@@ -133,6 +139,8 @@ class InotifyMonitor:
                 elif mask & flags.DELETE_SELF and not directory:
                     self._gone.add(b"")
                     self.has_gap = True
+                elif mask & flags.MOVE_SELF and not directory:  # another folder may have taken its place
+                    self.reported[b""] = False
             if mask & flags.IGNORED:
                 with self._lock:
                     self._directories.pop(handle, None)
@@ -142,6 +150,7 @@ class InotifyMonitor:
     def _record_event(self, path: bytes, mask: int, earliest: float, *, is_removal: bool) -> None:
         """Record one event. `earliest` is the earliest time at which it can have happened."""
         self.dirty.add(path)
+        self.reported[path] = bool(mask & _WRITTEN) and self.reported.get(path, True)
         if mask & _LEFT and mask & flags.ISDIR:
             self._gone.add(path)
             if mask & flags.MOVED_FROM:

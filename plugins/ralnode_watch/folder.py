@@ -6,6 +6,9 @@ no disk fault ends it.
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import asdict, replace
 from functools import partial
 from typing import Final
@@ -66,13 +69,17 @@ class FolderWatcher:
         self._thread = Workers("watch")
         self._woken = asyncio.Event()
         self._session: WatchSession | None = None
-        self._failure = FolderState()
+        self._alarms: list[LeftOut] = []
+        """The left-out entries that the next session inherits."""
+        self._between_sessions = FolderState(is_first_scan=True)
         self._disk_check_began: float | None = None
         self._logged: set[str] = set()
 
     def state(self) -> FolderState:
-        """Return the counts as of the last step, with a problem if the disk seems to hang. This does no IO."""
-        state = self._session.state if self._session else self._failure
+        """Return the state at this instant, with a problem if the disk seems to hang. This never blocks, and does not
+        count copies.
+        """
+        state = self._session.state() if self._session else self._between_sessions
         since = (
             self._session.scanning_since if self._session and self._disk_check_began is None else self._disk_check_began
         )
@@ -83,15 +90,26 @@ class FolderWatcher:
     @property
     def removed_count(self) -> int | None:
         """Count the files that stay removed from the pool. Return None until they are known."""
-        return self.state().left_out.get(Reason.REMOVED, 0) if self._knows_removed else None
+        return len(self._session.removed) if self._session and self._knows_removed else None
 
     def left_out(self) -> list[LeftOut]:
         """List what is not in the pool, problems first, then by path."""
-        session = self._session
-        found = (
-            [*session.backlog.left_out(), *session.never_copied, *session.removed, *session.deleted] if session else []
-        )
+        if self._session is None and self._between_sessions.problem:
+            return []
+        found = self._session.left_out() if self._session else self._alarms
         return sorted(found, key=lambda each: (not each.reason.is_problem, each.path))
+
+    def keep_alarms(self, left_out: Iterable[LeftOut]) -> None:
+        """Go on reporting the problems among these entries until the next session has examined them."""
+        self._alarms = [each for each in left_out if each.reason.is_problem]
+        counts = Counter(each.reason for each in self._alarms)
+        self._between_sessions = FolderState(left_out=counts, is_first_scan=True)
+
+    def top_names(self) -> Collection[str]:
+        """Return the top-level names of the pool that may receive files from this folder."""
+        if self.folder.to:
+            return [self.folder.to.partition("/")[0]]
+        return self._session.top_names if self._session else self._node.engine.content_set.entries
 
     async def count_originals(self, pool_paths: set[str], *, accepts: bool) -> int:
         """Count the files here that deleting these paths would take out of the pool. With `accepts`, that deletion will
@@ -123,9 +141,24 @@ class FolderWatcher:
 
     async def count_uncopied(self) -> int:
         """Count the stored files that the pool can read only in this folder."""
+        with self._checker() as checker:
+            return await checker.count_uncopied()
+
+    async def count_short_of_copies(self, copies_max: int) -> int | None:
+        """Count the stored files that lack some of their copies. Return None if further files were stored meanwhile."""
+        if (session := self._session) is None:
+            return None
+        batch_count = session.batch_count
+        reported_paths = {each.path for each in session.never_copied}
+        with self._checker() as checker:
+            count = await checker.count_short_of_copies(copies_max, session.version_vector, reported_paths)
+        return count if session is self._session and session.batch_count == batch_count else None
+
+    @contextmanager
+    def _checker(self) -> Iterator[ReplicationChecker]:
         thread = Workers("watch")  # the watcher's own thread may hang on its disk
         try:
-            return await ReplicationChecker(self.folder, self._node, thread).count_uncopied()
+            yield ReplicationChecker(self.folder, self._node, thread)
         finally:
             thread.stop()
 
@@ -165,8 +198,9 @@ class FolderWatcher:
             if not isinstance(error, RalnodeError):
                 logger("watch").debug("where it failed", exc_info=error)
                 problem = f"a bug in ralnode stops the watching of {self.folder.path}: {error!r}"
-            self._failure = FolderState(is_scanning=False, problem=problem, is_missing=isinstance(error, MissingError))
-            seconds = seconds_to_tick(MOUNT_SECONDS) if self._failure.is_missing else RETRY_SECONDS
+            is_missing = isinstance(error, MissingError)
+            self._between_sessions = FolderState(is_scanning=False, problem=problem, is_missing=is_missing)
+            seconds = seconds_to_tick(MOUNT_SECONDS) if is_missing else RETRY_SECONDS
         if self.grant is not None:
             await self._thread.run(self.files.release)
         self._log_new_warnings()
@@ -183,9 +217,9 @@ class FolderWatcher:
             self._disk_check_began = None
         session = self._session
         if session is None or (session.files, session.disk) != (self.files, disk) or session.monitor.has_gap:
-            publisher = await self._load(disk)
             self._end_session()
-            session = self._session = WatchSession(publisher, disk, self._clock, self._woken.set)
+            publisher = await self._load(disk)
+            session = self._session = WatchSession(publisher, disk, self._clock, self._woken.set, self._alarms)
         seconds = await session.step()
         if not self._knows_removed and await session.find_removed():
             if self.restored_count is None:
@@ -233,7 +267,9 @@ class FolderWatcher:
     def _end_session(self) -> None:
         if self._session is not None:
             self._session.close()
-        self._session, self._failure, self._knows_removed = None, FolderState(), False
+            self.keep_alarms(self._session.left_out())
+        self._session = None
+        self._knows_removed = False
 
     def _log_new_warnings(self) -> None:
         """Log one warning for each kind of trouble, and repeat it only if the trouble has ended in between."""
@@ -247,4 +283,4 @@ class FolderWatcher:
                 more = f" and {state.left_out[warning] - 1:,} more" if state.left_out[warning] > 1 else ""
                 warning = f"left out of {self.folder.path}: {escape_path(first.path)}{more} ({first.detail})"
             self._node.log_event("warning", warning)
-        self._logged = self._logged | warnings if state.is_scanning else warnings
+        self._logged = self._logged | warnings if state.is_first_scan else warnings

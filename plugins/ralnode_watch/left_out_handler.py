@@ -4,6 +4,7 @@ in the pool. `ralnode watch left-out` and the web page call it.
 
 from __future__ import annotations
 
+import asyncio
 import heapq
 import re
 from dataclasses import dataclass
@@ -13,9 +14,9 @@ from typing import TYPE_CHECKING, Final
 from ralnode.api.filenames import escape_path
 from ralnode.api.left_out import FolderSummary, LeftOutFile, LeftOutPage
 from ralnode.api.problems import WATCH_FAILED, WATCH_MISSING
-from ralnode.engine.blockmap.block_rows import LINKED
 from ralnode.internal.extension import NodeAccess
-from ralnode_watch.model import Reason
+from ralnode_watch.copies import state_with_copies
+from ralnode_watch.model import FolderState, Reason, Verdict
 from ralnode_watch.problems import problems_of
 
 if TYPE_CHECKING:
@@ -24,6 +25,8 @@ if TYPE_CHECKING:
 _PAGE_FILES_MAX: Final = 1000
 _PAGE_CHARACTERS_MAX: Final = 100_000
 """The amount of text after which a page ends, so that a page of very long paths stays small enough for a peer."""
+_COUNT_SECONDS: Final = 3.5
+"""The longest time for counting copies. The web page waits five seconds for the whole answer."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +48,15 @@ class LeftOutParams:
 
 async def left_out(node: NodeAccess, params: LeftOutParams) -> LeftOutPage:
     """Return a page in the order of the paths, so that changes between two pages skip nothing."""
+    files, following = _list_files(node, params)
+    is_inner_page = bool(params.start and following)  # a long list must not count the copies a thousand times
+    seconds = 0 if is_inner_page else _COUNT_SECONDS
+    folders = await asyncio.gather(*(_summarize(node, watcher, seconds) for watcher in node.watchers))
+    return LeftOutPage(tuple(folders), tuple(files), following)
+
+
+def _list_files(node: NodeAccess, params: LeftOutParams) -> tuple[list[LeftOutFile], str]:
+    """Return the files of a page, and the `start` of the following page."""
     start = bytes.fromhex(params.start)
     found = (
         (path, each)
@@ -53,31 +65,36 @@ async def left_out(node: NodeAccess, params: LeftOutParams) -> LeftOutPage:
         if (params.all or each.reason.is_problem or each.reason.is_withheld)
         and (path := watcher.folder.local(each.path)) >= start
     )
-    folders = tuple(_summarize(node, watcher) for watcher in node.watchers)
     files, size = list[LeftOutFile](), 0
     for path, each in heapq.nsmallest(params.limit + 1, dict(found).items(), key=itemgetter(0)):
         if len(files) == params.limit or size > _PAGE_CHARACTERS_MAX:
-            return LeftOutPage(folders, tuple(files), path.hex())
+            return files, path.hex()
         files.append(LeftOutFile(escape_path(path), each.reason.value, each.detail, each.reason.is_problem))
         size += len(path) + len(each.detail)
-    return LeftOutPage(folders, tuple(files))
+    return files, ""
 
 
-def _summarize(node: NodeAccess, watcher: FolderWatcher) -> FolderSummary:
-    phrases = [
-        each.text if each.kind in (WATCH_MISSING, WATCH_FAILED) else each.summary for each in problems_of(watcher)
-    ]
-    # Only peers know whether a linked file has a copy. Asking them could outlast the caller's timeout.
-    has_links = node.engine.table.count(LINKED) > 0
-    state_without_problems = "scanned; `ralnode watch list` tells whether all is copied" if has_links else "up to date"
+async def _summarize(node: NodeAccess, watcher: FolderWatcher, count_seconds: float) -> FolderSummary:
+    state = await state_with_copies(node, watcher, count_seconds)
     return FolderSummary(
         path=escape_path(watcher.folder.local(b"")),
         to=watcher.folder.to,
-        state="; ".join(phrases) or state_without_problems,
-        is_up_to_date=not phrases,
+        state=_describe(watcher, state),
+        is_up_to_date=state.verdict() is Verdict.UP_TO_DATE,
         skipped_count=sum(
-            count
-            for reason, count in watcher.state().left_out.items()
-            if not reason.is_problem and reason is not Reason.DELETED
+            count for reason, count in state.left_out.items() if not reason.is_problem and reason is not Reason.DELETED
         ),
     )
+
+
+def _describe(watcher: FolderWatcher, state: FolderState) -> str:
+    """Put a folder's state into words."""
+    if state.verdict() is Verdict.UP_TO_DATE:
+        return Verdict.UP_TO_DATE.value
+    problems = problems_of(watcher, state)
+    phrases = [each.text if each.kind in (WATCH_MISSING, WATCH_FAILED) else each.summary for each in problems]
+    if state.uncopied_count == 1:
+        phrases.append("1 file does not have all its copies")
+    elif state.uncopied_count:
+        phrases.append(f"{state.uncopied_count:,} files do not have all their copies")
+    return "; ".join(phrases) or "its copies are not confirmed; `ralnode watch list` on that machine counts them"

@@ -100,12 +100,23 @@ class LeftOut:
     detail: str
 
 
+class Verdict(StrEnum):
+    """The state of a watched folder in the words of `ralnode watch list`."""
+
+    MISSING = "missing"
+    FAILED = "failed"
+    SCANNING = "scanning"
+    STORING = "storing"
+    INCOMPLETE = "incomplete"
+    UP_TO_DATE = "up to date"
+
+
 @dataclass(frozen=True, slots=True)
 class FolderState:
     """A summary of how far the pool is behind a watched folder."""
 
     is_scanning: bool = True
-    """Whether the first scan since the start or a mount is still running, so that the counts are lower bounds."""
+    """Whether there may be changes that `waiting_count` lacks. The periodic rescan does not count."""
     waiting_count: int = 0
     """The number of files that will be stored without the user's help."""
     left_out: Mapping[Reason, int] = field(default_factory=dict)
@@ -115,6 +126,31 @@ class FolderState:
     """Whether the problem is that the folder, or its disk, is not there."""
     polling_reason: str = ""
     """The reason why inotify fails, so that changes are found only by scanning."""
+    is_first_scan: bool = False
+    """Whether the first scan since the start or a mount is still running, so that `left_out` may lack entries."""
+    uncopied_count: int | None = None
+    """The number of stored files that lack copies, or None if they were not counted (copies.py)."""
+
+    @property
+    def has_work(self) -> bool:
+        return self.is_scanning or self.waiting_count > 0
+
+    @property
+    def left_out_count(self) -> int:
+        """Count the left-out entries that the owner expects to be stored."""
+        return sum(count for reason, count in self.left_out.items() if reason.is_problem)
+
+    def verdict(self) -> Verdict:
+        """Say whether the folder is up to date, or else why not. People delete their originals on this answer."""
+        if self.problem:
+            return Verdict.MISSING if self.is_missing else Verdict.FAILED
+        if self.is_scanning:
+            return Verdict.SCANNING
+        if self.waiting_count or self.uncopied_count:
+            return Verdict.STORING
+        if self.left_out_count:
+            return Verdict.INCOMPLETE
+        return Verdict.STORING if self.uncopied_count is None else Verdict.UP_TO_DATE
 
 
 def accepted_key(folder: WatchedFolder) -> str:

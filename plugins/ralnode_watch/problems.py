@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from ralnode.api.filenames import escape_path
 from ralnode.api.problems import LEFT_OUT, NEVER_COPIED, SCANNING, WAITING, WATCH_FAILED, WATCH_MISSING, Problem
-from ralnode_watch.model import LeftOut, Reason
+from ralnode_watch.model import FolderState, LeftOut, Reason, Verdict
 
 if TYPE_CHECKING:
     from ralnode_watch.folder import FolderWatcher
@@ -19,21 +19,31 @@ _KINDS: Final = {
 }
 
 
-def problems_of(watcher: FolderWatcher) -> Iterator[Problem]:
-    """Yield the problems that keep one folder from being wholly in the pool."""
-    state, folder = watcher.state(), escape_path(watcher.folder.local(b""))
-    if state.problem:
-        text = state.problem.replace(str(watcher.folder.path), folder)
-        yield Problem(WATCH_MISSING if state.is_missing else WATCH_FAILED, text=text)
+def problems_of(watcher: FolderWatcher, state: FolderState, alarms: list[Problem] | None = None) -> Iterator[Problem]:
+    """Yield the problems that keep a folder in this state from being up to date, except for missing copies. `alarms` is
+    the result of `alarms_of`, if the caller has it already.
+    """
+    verdict = state.verdict()
+    if verdict in (Verdict.MISSING, Verdict.FAILED):
+        text = state.problem.replace(str(watcher.folder.path), escape_path(watcher.folder.local(b"")))
+        yield Problem(WATCH_MISSING if verdict is Verdict.MISSING else WATCH_FAILED, text=text)
         return
-    for kind in (NEVER_COPIED, LEFT_OUT):
-        if count := sum(count for reason, count in state.left_out.items() if _KINDS.get(reason) == kind):
-            first = next((each for each in watcher.left_out() if _KINDS.get(each.reason) == kind), None)
-            yield Problem(kind, count, _example(first, count, folder) if first else "", state.is_scanning)
-    if state.is_scanning:
+    yield from alarms_of(watcher, state) if alarms is None else alarms
+    # A later scan shows only as "at least" while files wait, because each new kind of problem is sent to all peers.
+    if verdict is Verdict.SCANNING and (state.is_first_scan or not state.waiting_count):
         yield Problem(SCANNING, is_transient=True)
     if state.waiting_count:
         yield Problem(WAITING, state.waiting_count, is_lower_bound=state.is_scanning, is_transient=True)
+
+
+def alarms_of(watcher: FolderWatcher, state: FolderState) -> Iterator[Problem]:
+    """Yield the problems for the entries that are left out. Finding an example for each is costly."""
+    folder = escape_path(watcher.folder.local(b""))
+    for kind in (NEVER_COPIED, LEFT_OUT):
+        if count := sum(count for reason, count in state.left_out.items() if _KINDS.get(reason) == kind):
+            first = next((each for each in watcher.left_out() if _KINDS.get(each.reason) == kind), None)
+            example = _example(first, count, folder) if first else ""
+            yield Problem(kind, count, example, is_lower_bound=state.is_first_scan)
 
 
 def _example(first: LeftOut, count: int, folder: str) -> str:

@@ -98,6 +98,7 @@ class FolderRegistry:
             await self._save(self._saved | {folder.id: folder})
             if old:
                 await self._stop(old)
+                watcher.keep_alarms(old.left_out())
             self._node.watchers.append(watcher)
             try:
                 if old and old.folder.includes_private_keys and not folder.includes_private_keys:
@@ -110,12 +111,10 @@ class FolderRegistry:
         """Stop watching a folder. Raises RefusedError, unless forced, while the pool still needs its files."""
         async with self._lock:
             watcher = await self._require(params.path)
-            folder, state = watcher.folder, watcher.state()
+            folder = watcher.folder
             self._check_not_configured(folder)
-            count = 0 if params.force else state.waiting_count + await watcher.count_uncopied()
-            if count or (state.is_scanning and not params.force):
-                found = f"has files that are not copied yet ({count:,})" if count else "is still being scanned"
-                raise RefusedError(f"{folder.path} {found}. Nothing was changed. Wait, or add --force")
+            if not params.force:
+                await _check_not_needed(watcher)
             remembered = self._node.data.sources()
             if remembered and await self._find(str(remembered)) is watcher:
                 await asyncio.to_thread(self._node.data.declare_sources, "")
@@ -247,6 +246,18 @@ class FolderRegistry:
             await asyncio.wait([task])
         watcher.close()
         self._node.watchers.remove(watcher)
+
+
+async def _check_not_needed(watcher: FolderWatcher) -> None:
+    """Raise RefusedError if a folder may have files that the pool lacks, or can read only there."""
+    state = watcher.state()
+    count = await watcher.count_uncopied()
+    if not state.has_work:
+        state = watcher.state()  # the folder may have changed during the count
+    count += state.waiting_count
+    if count or state.is_scanning:
+        found = f"has files that are not copied yet ({count:,})" if count else "is still being scanned"
+        raise RefusedError(f"{watcher.folder.path} {found}. Nothing was changed. Wait, or add --force")
 
 
 def _is_plain_repeat(params: WatchParams, old: FolderWatcher, new: WatchedFolder) -> bool:

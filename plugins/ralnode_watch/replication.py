@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import shlex
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -85,6 +85,37 @@ class ReplicationChecker:
             after, roots = page[-1].path, await self._incomplete(suspects)
             count += sum(each.digest in roots for each in page)
         return count
+
+    async def count_short_of_copies(
+        self, copies_max: int, version_vector: Mapping[bytes, int], reported_paths: Set[bytes]
+    ) -> int:
+        """Count the files that have fewer copies than they should, but expect no more than `copies_max`.
+
+        Only peers that have merged `version_vector` count. A file that has just left the disk is included, unless it is
+        among the `reported_paths` of files that were never copied.
+        """
+        index, key, count = self.node.file_index, self.folder.index_key, 0
+        for presence in (Presence.HERE, Presence.GONE_UNCONFIRMED):
+            after = b""
+            while page := await self.disk.run(partial(index.page, key, after, _PAGE_ENTRIES, presence)):
+                after = page[-1].path
+                files = [each for each in page if each.kind == FILE]
+                roots = [each.digest for each in files if each.path.partition(DISPLACED)[0] not in reported_paths]
+                short = await self._short_of_copies(set(roots), copies_max, version_vector)
+                count += sum(root in short for root in roots)
+        return count
+
+    async def _short_of_copies(
+        self, roots: set[Root], copies_max: int, version_vector: Mapping[bytes, int]
+    ) -> set[Root]:
+        """Return the contents that lack copies, and that a live file refers to."""
+        counts = await self.node.namespace.copies.of(roots, version_vector)
+        short = set()
+        for root in roots:
+            source = self.node.engine.content_set.get(root)
+            if source is None or counts.get(root, 0) < min(source.copies, copies_max):
+                short.add(root)
+        return set(await self.node.namespace.read(partial(live_paths, short)))
 
     def _with_blocks(self, entries: Sequence[IndexEntry], state: int) -> set[Root]:
         """Return the contents that have a block in this state here. Those whose blocks are unknown count as absent."""

@@ -59,6 +59,8 @@ class ScanResult:
     """
     missing: list[bytes] = field(default_factory=list)
     left_out: list[LeftOut] = field(default_factory=list)
+    deferred: set[bytes] = field(default_factory=set)
+    """The directories that this scan has queued but not listed. What was known of them still holds."""
 
 
 class _Directory(NamedTuple):
@@ -109,8 +111,20 @@ class Scanner:
         while self.queue and entries_max > 0:
             entries_max -= 1 + self._list(self.queue.popitem()[0], found)
         self._forget([*found.missing, *(each.path for each in found.left_out)], found)
+        found.deferred = {path for path in found.deferred if path in self.queue}
         self.is_first &= bool(self.queue)
         return found
+
+    def ignores(self, path: bytes) -> bool:
+        """Tell whether a path is left out by its name, or lies in a directory that is not listed. This does no IO, and
+        may be called during a scan.
+        """
+        parent, name = split_local(path)
+        if (directory := self._known.get(parent)) is None:
+            return True
+        if not path or name == IGNORE_FILE:
+            return False
+        return all(self._exclusion(path, directory, is_folder=is_folder) for is_folder in (False, True))
 
     def take_doubted(self) -> list[bytes]:
         """Return the files of the next few `doubted` directories, to be given to `scan` as paths. Raises LocalError."""
@@ -202,6 +216,7 @@ class Scanner:
                 self._compare(path, status, entry, found, is_suspect=not recurses)
             elif recurses or self._known.get(path, ())[:3] != (status.st_dev, status.st_ino, status.st_mode):
                 self.queue[path] = None
+                found.deferred.add(path)
             else:
                 self._compare(path, status, entry, found)
         except (FileNotFoundError, NotADirectoryError):
@@ -229,14 +244,20 @@ class Scanner:
 
     def _check_wanted(self, path: bytes, *, is_folder: bool) -> None:
         """Raise WithheldError for an entry that is excluded, hidden or litter."""
-        parent, name = split_local(path)
-        is_excluded = self._known[parent].excludes.match(path, is_folder=is_folder)
+        directory = self._known[split_local(path)[0]]
+        if error := self._exclusion(path, directory, is_folder=is_folder):
+            raise error
+
+    def _exclusion(self, path: bytes, directory: _Directory, *, is_folder: bool) -> WithheldError | None:
+        name = split_local(path)[1]
+        is_excluded = directory.excludes.match(path, is_folder=is_folder)
         if is_excluded:
-            raise WithheldError(Reason.EXCLUDED, "it matches an exclude")
+            return WithheldError(Reason.EXCLUDED, "it matches an exclude")
         if is_excluded is None and self.folder.includes_hidden and _is_litter(name):
-            raise WithheldError(Reason.EXCLUDED, "it is litter that a system makes by itself")
+            return WithheldError(Reason.EXCLUDED, "it is litter that a system makes by itself")
         if is_excluded is None and not self.folder.includes_hidden and name.startswith(b"."):
-            raise WithheldError(Reason.HIDDEN, "its name begins with a dot")
+            return WithheldError(Reason.HIDDEN, "its name begins with a dot")
+        return None
 
     def _compare(
         self,

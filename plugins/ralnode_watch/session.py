@@ -14,7 +14,8 @@ from typing import Final
 from ralnode.api import LocalError
 from ralnode.api._ticks import seconds_to_tick
 from ralnode.api.filenames import escape_path
-from ralnode.localfs.excludes import Excludes
+from ralnode.files.ingest.file_index import split_local
+from ralnode.localfs.excludes import IGNORE_FILE, Excludes
 from ralnode_watch.backlog import BATCH_FILES, RETRY_SECONDS, SETTLE_SECONDS, Backlog
 from ralnode_watch.events import InotifyMonitor
 from ralnode_watch.files import DiskIdentity
@@ -48,14 +49,23 @@ class Clock:
 
 
 class WatchSession:
-    """One period of watching, which lasts while no inotify event is lost and the folder stays on the same disk."""
+    """One period of watching, which lasts while no inotify event is lost and the folder stays on the same disk.
 
-    def __init__(self, publisher: Publisher, disk: DiskIdentity, clock: Clock, wake: Callable[[], None]) -> None:
+    `alarms` are the problems among the entries that the previous session left out. They stand until they are examined again.
+    """
+
+    def __init__(
+        self,
+        publisher: Publisher,
+        disk: DiskIdentity,
+        clock: Clock,
+        wake: Callable[[], None],
+        alarms: Sequence[LeftOut],
+    ) -> None:
         self.files = publisher.files
         self.disk = disk
-        self.state = FolderState()
         self.backlog = Backlog()
-        self.never_copied: Sequence[LeftOut] = ()
+        self.never_copied = [each for each in alarms if each.reason is Reason.NEVER_COPIED]
         """The files that left the disk before the pool had replicas of all their blocks."""
         self.removed: Sequence[LeftOut] = ()
         """The files that were removed from the pool, and are neither excluded nor waiting."""
@@ -63,6 +73,14 @@ class WatchSession:
         """The files whose removal a user has confirmed on the page. They are not among `removed`."""
         self.scanning_since: float | None = None
         """The time when the running part of a scan began, or None between scans."""
+        self.batch_count = 0
+        """The number of batches that have stored something."""
+        self.version_vector = publisher.node.engine.version_vector()
+        """The namespace's state after the last such batch. A peer that has merged it knows the names of all stored files."""
+        self._inherited = [each for each in alarms if each.reason is not Reason.NEVER_COPIED]
+        self._is_following_changes = True
+        """Whether changes have left the monitor, but have yet to be scanned to the end or compared with the pool."""
+        self._has_compared = False
         self._publisher = publisher
         self._folder, self._saved, self._index = publisher.folder, publisher.saved, publisher.node.file_index
         self._run = publisher.disk.run
@@ -79,6 +97,33 @@ class WatchSession:
         self._scanned_at = clock.seconds()
         self._retry_at = self._heal_at = self._scanned_at + RETRY_SECONDS  # by then the peers have been heard
         self._may_confirm_at = self._confirm_at = self._heal_at
+        self._counted = FolderState()
+        self._count()
+
+    def state(self) -> FolderState:
+        """Return the state at this instant, including the events that are still in the kernel's queue."""
+        self.monitor.drain()
+        if self.monitor.has_gap or self._has_reported_changes():
+            return replace(self._counted, is_scanning=True)
+        if self._is_following_changes and (self._scanner.queue or not self._counted.waiting_count):
+            return replace(self._counted, is_scanning=True)
+        return self._counted
+
+    def left_out(self) -> list[LeftOut]:
+        return [*self.backlog.left_out(), *self.never_copied, *self.removed, *self.deleted, *self._inherited]
+
+    @property
+    def top_names(self) -> Collection[str]:
+        return self._saved.top_names.values()
+
+    def _has_reported_changes(self) -> bool:
+        """Tell whether the monitor has a change that the counts lack. A busy file that is excluded must not count."""
+        for path, is_only_written in self.monitor.reported.items():
+            is_ignore_file = split_local(path)[1] == IGNORE_FILE
+            is_counted = is_only_written and not is_ignore_file and self.backlog.accounts_for_writes(path)
+            if not is_counted and not self._scanner.ignores(path):
+                return True
+        return False
 
     def close(self) -> None:
         self.monitor.close()
@@ -87,7 +132,7 @@ class WatchSession:
     async def step(self) -> float:
         """Scan a little and publish one batch. Return the seconds until more is due."""
         self._queue_timed_scans()
-        if self.monitor.dirty or self._scanner.queue:
+        if self.monitor.dirty or self.monitor.reported or self._scanner.queue:
             self.scanning_since = self._clock.seconds()
             await self._scan()
             self.scanning_since = None
@@ -97,10 +142,10 @@ class WatchSession:
         await self._publish()
         if not self._scanner.queue and self.backlog.next_due() > self._clock.seconds():
             await self._run_idle_checks()
-            if self._scanner.doubted and self.state.waiting_count < _WAITING_MAX:
+            if self._scanner.doubted and self._counted.waiting_count < _WAITING_MAX:
                 await self._queue_doubted()
                 return 0
-        if self._scanner.queue and self.state.waiting_count < _WAITING_MAX:
+        if self._scanner.queue and self._counted.waiting_count < _WAITING_MAX:
             return 0
         longest = GATHER_SECONDS if self.monitor.dirty or self.monitor.vanished else seconds_to_tick(MOUNT_SECONDS)
         return min(longest, self.backlog.next_due() - self._clock.seconds())
@@ -125,10 +170,10 @@ class WatchSession:
     async def restore_removed(self) -> int:
         """Have the files of `removed` stored again, and return how many they are."""
         if paths := [each.path for each in self.removed]:
+            self._is_following_changes = True
             await self.removals.forget(paths)
             self._scanner.queue[b""] = None
             self._count()
-            self.state = replace(self.state, is_scanning=True)
         return len(paths)
 
     def _queue_timed_scans(self) -> None:
@@ -137,7 +182,7 @@ class WatchSession:
         if not self._scanner.queue and now > self._scanned_at + max(pause, self._scan_seconds / _SCAN_SHARE):
             self._scanner.queue[b""], self._scan_seconds, self._scanned_at = None, 0, now
             self.monitor.dirty.update(self.backlog.paths())
-        if now > self._retry_at and self.state.left_out.keys() & (again := {Reason.UNREADABLE, Reason.DISK_MISSING}):
+        if now > self._retry_at and self._counted.left_out.keys() & (again := {Reason.UNREADABLE, Reason.DISK_MISSING}):
             paths = [each.path for each in self.backlog.left_out() if each.reason in again]
             self.monitor.dirty.update(paths)
             self._retry_at = now + RETRY_SECONDS * (1 + len(paths) / BATCH_FILES)
@@ -145,9 +190,11 @@ class WatchSession:
     async def _scan(self) -> None:
         """Examine the changed paths and a part of the queued directories, and update the backlog and the index."""
         monitor, began, mounted = self.monitor, self._clock.seconds(), list(self._saved.mounts)
+        self._is_following_changes |= self._has_reported_changes()
+        monitor.reported.clear()
         dirty, gone, monitor.dirty, self._gone = monitor.dirty, self._gone, set(), set()
         found = await self._run(
-            partial(self._scanner.scan, dirty, gone, BATCH_FILES if self.state.waiting_count < _WAITING_MAX else 0)
+            partial(self._scanner.scan, dirty, gone, BATCH_FILES if self._counted.waiting_count < _WAITING_MAX else 0)
         )
         self._scan_seconds += self._clock.seconds() - began if found.listed else 0
         if await self._run(self.files.disk) != self.disk or b"" in found.missing:
@@ -170,6 +217,7 @@ class WatchSession:
 
     async def _queue_doubted(self) -> None:
         """Have the next scan examine some files whose stamps prove nothing, so that they are read again."""
+        self._is_following_changes = True
         paths = await self._run(self._scanner.take_doubted)
         self.monitor.dirty.update(paths)
         if not paths:  # otherwise the next scan counts them
@@ -181,6 +229,10 @@ class WatchSession:
             return
         failures = {each.path: each for each in await self._publisher.publish(batch)}
         self.monitor.drain()
+        if self._publisher.indexed_paths:
+            self.batch_count += 1
+            self.version_vector = self._publisher.node.engine.version_vector()
+            self._is_following_changes = True  # a file that was put back may still be removed from the pool
         self.removals.note_indexed(self._publisher.indexed_paths)
         self._publisher.indexed_paths.clear()
         for path in (each.path for each in batch):
@@ -198,12 +250,16 @@ class WatchSession:
         the settled files, and so all moves, are published.
         """
         now = self._clock.seconds()
-        if self._saved.is_adopting and not self.state.waiting_count and Reason.REFUSED not in self.state.left_out:
+        if self._saved.is_adopting and not self._counted.waiting_count and Reason.REFUSED not in self._counted.left_out:
             self._saved.is_adopting = False
             self._publisher.untouched.names.clear()
             await self._save()
-        if now >= self._compare_at and await self.removals.find():
+        if (self._is_following_changes or now >= self._compare_at) and await self.removals.find():
             self._compare_at = now + (self._clock.seconds() - now) / _SCAN_SHARE
+            self._count()
+        if self._is_following_changes:
+            self._is_following_changes = False
+            self._has_compared = True
             self._count()
         if self._publisher.node.engine.is_away():  # every file that a laptop has handed over would seem to be lost
             self._confirm_at = max(self._confirm_at, now + MOUNT_SECONDS)
@@ -231,7 +287,7 @@ class WatchSession:
         await self._run(partial(self._index.update, self._folder.index_key, state=asdict(self._saved)))
 
     def _count(self) -> None:
-        """Recompute `removed`, `deleted` and `state`."""
+        """Recompute `removed`, `deleted` and the counts of `state`."""
         waiting_count, counts = self.backlog.counts()
         detail = (
             "it was removed from the pool. Delete it here too, exclude it, or store it again with: "
@@ -241,6 +297,22 @@ class WatchSession:
         self.removed = [LeftOut(path, Reason.REMOVED, detail) for path in removed]
         deleted = (path for path in self.removals.accepted_paths if not self.backlog.covers(path))
         self.deleted = [LeftOut(path, Reason.DELETED, "it was deleted on the page") for path in deleted]
-        counts.update(each.reason for each in (*self.never_copied, *self.removed, *self.deleted))
-        is_scanning = self._scanner.is_first or bool(self._scanner.doubted)
-        self.state = FolderState(is_scanning, waiting_count, counts, polling_reason=self.monitor.failure)
+        self._drop_examined_alarms()
+        counts.update(each.reason for each in (*self.never_copied, *self.removed, *self.deleted, *self._inherited))
+        is_first_scan = self._scanner.is_first or bool(self._scanner.doubted)
+        has_only_directories = not waiting_count and self.backlog.has_waiting_entries()
+        self._counted = FolderState(
+            is_scanning=is_first_scan or has_only_directories,
+            waiting_count=waiting_count,
+            left_out=counts,
+            polling_reason=self.monitor.failure,
+            is_first_scan=is_first_scan,
+        )
+
+    def _drop_examined_alarms(self) -> None:
+        """Drop the inherited alarms that this session has raised again, or has found to be over."""
+        if self._has_compared:
+            self._inherited = [each for each in self._inherited if each.path in self.backlog]
+        if self._inherited:
+            known = {each.path for each in (*self.backlog.left_out(), *self.removed, *self.deleted)}
+            self._inherited = [each for each in self._inherited if each.path not in known]

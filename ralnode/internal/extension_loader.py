@@ -14,7 +14,7 @@ from functools import cache
 from typing import Final
 
 from ralnode.api import NodeCommand, RalnodeError, UnavailableError
-from ralnode.api.problems import WATCH_FAILED, Problem
+from ralnode.api.problems import SCANNING, WATCH_FAILED, Problem
 from ralnode.core.plugins.finder import OWN_DISTRIBUTION
 from ralnode.core.supervision.background import plugin_errors
 from ralnode.internal.extension import Importer, NodeAccess, NodeExtension
@@ -84,6 +84,8 @@ class Extensions:
         self.loaded: dict[str, NodeExtension] = {}
         self._refusals: dict[str, str] = {}
         self._missing: dict[str, Problem] = {}
+        self.awaits_watchers = False
+        """Whether the node is starting, and has folders that it does not watch yet."""
 
     def __iter__(self) -> Iterator[NodeExtension]:
         return iter(self.loaded.values())
@@ -113,10 +115,15 @@ class Extensions:
         for extension in self:
             yield from extension.problems()
         yield from self._missing.values()
+        if self.awaits_watchers:
+            yield Problem(SCANNING, is_transient=True)
 
     async def check_watch(self, node: NodeAccess) -> None:
-        """Report a problem if a folder is configured or saved for watching, but the extension is not loaded."""
-        if "watch" not in self.loaded and await asyncio.to_thread(_has_watched_folders, node):
+        """Report a problem if a folder is configured or saved for watching. It lasts while `awaits_watchers` is set, or
+        for good if the extension is not loaded.
+        """
+        if await asyncio.to_thread(_has_watched_folders, node):
+            self.awaits_watchers = "watch" in self.loaded
             self.expect_watch()
 
     def expect_watch(self) -> None:

@@ -149,9 +149,11 @@ async def open_node(node: Node, stack: AsyncExitStack, on_open: OnOpen | None) -
     _on_close(stack, "the node's standing", node.first_contact.save, limits.GOODBYE_SECONDS)
     await node.history.load()
     node.core_tasks.spawn("history", node.history.run())
+    await node.extensions.check_watch(node)  # before a page can call the pool safe
     await _start_services(node, stack)
     if on_open is not None:
         await on_open(stack)
+    node.extensions.awaits_watchers = False
     node.core_tasks.spawn("grace for staged blocks", node.staging_grace.run())
     _start_reporting(node, stack)
 
@@ -570,7 +572,6 @@ async def _start_services(node: Node, stack: AsyncExitStack) -> None:
     if node.pages:
         node.core_loop.turn([ev.NodeChanged(page_url=node.pages[0].service.url)])
     await node.admin.announce_gateway_port()
-    await node.extensions.check_watch(node)
 
 
 def _start_reporting(node: Node, stack: AsyncExitStack) -> None:

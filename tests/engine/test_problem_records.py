@@ -37,6 +37,12 @@ def test_peers_hear_only_of_a_wait_that_lasts() -> None:
     assert [throttle.due(found, (), now) for now, found in enumerate(seen)] == [None] * 8 + [WAITS]
 
 
+def test_the_short_scan_of_a_saved_file_is_not_published() -> None:
+    throttle, scans = problem_records.Throttle(), (Problem(SCANNING, is_transient=True),)
+    seen = [(), scans, (), scans, scans]
+    assert [throttle.due(found, (), now) for now, found in enumerate(seen)] == [None] * 4 + [scans]
+
+
 def test_there_is_no_healthy_gap_between_scanning_and_waiting() -> None:
     assert problem_records.Throttle().due(WAITS, (Problem(SCANNING, is_transient=True),), 0) == WAITS
 

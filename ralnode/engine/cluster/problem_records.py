@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Any, Final, TypeAlias
 
 from ralnode.api.limits import FORBIDDEN_IN_NAMES
-from ralnode.api.problems import WAITING, Problem
+from ralnode.api.problems import SCANNING, WAITING, Problem
 from ralnode.engine.encoding import fields
 
 Problems: TypeAlias = tuple[Problem, ...]
@@ -97,6 +97,8 @@ class Throttle:
     def __init__(self) -> None:
         self._published_at = float("-inf")
         self._waiting_since: float | None = None
+        self._was_scanning = True
+        """Whether the previous call saw a scan. It begins as true, so that the scan after a start is not held back."""
 
     def due(self, found: Problems, published: Problems, now: float) -> Problems | None:
         """Return what the record should say instead of `published`, or None to leave it."""
@@ -106,6 +108,10 @@ class Throttle:
             self._waiting_since = now
         if not published and self._waiting_since is not None and now - self._waiting_since < _SETTLING_SECONDS:
             found = tuple(each for each in found if each.kind != WAITING)
+        is_scanning = any(each.kind == SCANNING for each in found)
+        if not published and not self._was_scanning:  # every saved file is scanned for a moment
+            found = tuple(each for each in found if each.kind != SCANNING)
+        self._was_scanning = is_scanning
         found = bounded(found)
         has_same_kinds = {each.kind for each in found} == {each.kind for each in published}
         if found == published or now - self._published_at < (_DETAILS_SECONDS if has_same_kinds else _KINDS_SECONDS):

@@ -11,7 +11,7 @@ from watch_lab import watch_lab
 
 from ralnode.engine.blockmap.block_rows import LINKED
 from ralnode_watch.folder import FolderWatcher
-from ralnode_watch.routes import _describe_after_checking_copies
+from ralnode_watch.routes import _describe
 
 pytestmark = pytest.mark.slow
 
@@ -158,7 +158,7 @@ async def test_a_folder_is_not_up_to_date_after_the_links_to_an_uncopied_file_we
         await lab.store({"film": random.Random(1).randbytes(12_000_000)})
         await lab.node.store.unlink_folder(lab.path, lab.node.note_unlinked)
         await until(lambda: lab.node.engine.is_listed() and not lab.node.engine.table.count(LINKED))
-        assert (await _describe_after_checking_copies(lab.node, lab.watcher)).state == "storing"
+        assert (await _describe(lab.node, lab.watcher, 60)).state == "storing"
 
 
 async def test_a_file_that_is_left_out_does_not_hide_an_uncopied_one(tmp_path):
@@ -166,7 +166,7 @@ async def test_a_file_that_is_left_out_does_not_hide_an_uncopied_one(tmp_path):
         os.mkfifo(lab.path / "pipe")
         await lab.store({"film": random.Random(1).randbytes(12_000_000)})
         await until(lambda: lab.node.engine.is_listed() and lab.node.engine.table.count(LINKED))
-        line = await _describe_after_checking_copies(lab.node, lab.watcher)
+        line = await _describe(lab.node, lab.watcher, 60)
         assert (line.state, line.waiting_count, line.left_out_count) == ("storing", 1, 1)
 
 

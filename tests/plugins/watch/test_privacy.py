@@ -22,7 +22,7 @@ async def test_keys_are_listed_and_stored_only_when_asked_for(lab):
         (lab.path / name).chmod(0o644 if "example" in name else 0o600)
     lab.start(is_new=True, includes_private_keys=False)
     await lab.settle()
-    assert list(await lab.pool()) == ["example.key"] and not list(problems_of(lab.watcher))
+    assert list(await lab.pool()) == ["example.key"] and not list(problems_of(lab.watcher, lab.watcher.state()))
     lab.node.watchers.append(lab.watcher)
     listed = (await left_out(lab.node, LeftOutParams())).files
     assert [each.path for each in listed] == [f"{lab.path}/.ssh", f"{lab.path}/host.key"]

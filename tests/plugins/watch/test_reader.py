@@ -121,7 +121,7 @@ async def test_keys_and_other_users_files_are_listed_until_they_are_asked_for(an
         **dict.fromkeys([".ssh", "d/.gnupg", ".netrc", "server.key"], "private key"),
         **dict.fromkeys(["ottos", "his", "public"], "other user"),
     }
-    assert not list(problems_of(annas.watcher))
+    assert not list(problems_of(annas.watcher, annas.watcher.state()))
 
     reader.grant(annas.path, includes_other_users=True)
     await annas.settle()
@@ -155,13 +155,13 @@ async def test_a_failing_reader_shows_in_the_status_and_never_as_deleted_files(l
                 patch.setattr(ReaderFiles, name, lambda *arguments: (reader.stop(), call(*arguments))[1])
             for _ in range(3):
                 await lab.settle()
-        (problem,) = problems_of(lab.watcher)
+        (problem,) = problems_of(lab.watcher, lab.watcher.state())
         assert problem.kind == WATCH_FAILED and "ralnode-reader" in problem.text
         assert lab.node.file_index.get(lab.folder.index_key, b"d/a").presence is Presence.HERE
         reader.stop()
         reader.start()
         await lab.settle()
-        assert (await lab.pool(), list(problems_of(lab.watcher))) == ({"d/a": b"edited"}, [])
+        assert (await lab.pool(), list(problems_of(lab.watcher, lab.watcher.state()))) == ({"d/a": b"edited"}, [])
 
 
 async def test_a_folder_without_a_grant_is_read_directly(lab, reader):

@@ -77,10 +77,11 @@ def test_a_folder_is_not_up_to_date_while_it_has_the_only_bytes_of_a_file(machin
     files = {"film": os.urandom(12_000_000)}
     ask(machine.start(), "add", write_tree(machine.folder / "films", files))
     wait_for(lambda: machine.entries() and machine.status()["health"] == "no room", explain=machine.status)
-    wait_for(lambda: all(each["is_up_to_date"] for each in machine.client.command("left_out")["folders"]))
+    wait_for(lambda: b"films: 1 file does not have all its copies" in machine.run("watch", "left-out"))
     line = folders(machine)["films"]
     assert (line["state"], line["waiting_count"]) == ("storing", 1)
-    assert b"up to date" not in machine.run("watch", "left-out")
+    summaries = {each["to"]: each for each in machine.client.command("left_out")["folders"]}
+    assert not summaries["films"]["is_up_to_date"]
 
     machine.stop()
     machine.config.write_text(machine.config.read_text().replace("10 MB", "400 MB"))
@@ -93,7 +94,7 @@ def test_a_folder_is_not_up_to_date_while_it_has_the_only_bytes_of_a_file(machin
 def test_adding_or_removing_a_folder_does_not_count_the_copies_of_other_folders(machine):
     cannot_count = (
         "import runpy; from ralnode_watch.folder import FolderWatcher; "
-        "del FolderWatcher.count_uncopied; runpy.run_module('ralnode', run_name='__main__')"
+        "del FolderWatcher.count_short_of_copies; runpy.run_module('ralnode', run_name='__main__')"
     )
     machine.config.write_text(machine.config.read_text().replace("400 MB", "10 MB"))
     machine.start([sys.executable, "-c", cannot_count]).program = CURRENT

@@ -27,7 +27,7 @@ async def test_removed_files_are_counted_and_listed_until_they_are_asked_for_aga
     before = set(await stored.rows())
     await change(stored, how, "tax")
     assert stored.left_out() == REMOVED
-    assert [(each.kind, each.count) for each in problems_of(stored.watcher)] == [(LEFT_OUT, 4)]
+    assert [(each.kind, each.count) for each in problems_of(stored.watcher, stored.watcher.state())] == [(LEFT_OUT, 4)]
     assert f"ralnode watch add {stored.path}" in stored.watcher.left_out()[0].detail
 
     stored.start()
@@ -65,7 +65,7 @@ async def test_excluding_deleting_or_changing_a_removed_file_ends_the_report(sto
     stored.start(restores=True, excludes=("/tax/twin",))
     await stored.settle()
     assert [path for path in await stored.pool() if path.startswith("tax/")] == ["tax/2025"]
-    assert not list(problems_of(stored.watcher))
+    assert not list(problems_of(stored.watcher, stored.watcher.state()))
 
 
 async def test_removed_files_are_found_and_stored_again_after_the_index_was_lost(stored):
@@ -90,7 +90,10 @@ async def test_an_accepted_removal_is_no_problem_even_after_a_restart(stored, ho
     assert stored.left_out() == dict.fromkeys(REMOVED, "deleted") | {"other": "removed"}
     stored.start(restores=True)
     await stored.settle()
-    assert (stored.left_out(), list(problems_of(stored.watcher))) == (dict.fromkeys(REMOVED, "deleted"), [])
+    assert (stored.left_out(), list(problems_of(stored.watcher, stored.watcher.state()))) == (
+        dict.fromkeys(REMOVED, "deleted"),
+        [],
+    )
 
 
 @pytest.mark.parametrize("course", ["only asked", "never deleted", "brought back"])

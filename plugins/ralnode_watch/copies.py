@@ -1,0 +1,67 @@
+"""This module completes a watched folder's state with the number of files that lack copies, for `watch list`, `left-out`
+and the page.
+
+The status does without that number. Missing copies already lower the pool's health, so they need no problem of their own.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from ralnode.api import ClusterStatus, Health, Liveness, RalnodeError
+from ralnode.api._joining import NOT_JOINED, OTHER_POOL
+from ralnode.api.problems import DISK_KINDS
+from ralnode.api.safety import is_safe
+from ralnode.dag import cid
+from ralnode.internal.extension import NodeAccess
+from ralnode_watch.model import FolderState
+
+if TYPE_CHECKING:
+    from ralnode_watch.folder import FolderWatcher
+
+
+async def state_with_copies(node: NodeAccess, watcher: FolderWatcher, timeout_seconds: float) -> FolderState:
+    """Return a folder's present state. Its `uncopied_count` stays None if the watcher still has work, or if the copies
+    cannot be counted within the timeout.
+    """
+    state = watcher.state()
+    if state.problem or state.has_work:
+        return state
+    status = node.api.status()
+    copies_max = _most_copies(node, status)
+    if _is_pool_whole(node, status, copies_max):
+        return replace(state, uncopied_count=0)
+    if not timeout_seconds:
+        return state
+    try:
+        async with asyncio.timeout(timeout_seconds):
+            count = await watcher.count_short_of_copies(copies_max)
+    except TimeoutError:
+        count = None
+    except RalnodeError as error:
+        return replace(watcher.state(), problem=f"cannot count the copies of {watcher.folder.path}: {error}")
+    return replace(watcher.state(), uncopied_count=count)  # the folder may have changed during the count
+
+
+def _most_copies(node: NodeAccess, status: ClusterStatus) -> int:
+    """Return how many copies the pool can make of a file: one on each storing machine, whether or not it is online."""
+    if any(each.kind in (NOT_JOINED, OTHER_POOL) for each in status.findings):
+        return sys.maxsize  # this node does not know the other machines yet
+    departed = {each.id for each in status.nodes if each.liveness is Liveness.LEFT}
+    storing = [info.id for info in node.engine.nodes() if info.takes_copies and cid.peer_id(info.id) not in departed]
+    return max(1, node.engine.machines().count(storing))
+
+
+def _is_pool_whole(node: NodeAccess, status: ClusterStatus, copies_max: int) -> bool:
+    """Tell whether the nodes' reports prove that all files of the pool have their copies, so that none need be counted."""
+    engine = node.engine
+    if any(problem.kind in DISK_KINDS for each in status.nodes for problem in each.problems):
+        return False
+    if not engine.is_listed() or not all(map(engine.has_same_names, engine.live_storing())):
+        return False
+    if status.stored_health is Health.TOO_FEW_MACHINES:
+        return engine.machines().count(engine.assigned_nodes) >= copies_max
+    return is_safe(status.stored_health)
