@@ -111,6 +111,8 @@ class Inventory:
     """Returns the blocks of a release that must stay replicas for now. The engine asks for them again later."""
     before_release: Callable[[Keys, events.ReleaseReason], Awaitable[None]] | None = None
     """Awaited with the stored blocks of each release, and its reason, before they become cache."""
+    before_delete: Callable[[Keys], None] | None = None
+    """Called with the blocks of erased contents, before they are deleted."""
 
     def __post_init__(self) -> None:
         self._interior_slots = asyncio.Semaphore(INTERIOR_TASKS_MAX)
@@ -305,6 +307,8 @@ class Inventory:
     # --- unreferenced blocks ------------------------------------------------------------------------------------------
 
     def begin_delete(self, effect: events.DeleteBlocks) -> None:
+        if self.before_delete is not None:
+            self.before_delete(effect.keys)
         self.tasks.spawn("delete blocks", self._delete(effect, self.guard.watch()))
 
     async def _delete(self, effect: events.DeleteBlocks, watch: RemovalWatch) -> None:

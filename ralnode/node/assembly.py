@@ -443,7 +443,9 @@ def _open_pushes(node: Node, stack: AsyncExitStack) -> None:
         node.storage, node.gc_guard, node.engine,
         emit=lambda event: node.core_loop.turn([event]),
         discard=lambda keys: node.writes.committer.discard(keys),  # noqa: PLW0108
+        delete_cached=node.inventory.delete_cached,
     )  # fmt: skip
+    node.inventory.before_delete = node.leases.note_erased
     receiver = PushReceiver(
         storage=node.storage, engine=node.engine, namespace_db=node.namespace_db, leases=node.leases,
         limit=node.bandwidth, fault_boundary=node.fault_boundary, vectors=node.peer_vectors,

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable
-from contextlib import ExitStack, suppress
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
@@ -18,7 +18,7 @@ from ralnode.api import Held, Keys, NodeId, RalnodeError, Storage, UnavailableEr
 from ralnode.blocks.gc_guard import GcGuard
 from ralnode.dag import cid as cids
 from ralnode.engine.blockmap.block_rows import ABSENT
-from ralnode.engine.blockmap.key_sets import NO_KEYS, union
+from ralnode.engine.blockmap.key_sets import NO_KEYS, distinct, union, within
 from ralnode.engine.events import BlocksPushed, Event
 from ralnode.engine.pool_view import PoolView
 
@@ -38,6 +38,14 @@ class _Lease:
     expires_at: float = 0.0
 
 
+@dataclass(eq=False, slots=True)
+class _Preload:
+    keys: Keys
+    is_being_stored: bool = True
+    erased: Keys = field(default_factory=lambda: NO_KEYS)
+    """The blocks among `keys` whose content a user has erased meanwhile."""
+
+
 @dataclass(eq=False, repr=False)
 class Leases:
     """The leases of one node. The node must keep `run` running."""
@@ -48,13 +56,15 @@ class Leases:
     emit: Callable[[Event], None]
     discard: Callable[[Keys], Awaitable[None]]
     """A function that turns the blocks which no file needs into cache, and ends the staging of the others."""
+    delete_cached: Callable[[Keys, Callable[[Keys], Keys]], Awaitable[None]]
+    """Deletes cached blocks; see `Inventory.delete_cached`."""
 
     def __post_init__(self) -> None:
         self._leases: dict[LeaseId, _Lease] = {}
         self._ended: list[Keys] = []
         """The blocks of the leases that have ended since the last sweep."""
-        self._staged: list[Keys] = []
-        """The blocks that were preloaded since the last sweep."""
+        self._preloads: set[_Preload] = set()
+        """The preloads that no sweep has finished with yet."""
         self._has_work = asyncio.Event()
 
     def __contains__(self, lease_id: LeaseId) -> bool:
@@ -79,41 +89,64 @@ class Leases:
     def note_stored(self, lease_id: LeaseId, keys: Keys) -> None:
         """Note that these blocks of a lease are now replicas. Tell the engine of those in known files."""
         if lease_id not in self._leases:  # it has ended while the disk was busy
-            self._sweep_later(self._ended, keys)
+            self._sweep_later(keys)
         elif (known := self.engine.table.has(keys)).any():
             self.emit(BlocksPushed(keys[known]))
 
-    def note_staged(self, keys: Keys) -> None:
-        """Note preloaded blocks, so that they soon become ordinary cache."""
-        self._sweep_later(self._staged, keys)
+    @contextmanager
+    def preloading(self, keys: Keys) -> Iterator[None]:
+        """Enclose the staging of preloaded blocks, so that they soon become ordinary cache."""
+        preload = _Preload(keys)
+        self._preloads.add(preload)
+        try:
+            yield
+        finally:
+            preload.is_being_stored = False
+            self._has_work.set()
+
+    def note_erased(self, keys: Keys) -> None:
+        """Let the sweep delete the preloaded blocks among these. The store does not delete a block while it is staged."""
+        if not self._preloads:
+            return
+        erased = distinct(keys)
+        for preload in self._preloads:
+            are_erased = within(preload.keys, erased)
+            if are_erased.any():
+                preload.erased = union(preload.erased, preload.keys[are_erased])
 
     def end(self, lease_id: LeaseId) -> bool:
         """End a lease, and return whether it existed."""
         if (lease := self._leases.pop(lease_id, None)) is not None:
             lease.protection.close()
-            self._sweep_later(self._ended, lease.keys)
+            self._sweep_later(lease.keys)
         return lease is not None
 
-    def _sweep_later(self, queue: list[Keys], keys: Keys) -> None:
-        queue.append(keys)
+    def _sweep_later(self, keys: Keys) -> None:
+        self._ended.append(keys)
         self._has_work.set()
 
     async def run(self) -> None:
         """Expire leases, and clean up after them and after preloads, until cancelled."""
         while True:
             await self._has_work.wait()
-            ended, staged, self._ended, self._staged = self._ended, self._staged, [], []
+            ended, self._ended = self._ended, []
+            preloads = [preload for preload in self._preloads if not preload.is_being_stored]
             await asyncio.sleep(SWEEP_SECONDS)
             for lease_id in [each for each, lease in self._leases.items() if lease.expires_at < time.monotonic()]:
                 self.end(lease_id)
             with suppress(RalnodeError):  # after a disk error, the leftover blocks expire within a day
-                await self._sweep(union(NO_KEYS, *ended), union(NO_KEYS, *staged))
-            if not (self._leases or self._ended or self._staged):
+                await self._sweep(union(NO_KEYS, *ended), preloads)
+            self._preloads.difference_update(preloads)
+            if not (self._leases or self._ended or self._preloads):
                 self._has_work.clear()
 
-    async def _sweep(self, ended: Keys, staged: Keys) -> None:
+    async def _sweep(self, ended: Keys, preloads: list[_Preload]) -> None:
         table = self.engine.table
-        await self.discard(union(table.unused_among(ended), staged))
+        staged = [preload.keys for preload in preloads]
+        await self.discard(union(table.unused_among(ended), *staged))
+        for preload in preloads:
+            if len(preload.erased):
+                await self.delete_cached(preload.erased, table.unused_among)
         # A file that came by a pull may have been listed just before its pushed blocks were stored.
         if len(unnoticed := ended[table.has(ended) & (table.held_of(ended) == ABSENT)]):
             async with self.guard.protecting(unnoticed):

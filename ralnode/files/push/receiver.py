@@ -97,8 +97,9 @@ class PushReceiver:
     async def _preload(self, peer: NodeId, body: bytes) -> bytes:
         request, peer_vector = await self._admit(peer, body)
         if request.blocks:
-            await self.storage.put(request.blocks, staged=True)
-            self.leases.note_staged(np.unique(cids.short_keys([block.key for block in request.blocks])))
+            keys = cids.short_keys([block.key for block in request.blocks])
+            with self.leases.preloading(keys):
+                await self.storage.put(request.blocks, staged=True)
         return self._store_answer(peer_vector)
 
     async def _store(self, peer: NodeId, body: bytes) -> bytes:

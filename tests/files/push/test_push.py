@@ -12,11 +12,12 @@ from grouped_pools import leaves_of
 from home_nodes import Home, add, know_each_other, whole
 from waits import LIMIT_SECONDS, NEVER_SECONDS, until, watching
 
-from ralnode.api import ChangedError, Condition, Held, LocalError
+from ralnode.api import Block, ChangedError, Condition, Held, LocalError
 from ralnode.api.limits import KIB, MIB
 from ralnode.api.problems import FILE_FAILING, Problem
 from ralnode.blocks.fetch import Fetches
 from ralnode.blocks.peer_calls import Method
+from ralnode.control.commands.registry import run
 from ralnode.dag import cid as cids
 from ralnode.engine.cluster import features
 from ralnode.engine.health.replica_reports import has_disk_problem
@@ -431,3 +432,32 @@ async def test_a_file_that_is_erased_before_its_name_is_flushed_leaves_no_block_
 
 def test_a_push_of_release_0_3_0_is_not_deferred():
     assert not messages.decode_names(messages._joined([b"", 0, b""], b"delta")).may_defer
+
+
+@pytest.mark.slow
+async def test_an_erase_deletes_a_block_whose_preload_arrived_after_its_copy(tmp_path, monkeypatch):
+    may_sweep = asyncio.Event()
+    sweep = leases.Leases._sweep
+
+    async def sweep_later(*arguments):
+        await may_sweep.wait()
+        await sweep(*arguments)
+
+    monkeypatch.setattr(leases.Leases, "_sweep", sweep_later)
+    async with pool(tmp_path, {}, {}) as (writer, peer):
+        blocks = []
+        for name in ("erased", "written again", "kept"):
+            item = await put(writer, name, name.encode())
+            blocks.append(Block(item.cid, name.encode()))
+        keys = [block.key for block in blocks]
+        await until(lambda: len(peer.status().entries) == 3 and peer.engine.is_listed() and not peer.leases)
+        request = messages.StoreRequest(blocks=blocks)
+        await writer.pusher.recipients.send_blocks(peer.identity.id, Method.PRELOAD_BLOCKS, request)
+
+        for name in ("erased", "written again"):
+            await run(peer, "rm", {"path": name, "now": True})
+        await until(lambda: peer.storage.held(keys), equals=[Held.CACHED, Held.CACHED, Held.COPY])
+        await put(peer, "written again", b"written again")
+        may_sweep.set()
+        await until(lambda: peer.storage.usage().block_count == 2)
+        assert await peer.storage.held(keys[1:]) == [Held.COPY, Held.COPY]
