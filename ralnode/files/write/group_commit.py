@@ -16,7 +16,7 @@ from typing import Any, Final, Generic, NamedTuple, TypeAlias, TypeVar
 
 import numpy as np
 
-from ralnode.api import BadNameError, Block, ChangedError, Keys, OccupiedError, RalnodeError, Storage
+from ralnode.api import Block, Keys, LocalError, RalnodeError, Storage
 from ralnode.api.policy import Policy, QuotaError
 from ralnode.blocks.block_check import drop_damaged
 from ralnode.blocks.gc_guard import GcGuard
@@ -91,8 +91,8 @@ class GroupCommit:
         """Store a block and apply `name`, the change that writes its row. The future is done when both are durable, and
         the push has ended.
 
-        `name` may raise BadNameError, ChangedError, OccupiedError or QuotaError before it changes anything. That fails
-        only this file, as NeedsTransactionError does, and its block stays stored. Any other error fails the whole group.
+        `name` may run twice. If it raises, its changes are undone and only this file fails, whose block stays stored.
+        A fault of the disk fails the whole group.
         """
         done: asyncio.Future[Committed[T]] = asyncio.get_running_loop().create_future()
         self._waiting.append(_File(path, block, name, done))
@@ -217,9 +217,22 @@ class GroupCommit:
 
         async with self._guard.protecting(np.sort(keys)):
             await (store() if alongside is None else await_all(alongside(), store()))
-            default_copies = self._destinations.default_copies
-            change = partial(_name_all, files, default_copies, is_overcommitted=self._pusher.is_overcommitted())
-            results, self._last_policies = await self._namespace_db.change(change, _listed(blocks, keys))
+            return await self._write_rows(files, _listed(blocks, keys))
+
+    async def _write_rows(self, files: _Files, listed: Sequence[Listed]) -> list[Any]:
+        """Write the rows in one change, and return each file's result or error.
+
+        If that change is rolled back although the disk works, each file gets a change of its own.
+        """
+        default_copies = self._destinations.default_copies
+        change = partial(_name_all, files, default_copies, is_overcommitted=self._pusher.is_overcommitted())
+        try:
+            results, self._last_policies = await self._namespace_db.change(change, listed)
+        except Exception as error:
+            if len(files) == 1 or _is_disk_fault(error):
+                return [error] * len(files)
+            single_writes = [self._write_rows([file], [blocks]) for file, blocks in zip(files, listed, strict=True)]
+            return [result for (result,) in await asyncio.gather(*single_writes)]
         return results
 
 
@@ -234,7 +247,10 @@ async def _push_blocks(files: _Files, push: Push) -> bool:
 def _name_all(
     files: _Files, default_copies: int, batch: WriteBatch, *, is_overcommitted: bool
 ) -> tuple[list[Any], dict[str, Policy]]:
-    """Write the rows. Return each file's result or refusal, and the policies that their folders pass on to files."""
+    """Write the rows. Return each file's result or refusal, and the policies that their folders pass on to files.
+
+    Raise a refusal that comes after a part of its file's change, so that the namespace rolls everything back.
+    """
     results: list[Any] = []
     inherited: dict[str, Policy] = {}
     policies = batch.policies.for_writes([file.path for file, _ in files], default_copies)
@@ -242,12 +258,19 @@ def _name_all(
         folder = split(file.path)[0]
         if folder and file.path not in policy.set_at.values():
             inherited[folder] = policy
+        change_count = batch.table.db.total_changes
         try:
             _check_policy(file.path, policy, expected, is_overcommitted=is_overcommitted)
             results.append(file.name(batch))
-        except (BadNameError, ChangedError, OccupiedError, QuotaError, NeedsTransactionError) as error:
+        except RalnodeError as error:
+            if _is_disk_fault(error) or batch.table.db.total_changes != change_count:
+                raise
             results.append(error)
     return results, inherited
+
+
+def _is_disk_fault(error: Exception) -> bool:
+    return isinstance(error, LocalError) and not isinstance(error, QuotaError)
 
 
 def _check_policy(path: str, policy: Policy, expected: Policy, *, is_overcommitted: bool) -> None:

@@ -137,7 +137,7 @@ class WritePath:
         write_row: Callable[[Content, WriteBatch], T],
         begin: Callable[[], Awaitable[WriteTransaction]] | None = None,
     ) -> T:
-        """Write a file that consists of one raw block. `write_row` must raise any refusal before it changes anything.
+        """Write a file that consists of one raw block. `write_row` may run more than once.
 
         The file is committed in a group with others, unless space must be freed for it or `sync` cannot push it. It
         then needs a transaction, which `begin` may provide.

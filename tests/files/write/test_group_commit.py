@@ -1,10 +1,13 @@
-"""A failure of a whole group of small files reaches each file, and leaves the queue working."""
+"""In a group of small files, a refusal reaches only its own file, and a failure of the disk reaches every file."""
 
 import asyncio
+from functools import partial
 
-from home_nodes import Home
+import pytest
+from home_nodes import Home, whole
 
-from ralnode.api import LocalError
+from ralnode.api import LocalError, NotFoundError, RefusedError, UsageError, limits
+from ralnode.api.policy import QuotaError
 from ralnode.dag.build import make_leaf
 from ralnode.dag.profile import V1_2025
 from ralnode.files.write.destination import Destinations
@@ -27,3 +30,49 @@ async def test_each_file_of_a_group_fails_if_the_policies_cannot_be_read(tmp_pat
             assert await asyncio.gather(write("a"), write("b"), return_exceptions=True) == [error, error]
         await write("a")
         assert (await node.tree.stat("a")).size_bytes == len(block.data)
+
+
+async def write_together(node, changes):
+    """Write files in one group, and return the errors by path. Each change gets the path, the content and the batch."""
+    writes = []
+    for path, change in changes.items():
+        _, block = make_leaf(V1_2025, path.encode())
+        writes.append(node.writes.write_block(path, block, partial(change, path)))
+    results = await asyncio.gather(*writes, return_exceptions=True)
+    return {path: result for path, result in zip(changes, results, strict=True) if isinstance(result, Exception)}
+
+
+def put(path, content, batch):
+    batch.put(path, content)
+
+
+def refuse(error, *_):
+    raise error
+
+
+def refuse_halfway(error, path, content, batch):
+    batch.delete("old")
+    batch.put(path, content)
+    raise error
+
+
+@pytest.mark.parametrize("refusal", [refuse, refuse_halfway])
+async def test_a_refused_file_fails_alone_and_changes_nothing(tmp_path, refusal):
+    async with Home(tmp_path).node("attic") as node:
+        await write_together(node, {"old": put})
+        for kind in (QuotaError, UsageError, RefusedError, NotFoundError, ValueError):
+            error = kind("refused")
+            first, last = f"first/{kind.__name__}", f"last/{kind.__name__}"
+            changes = {first: put, "refused": partial(refusal, error), last: put}
+            assert await write_together(node, changes) == {"refused": error}
+            assert sorted(node.engine.content_set.entries) == ["first", "last", "old"]
+            for path in (first, last, "old"):
+                assert await whole(node, path) == path.encode()
+
+
+async def test_the_limit_of_names_refuses_only_the_files_beyond_it(tmp_path, monkeypatch):
+    async with Home(tmp_path).node("attic") as node:
+        monkeypatch.setattr(limits, "NAME_ROWS_MAX", 2)
+        errors = await write_together(node, {"a": put, "b": put, "c": put})
+        assert list(errors) == ["c"]
+        assert "a pool holds at most" in str(errors["c"])
