@@ -11,8 +11,6 @@ import hashlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import replace
-from datetime import datetime
-from email.utils import parsedate_to_datetime
 from functools import partial
 from typing import Final
 from urllib.parse import unquote
@@ -34,6 +32,7 @@ from ralnode.api import (
     UsageError,
     VersionedTree,
 )
+from ralnode.api._http_dates import parse_http_date
 from ralnode.api.filenames import wants_exact_names
 from ralnode.api.httpconditions import condition_of
 from ralnode.internal.http_caching import status_of_file
@@ -496,10 +495,10 @@ def _deletable(headers: Mapping[str, str], item: Item) -> Condition:
 
 def _seconds(date: str) -> int:
     """Parse an HTTP or ISO 8601 date into Unix seconds. Raises S3Error if it is neither."""
-    try:
-        return int((datetime.fromisoformat(date) if date[:4].isdigit() else parsedate_to_datetime(date)).timestamp())
-    except (ValueError, OverflowError):
-        raise S3Error("InvalidArgument", f"{date[:40]!r} is no date. Nothing was changed") from None
+    seconds = parse_http_date(date, allows_iso=True)
+    if seconds is None:
+        raise S3Error("InvalidArgument", f"{date[:40]!r} is no date. Nothing was changed")
+    return seconds
 
 
 async def _with_fitting_facts(write: Callable[[Facts], Awaitable[Item]], facts: Facts) -> Item:

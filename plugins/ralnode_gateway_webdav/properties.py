@@ -12,11 +12,11 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
-from email.utils import parsedate_to_datetime
 from typing import Final
 from xml.sax.saxutils import escape
 
 from ralnode.api import Facts, Item, Room
+from ralnode.api._http_dates import parse_http_date
 from ralnode.api.httpconditions import http_date
 from ralnode_gateway_webdav.documents import DAV, OWNCLOUD, PropfindRequest, Update, as_text, element
 
@@ -171,6 +171,5 @@ def read_time(text: str) -> int:
     """Parse Unix seconds or an HTTP date into milliseconds. Return 0 if the text is neither."""
     with suppress(ValueError, OverflowError):
         return int(float(text) * 1000)
-    with suppress(ValueError, OverflowError):
-        return int(parsedate_to_datetime(text).timestamp() * 1000)
-    return 0
+    seconds = parse_http_date(text) or 0
+    return seconds * 1000

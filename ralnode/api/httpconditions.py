@@ -6,10 +6,11 @@ The functions do no IO: the caller passes the resource's current ETag and time o
 from __future__ import annotations
 
 from collections.abc import Mapping
-from email.utils import formatdate, parsedate_to_datetime
+from email.utils import formatdate
 from functools import lru_cache
 from typing import Literal
 
+from ralnode.api._http_dates import parse_http_date
 from ralnode.api.roles.tree import Condition
 
 
@@ -58,12 +59,10 @@ def http_date(unix_seconds: int) -> str:
 
 def _is_newer(mtime_seconds: float | None, date: str | None) -> bool | None:
     """Tell whether the resource changed after an HTTP date. Return None if either time is missing or malformed."""
-    if mtime_seconds is None or date is None:
+    seconds = parse_http_date(date)
+    if mtime_seconds is None or seconds is None:
         return None
-    try:
-        return int(mtime_seconds) > parsedate_to_datetime(date).timestamp()
-    except (ValueError, OverflowError):
-        return None
+    return int(mtime_seconds) > seconds
 
 
 def condition_of(headers: Mapping[str, str]) -> Condition:

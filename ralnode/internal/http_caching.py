@@ -9,10 +9,10 @@ matches; see `ralnode.api.httprange`.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from email.utils import parsedate_to_datetime
 from typing import Final, Literal
 
 from ralnode.api import Item, Tree
+from ralnode.api._http_dates import parse_http_date
 from ralnode.api.httpconditions import status_of
 
 NO_CACHE: Final = "no-cache"
@@ -30,19 +30,20 @@ async def status_of_file(
     status = status_of(headers, file.facts.etag, date_ms_of(file) / 1000, is_read=is_read)
     if status == 412 or file.is_folder:
         return status
-    unmodified_since = None if "if-match" in headers else _seconds_of(headers.get("if-unmodified-since"))
+    unmodified_since = None if "if-match" in headers else parse_http_date(headers.get("if-unmodified-since"))
     if unmodified_since is not None:
         # A client must be able to save with the date that it was given, even if that date was set by a program.
         is_own_date = unmodified_since == date_ms_of(file) // 1000
         if not is_own_date and _has_arrived_after(file, unmodified_since):
             return 412
-        if await _is_date_of_other_content(tree, file, date_ms_of, unmodified_since):
+        others = await _other_contents_dated(tree, file, date_ms_of, unmodified_since)
+        if any(each.size_bytes for each in others):  # many clients create a file empty, and fill it in the same second
             return 412
-    modified_since = None if "if-none-match" in headers else _seconds_of(headers.get("if-modified-since"))
+    modified_since = None if "if-none-match" in headers else parse_http_date(headers.get("if-modified-since"))
     if status == 304 and modified_since is not None:
         if _has_arrived_after(file, modified_since):
             return 200
-        if await _is_date_of_other_content(tree, file, date_ms_of, modified_since):
+        if await _other_contents_dated(tree, file, date_ms_of, modified_since):
             return 200
     return status
 
@@ -54,17 +55,7 @@ def _has_arrived_after(file: Item, seconds: int) -> bool:
     return file.written_ms // 1000 > seconds
 
 
-async def _is_date_of_other_content(tree: Tree, file: Item, date_ms_of: Callable[[Item], int], seconds: int) -> bool:
-    """Tell whether a kept version of the file has other content, and this Unix time as its date."""
+async def _other_contents_dated(tree: Tree, file: Item, date_ms_of: Callable[[Item], int], seconds: int) -> list[Item]:
+    """Return the kept versions of the file that have other content, and this Unix time as their date."""
     versions = await tree.versions(file.path)
-    return any(each.cid != file.cid and date_ms_of(each) // 1000 == seconds for each in versions)
-
-
-def _seconds_of(date: str | None) -> int | None:
-    """Return the Unix time of an HTTP date, or None if it is missing or malformed."""
-    if date is None:
-        return None
-    try:
-        return int(parsedate_to_datetime(date).timestamp())
-    except (ValueError, OverflowError):
-        return None
+    return [each for each in versions if each.cid != file.cid and date_ms_of(each) // 1000 == seconds]

@@ -101,6 +101,22 @@ async def test_a_date_does_not_hide_a_change_from_a_reader_or_writer_of_webdav(a
     assert (await attic.ask("webdav", If_Modified_Since=date)).body == b"restored"
 
 
+async def test_a_file_that_was_created_empty_can_be_read_and_saved_with_its_own_date(attic):
+    await put(attic.node, PATH, b"", Facts(OLD_MS))
+    await put(attic.node, PATH, b"filled", Facts(OLD_MS))
+    date = (await attic.ask("webdav")).headers["last-modified"]
+    assert (await attic.ask("webdav", If_Unmodified_Since=date)).status == 200
+    assert (await attic.ask("webdav", "PUT", b"saved", If_Unmodified_Since=date)).status == 204
+
+
+async def test_a_client_does_not_keep_an_empty_version_of_the_same_date(attic):
+    after_arrival = Facts(2 * OLD_MS)
+    await put(attic.node, PATH, b"", after_arrival)
+    date = (await attic.ask("webdav")).headers["last-modified"]
+    await put(attic.node, PATH, b"filled", after_arrival)
+    assert (await attic.ask("webdav", If_Modified_Since=date)).body == b"filled"
+
+
 async def test_a_date_after_the_last_change_still_saves_the_download(attic):
     await put(attic.node, PATH, b"only")
     later = http_date((await attic.node.api.tree.stat(PATH)).written_ms // 1000 + 1)
