@@ -12,6 +12,7 @@ from pathlib import Path
 
 from ralnode import __version__
 from ralnode.api import LocalError, NotFoundError, RefusedError
+from ralnode.api._named_files import open_named
 from ralnode.api._wall_clock import wall_ms
 from ralnode.core.config.effective import Config
 from ralnode.core.plugins.host import PluginSet
@@ -105,7 +106,7 @@ def _read_small_files(folder: Path) -> dict[str, bytes]:
 def _read_file(path: Path) -> bytes:
     """Read a whole file. Raises LocalError if it is unreadable or larger than `FILE_BYTES_MAX`."""
     try:
-        with path.open("rb") as file:
+        with open_named(path) as file:
             data = file.read(FILE_BYTES_MAX + 1)
     except OSError as error:
         raise LocalError(f"cannot back up {path}: {error.strerror}. Nothing was written") from error

@@ -10,6 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from ralnode.api import LocalError, UsageError
+from ralnode.api._named_files import open_named
 from ralnode.core.typed_secrets import ask_secret, check_typable, read_first_line, read_line_bytes
 
 
@@ -65,7 +66,7 @@ def _ask(prompt: str) -> str:
 def _read_start(path: Path) -> bytes:
     """Return the bytes that hold a file's first line. The file is read only once, since it may be a pipe."""
     try:
-        with path.open("rb") as file:
+        with open_named(path) as file:
             return read_line_bytes(file)
     except OSError as error:
         raise LocalError(f"cannot read the passphrase from {path}: {error}. Nothing was done") from error

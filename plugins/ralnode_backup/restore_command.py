@@ -18,6 +18,7 @@ import typer
 from rich.text import Text
 
 from ralnode.api import LocalError, NotFoundError, RefusedError, UsageError
+from ralnode.api._named_files import open_named
 from ralnode.api.limits import GIB
 from ralnode.api.paths import path_argument
 from ralnode.cli.context import global_options, load_config, load_plugins
@@ -103,7 +104,7 @@ def _read(file: Path) -> bytes:
     too large.
     """
     try:
-        with nullcontext(sys.stdin.buffer) if file == Path("-") else file.open("rb") as stream:
+        with nullcontext(sys.stdin.buffer) if file == Path("-") else open_named(file) as stream:
             raw = stream.read(_FILE_BYTES_MAX + 1)
     except FileNotFoundError:
         raise NotFoundError(f"there is no file {file}. Nothing was changed") from None

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from ralnode.api import UsageError
+from ralnode.api._named_files import open_named
 from ralnode.api.limits import COPIES_MAX, MIB
 from ralnode.cliapi.planners import parse_request
 from ralnode_command_simulate.pool_spec import COUNT_MAX
@@ -67,7 +68,7 @@ T = TypeVar("T", _Nodes, _Sources)
 
 def read_pool(path: Path, seed: int) -> tuple[list[Machine], list[File]]:
     """Read the machines and files of a pool. Raises UsageError, OSError."""
-    with path.expanduser().open("rb") as file:
+    with open_named(path.expanduser()) as file:
         data = file.read(_FILE_BYTES_MAX + 1)
     try:
         _check("its size", len(data), _FILE_BYTES_MAX)

@@ -23,6 +23,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from ralnode.api import ConfigError, NodeApi, NotFoundError, RalnodeError, UnavailableError
 from ralnode.api._catching_up import wait_until_caught_up
+from ralnode.api._named_files import read_small
 from ralnode.api._wall_clock import wall_ms
 from ralnode.api.database import remedy_for
 from ralnode.api.files import atomic_write
@@ -45,7 +46,7 @@ def load_token(path: Path, *, may_create: bool) -> str:
     the file is missing, unreadable or open to other users, or the token is too short.
     """
     try:
-        token = path.read_text(encoding="ascii").strip()
+        token = read_small(path).decode("ascii").strip()
     except FileNotFoundError:
         if not may_create:
             raise ConfigError(f"[gateway.pinning] token_file = {str(path)!r} does not exist") from None

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from ralnode.api import ConfigError
+from ralnode.api._named_files import read_small
 from ralnode.api.files import atomic_write, sync_folder
 from ralnode.api.typed_text import decode_text
 from ralnode.internal import account
@@ -30,7 +31,7 @@ def write_config(layout: Layout, file: Path, content: bytes) -> None:
 
 def write_settings(layout: Layout, settings: Mapping[Key, Any], head: str = "") -> None:
     """Write settings into the service's configuration file, atomically and durably. `head` is put before its text."""
-    text = decode_text(layout.config.read_bytes()) if layout.config.exists() else ""
+    text = decode_text(read_small(layout.config)) if layout.config.exists() else ""
     new = layout.config.with_suffix(".new")  # a service that cannot read its configuration would run without it
     write_config(layout, new, with_settings(head + text, settings).encode())
     new.replace(layout.config)

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from ralnode.api import RefusedError
+from ralnode.api._named_files import read_small
 from ralnode.api.files import atomic_write
 from ralnode.internal import account
 from ralnode.internal.config_file import Key, read_settings
@@ -96,7 +97,7 @@ def _carry_file(layout: Layout, node: UserNode, name: str, value: object, plan: 
     copy = layout.config_dir / name
 
     def write() -> None:
-        atomic_write(copy, file.read_bytes())
+        atomic_write(copy, read_small(file))
         os.chown(copy, *account.owner(layout))
 
     plan.steps.append(Step(f"copy {file} to {copy}, which the service reads from now on", write))

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api import LocalError, NodeApi, NotFoundError
+from ralnode.api._named_files import open_named
 from ralnode_service_lists.listfile import LIST_BYTES_MAX, FileList, decode
 
 URLS: Final = ("http://", "https://")
@@ -50,7 +51,7 @@ class ListReader:
         if stamp and stamp == self._stamp:
             return None
         try:
-            with Path(self._where).open("rb") as file:
+            with open_named(Path(self._where)) as file:
                 data = file.read(LIST_BYTES_MAX + 1)
         except FileNotFoundError:
             raise NotFoundError(f"there is no file {self._where}") from None

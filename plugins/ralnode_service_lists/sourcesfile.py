@@ -13,6 +13,7 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from ralnode.api import LocalError, NotFoundError, RefusedError, UsageError
+from ralnode.api._named_files import open_named
 from ralnode.cliapi.content import Imported, hash_path
 from ralnode.cliapi.terminal import Meter, clean, grid
 from ralnode.dag import cid
@@ -27,7 +28,7 @@ def read(path: Path) -> tuple[Listed, ...]:
     line.
     """
     try:
-        with path.open("rb") as file:
+        with open_named(path) as file:
             found = decode(file.read(LIST_BYTES_MAX + 1))
     except FileNotFoundError:
         raise NotFoundError(f"there is no file {path}") from None

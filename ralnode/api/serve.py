@@ -22,6 +22,7 @@ from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResp
 from uvicorn.server import ServerState
 
 from ralnode.api._httpconnection import HttpConnection
+from ralnode.api._named_files import read_small_regular
 from ralnode.api._pauses import SCOPE_KEY, PauseWatch
 from ralnode.api.errors import LocalError
 from ralnode.api.httpconditions import http_date
@@ -377,7 +378,7 @@ def load_tls(certificate: Path, key: Path | None = None) -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     for path in filter(None, (certificate, key)):
         try:
-            Path(path).open("rb").close()  # OpenSSL does not say which file it could not open
+            read_small_regular(Path(path))  # OpenSSL reads without a limit, and does not say which file has failed
         except OSError as error:
             raise OSError(
                 f"cannot use the certificate {certificate}: {path} cannot be read ({error.strerror}). The user that runs ralnode must "

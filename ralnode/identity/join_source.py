@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api import ConfigError, LocalError, UsageError
+from ralnode.api._named_files import open_named
 from ralnode.core.config.schema import NodeOptions
 from ralnode.identity.identity import SECRET_BYTES, successor
 from ralnode.identity.join_code import JoinCode
@@ -56,7 +57,7 @@ def _exists(credential: Path) -> bool:
 def _from_file(path: Path) -> JoinCode:
     """Read a file that holds either the 32 bytes of the secret or a join code as text."""
     try:
-        with path.open("rb") as file:
+        with open_named(path) as file:
             data = file.read(_FILE_BYTES_MAX + 1)
     except OSError as error:
         raise LocalError(f"cannot read the pool's secret {path}: {error.strerror}. Nothing was started") from error

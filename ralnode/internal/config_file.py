@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from ralnode.api import ConfigError
+from ralnode.api._named_files import read_small
 from ralnode.api.typed_text import decode_text
 from ralnode.core.config.toml_file import parse_toml
 
@@ -17,7 +18,7 @@ Key: TypeAlias = tuple[str, ...]
 def read_settings(file: Path) -> dict[Key, Any]:
     """Read all settings of a file; a missing file has none. Raises ConfigError and OSError."""
     try:
-        return dict(flatten(parse_toml(decode_text(file.read_bytes()))))
+        return dict(flatten(parse_toml(decode_text(read_small(file)))))
     except (FileNotFoundError, NotADirectoryError):
         return {}
     except ValueError as error:

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api import UsageError
+from ralnode.api._named_files import read_small
 from ralnode.localfs.gitignore import Pattern, PatternError, split_lines
 
 IGNORE_FILE: Final = b".ralignore"
@@ -40,7 +41,7 @@ class Excludes:
         to the top of the scan. Raise OSError if the file cannot be read.
         """
         file = Path(os.fsdecode(local_path + b"/" + IGNORE_FILE))
-        return self.with_file(folder, file.read_bytes()) if self.obeys_files and file.is_file() else self
+        return self.with_file(folder, read_small(file)) if self.obeys_files and file.is_file() else self
 
     def with_file(self, folder: bytes, content: bytes) -> Excludes:
         """Add the patterns of a `.ralignore` that has this content, in a folder given relative to the top."""

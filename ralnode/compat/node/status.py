@@ -14,6 +14,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.hashes import SHA256
 
 from ralnode.api import ClusterStatus, EntryStatus, NodeStatus
+from ralnode.api._named_files import read_small_regular
 from ralnode.compat.node.roots import LISTING_FILES_MAX, find_roots
 from ralnode.compat.node.sources import Json, describe_sources, old_health
 from ralnode.control.commands.declaration import command
@@ -88,6 +89,7 @@ def _matches(entry: EntryStatus, root: str, params: SourcesPageParams) -> bool:
 
 def _read_fingerprint(certificate: Path) -> str:
     try:
-        return x509.load_pem_x509_certificate(certificate.read_bytes()).fingerprint(SHA256()).hex(":").upper()
+        pem = read_small_regular(certificate)
+        return x509.load_pem_x509_certificate(pem).fingerprint(SHA256()).hex(":").upper()
     except (OSError, ValueError):  # the gateway reports a certificate that it cannot read
         return ""

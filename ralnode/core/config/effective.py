@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any, Final, get_type_hints
 
 from ralnode.api import ConfigError
+from ralnode.api._named_files import read_small
 from ralnode.api.peer_text import TRANSPORT_PORT, likely_transport
 from ralnode.api.typed_text import decode_text
 from ralnode.core.config.parsing import as_written, convert, convert_text, field_of, parse, requote, suggest, with_line
@@ -252,14 +253,14 @@ def _read_file(
     explicit = path or (Path(environ["RALNODE_CONFIG"]) if environ.get("RALNODE_CONFIG") else None)
     for each in [explicit] if explicit else usual_files(environ, is_root):
         try:
-            text = decode_text(each.read_bytes())
+            text = decode_text(read_small(each))
         except FileNotFoundError:
             if explicit:
                 raise ConfigError(f"cannot read the configuration {each}: there is no such file") from None
             continue
         except OSError as error:
             if explicit or not isinstance(error, PermissionError):
-                raise ConfigError(f"cannot read the configuration {each}: {error}") from error
+                raise ConfigError(f"cannot read the configuration {each}: {error.strerror}") from error
             warnings.append(f"ignored the configuration {each}: {error.strerror}; choose another with --config")
             continue
         return each, text
