@@ -120,3 +120,13 @@ def test_full_machines_promise_nothing_before_or_after_the_countdown():
 @pytest.mark.parametrize("kind", DISK_KINDS)
 def test_the_fixed_advice_on_a_disk_promises_nothing_of_other_machines(kind):
     assert "the others" not in Problem(kind).advice
+
+
+@pytest.mark.parametrize(("off", "other_copies", "is_in_doubt"), [
+    ([BOB], (), False), ([BOB], (1,), True), ([ANN, BOB], (), True),
+])  # fmt: skip
+def test_no_copy_is_claimed_before_the_count_if_the_offline_machines_may_have_all(off, other_copies, is_in_doubt):
+    pool = Pool(kept=[(ME, BOB)])
+    pool.files.entries["film"] = replace(pool.files.entries["film"], other_copies=other_copies)
+    assert (pool.status(off=off, is_damage_exact=False).sentence == "Counting the copies of film.") == is_in_doubt
+    assert "Counting" not in pool.status(off=off).sentence

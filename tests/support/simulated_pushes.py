@@ -96,7 +96,9 @@ class PushShell:
         self.gate = SimpleNamespace(after_flush=lambda callback: callback())  # a simulated table defers no commit
         node.fetches = GuardedFetches(node, self.guard)
         discard = Committer(self, self.guard, self, engine, None).discard
-        self.leases = Leases(self, self.guard, engine, node.send_event, discard, delete_cached=None)  # nothing is preloaded
+        self.leases = Leases(
+            self, self.guard, engine, node.send_event, discard, delete_cached=None
+        )  # nothing is preloaded
         shared = {"storage": self, "engine": engine, "namespace_db": self}
         boundary = SimpleNamespace(around=nullcontext)
         vectors = PeerVectors(None, lambda _peer: True, engine.version_vector)

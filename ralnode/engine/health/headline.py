@@ -92,6 +92,8 @@ def statements(
     if health is Health.MOVING:
         moving = _with_amount(inputs, f"Moving files{_describe_route(inputs)}")
         return [*moving, "All of them keep their copies meanwhile."]
+    if not inputs.is_count_exact and _may_have_no_copy(inputs, concerned):
+        return [f"Counting the copies of {_named(concerned)}."]
     if inputs.repair and (health is Health.REPAIRING or (health is Health.UNCOPIED and inputs.away)):
         if obstacle := inputs.repair.find_obstacle(concerned):
             return _without_repair(inputs, concerned, obstacle)
@@ -108,6 +110,13 @@ def statements(
     where = _where(kinds, is_one_host=inputs.is_one_host)
     whole = "All your files are" if len(entries) > 1 else f"Your {'folder' if entries[0].is_folder else 'file'} is"
     return [f"{whole} stored {where}.", "There is no room for more." if health is Health.FULL else ""]
+
+
+def _may_have_no_copy(inputs: HeadlineInputs, concerned: Sequence[EntryStatus]) -> bool:
+    """Tell whether the offline machines may have all copies of a file in these entries."""
+    if not inputs.away or inputs.health not in (Health.REPAIRING, Health.UNCOPIED):
+        return False
+    return any(min((entry.copies, *entry.other_copies)) <= len(inputs.away) for entry in concerned)
 
 
 def _where(kinds: Set[int], *, is_one_host: bool) -> str:
