@@ -5,6 +5,7 @@ import sqlite3
 import subprocess
 import sys
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 
 import chaos
@@ -123,6 +124,18 @@ def test_damage_to_its_node_forfeits_a_file_only_until_it_is_promised(scene):
     assert scene.auditor.losses() == []
     scene.b.rot()
     assert scene.auditor.losses() == [f"lost: {before}".replace("acknowledged", "promised")]
+
+
+def test_a_file_on_an_absent_machine_forbids_green_only_if_that_machine_ran_last(scene):
+    unknowable = Change("docs/unknowable", ABSENT, digest_of(b"other"), "c", "s3", is_acknowledged=True)
+    scene.ledger.begin(unknowable)
+    scene.watch(2 * DETECTION_SECONDS)
+    scene.ledger.begin(replace(unknowable, path="docs/last", is_by_last_to_run=True))
+    scene.a.health = scene.b.health = "at risk"
+    scene.watch(2 * DETECTION_SECONDS)
+    scene.a.health = "healthy"
+    with pytest.raises(Complaint, match=r"^false green: a .* for docs/last"):
+        scene.watch(2 * DETECTION_SECONDS)
 
 
 def test_a_write_that_was_refused_must_not_appear(tmp_path):

@@ -3,6 +3,7 @@
 | `RALNODE_CHAOS_…` | | default |
 |---|---|---|
 | `FAULTS` | how many faults | 12 |
+| `NIGHTS` | how often further pools switch their machines off and on. The first 25 nights cover every order | 4, or 0 if `FAULTS` is set |
 | `SEED` | of the first pool; the others count on. It fixes the faults and their order, not their timing | 0 |
 | `PER_POOL` | faults until a pool is checked for the last time and replaced | 6, or 40 if `FAULTS` is set |
 | `POOLS` | how many run side by side | 6 |
@@ -19,12 +20,13 @@ import pytest
 from chaos import campaign, pushes
 
 FAULT_COUNT = int(os.environ.get("RALNODE_CHAOS_FAULTS", "12"))
+NIGHT_COUNT = int(os.environ.get("RALNODE_CHAOS_NIGHTS", "0" if "RALNODE_CHAOS_FAULTS" in os.environ else "4"))
 SEED = int(os.environ.get("RALNODE_CHAOS_SEED", "0"))
 PER_POOL = int(os.environ.get("RALNODE_CHAOS_PER_POOL", "40" if "RALNODE_CHAOS_FAULTS" in os.environ else "6"))
 POOL_COUNT = int(os.environ.get("RALNODE_CHAOS_POOLS", "6"))
 ONLY = os.environ.get("RALNODE_CHAOS_ONLY", "")
 
-pytestmark = pytest.mark.timeout(900 + 30 * FAULT_COUNT)
+pytestmark = pytest.mark.timeout(900 + 30 * FAULT_COUNT + 120 * NIGHT_COUNT)
 
 
 @pytest.fixture(autouse=True)
@@ -37,11 +39,13 @@ def _needs():
 
 @pytest.mark.needs_plugin("watch")
 def test_no_promised_file_is_lost_and_no_false_green_lasts():
-    tally = campaign.run(campaign.divide(FAULT_COUNT, SEED, PER_POOL, ONLY), POOL_COUNT)
+    plans = campaign.divide(FAULT_COUNT, SEED, PER_POOL, ONLY) + campaign.divide_nights(NIGHT_COUNT, SEED)
+    tally = campaign.run(plans, POOL_COUNT)
     print(tally)
     if tally.complaints:
         pytest.fail("\n".join(tally.complaints), pytrace=False)
     assert tally.faults.total() == FAULT_COUNT
+    assert tally.audit["nights"] == NIGHT_COUNT
     assert tally.audit["green statuses audited"] and tally.audit["promises checked"] and tally.audit["files read back"]
 
 

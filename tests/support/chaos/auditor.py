@@ -21,6 +21,12 @@ def is_green(status):
     return status is not None and status["health"] in GREEN
 
 
+def is_in_doubt(status):
+    """Tell whether a status says of any node that it may lack the changes of an absent machine."""
+    problems = [problem for node in status["nodes"] for problem in node.get("problems", ())]
+    return any(problem["kind"] == "changes may be missing" for problem in problems)
+
+
 @dataclass(frozen=True)
 class _Holding:
     """What one node has on its disk."""
@@ -169,8 +175,9 @@ class Auditor:
         digest, cids = self._content(root, holdings)
         if digest not in change.outcomes:
             is_news = digest == change.before and (not change.is_promised or change.after == ABSENT)
-            if is_news and (change.after == ABSENT or self._is_shown_offline(change.node, name)):
-                return ""  # nothing is at risk, or the status says whose news it cannot have
+            is_unknowable = not change.is_by_last_to_run and self._is_shown_offline(change.node, name)
+            if is_news and (change.after == ABSENT or is_unknowable):
+                return ""  # nothing is at risk, or the node has no reason to expect news from an offline machine
             return f"its table of names has {digest} instead of {change.after} for {change}"
         if digest == ABSENT:
             return ""

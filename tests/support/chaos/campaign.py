@@ -20,6 +20,8 @@ from chaos.faults import FAULTS, UPGRADE
 from chaos.nodes import LAYOUTS
 
 _LAYOUTS_IN_TURN = ("shared", "mixed", "plain")
+_NIGHT_LAYOUTS_IN_TURN = ("plain", "plain", "plain", "shared")
+_NIGHTS_PER_POOL = 2
 _OUTCOMES = ("new files", "overwrites", "deletions", "failed")
 
 
@@ -36,6 +38,18 @@ class Plan:
     """If set, the trial is a household, which lives for this long."""
     goes_on: bool = False
     """Whether a household plays further rounds after a complaint about an answer."""
+    nights: tuple[int, ...] = ()
+    """If set, the trial switches its machines off and on, as in the nights of these numbers."""
+
+    @property
+    def name(self):
+        return f"{'nights' if self.nights else self.layout}-{self.seed}"
+
+    @property
+    def module(self):
+        if self.nights:
+            return "chaos.night_trial"
+        return "chaos.household" if self.minutes else "chaos.trial"
 
 
 @dataclass
@@ -76,6 +90,17 @@ def divide(count, first_seed, per_pool, only=""):
     ]
 
 
+def divide_nights(count, first_seed):
+    """Spread the nights over pools. A pool's layout and nights follow from its own seed."""
+    first = first_seed * _NIGHTS_PER_POOL
+    numbers = range(first, first + count)
+    plans = []
+    for seed, start in enumerate(range(0, count, _NIGHTS_PER_POOL), first_seed):
+        layout = _NIGHT_LAYOUTS_IN_TURN[seed % len(_NIGHT_LAYOUTS_IN_TURN)]
+        plans.append(Plan(seed, layout, 0, nights=tuple(numbers[start : start + _NIGHTS_PER_POOL])))
+    return plans
+
+
 def run(plans, at_once):
     """Run every plan, also after a complaint, and return the Tally."""
     for commit in {LAYOUTS[plan.layout].release for plan in plans if LAYOUTS[plan.layout].old}:
@@ -87,11 +112,11 @@ def run(plans, at_once):
         while waiting or running:
             if waiting and len(running) < at_once:
                 plan = waiting.pop(0)
-                running[plan] = _launch(plan, top / f"{plan.layout}-{plan.seed}", library)
+                running[plan] = _launch(plan, top / plan.name, library)
             time.sleep(0.5)
             for plan in [plan for plan, process in running.items() if process.poll() is not None]:
                 del running[plan]
-                _collect(plan, top / f"{plan.layout}-{plan.seed}", tally)
+                _collect(plan, top / plan.name, tally)
                 print(
                     f"{time.monotonic() - began:.0f} s: {tally.faults.total()} faults, {len(tally.kept)} pools failed",
                     flush=True,
@@ -112,7 +137,7 @@ def _launch(plan, folder, library):
     environment = os.environ | shim.Shim(folder / "shim").environment(library)
     environment["PYTHONPATH"] = str(Path(__file__).parents[1])
     with (folder / "output").open("w") as output:
-        command = [sys.executable, "-m", "chaos.household" if plan.minutes else "chaos.trial", folder]
+        command = [sys.executable, "-m", plan.module, folder]
         return subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
 
 
@@ -131,10 +156,14 @@ def _collect(plan, folder, tally):
         shutil.rmtree(folder)
         return
     journal = (folder / "journal").read_text().splitlines() if (folder / "journal").exists() else []
-    faults = [line for line in journal if any(mark in line for mark in (" FAULT ", " mended: ", " PHASE "))]
+    faults = [
+        line for line in journal if any(mark in line for mark in (" FAULT ", " mended: ", " PHASE ", " BELIEVED "))
+    ]
     again = f"RALNODE_CHAOS_SEED={plan.seed} RALNODE_CHAOS_FAULTS={plan.count} RALNODE_CHAOS_PER_POOL={plan.count}"
     again += f" RALNODE_CHAOS_ONLY={shlex.quote(plan.only)}" if plan.only else ""
     again = f"RALNODE_HOUSEHOLD_SEED={plan.seed} RALNODE_HOUSEHOLD_MINUTES={plan.minutes:g}" if plan.minutes else again
+    if plan.nights:
+        again = f"RALNODE_CHAOS_SEED={plan.seed} RALNODE_CHAOS_FAULTS=0 RALNODE_CHAOS_NIGHTS={len(plan.nights)}"
     lines = [*complaints[:5], "after", *faults[-10:], f"journal, logs and data: {folder}"]
     lines += [] if plan.script else [f"the same faults again: {again}"]
     tally.complaints.append("\n    ".join([f"\nseed {plan.seed}, {plan.layout} pool:", *lines]))

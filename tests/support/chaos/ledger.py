@@ -30,6 +30,8 @@ class Change:
     """A green status or `--wait` has followed the answer. A deletion is promised once all sound tables have it."""
     is_forfeited: bool = False
     """A database was damaged on the one machine that is sure to have had it."""
+    is_by_last_to_run: bool = False
+    """All other machines were off, and one of them had witnessed this run. They must reckon with such a change."""
 
     @property
     def is_owed(self):

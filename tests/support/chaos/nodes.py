@@ -144,10 +144,14 @@ class Node(Machine):
 
     def ask(self, command, **params):
         """Return the answer to a command, or None if it is refused or does not come soon."""
+        return self.post(f"/v1/command/{command}", params)
+
+    def post(self, route, params):
+        """Do as `ask` does, for any route of the control socket."""
         if self.is_running and not self.is_frozen:
             connection = UnixConnection(self.socket, _ANSWER_SECONDS)
             with suppress(OSError, HTTPException), closing(connection):
-                connection.request("POST", f"/v1/command/{command}", json.dumps(params))
+                connection.request("POST", route, json.dumps(params))
                 answer = connection.getresponse()
                 return json.loads(answer.read()) if answer.status == 200 else None
         return None

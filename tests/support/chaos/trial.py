@@ -21,7 +21,7 @@ from random import Random
 import private_network
 from waits import wait_for
 
-from chaos import damage, pushes
+from chaos import damage, originals, pushes
 from chaos.auditor import Auditor, Complaint
 from chaos.clocks import History
 from chaos.faults import DISK_SECONDS, FAULTS, SILENCE_SECONDS, UPGRADE, Fault, damage_database
@@ -97,6 +97,7 @@ class Trial:
             getattr(self, plan["script"])()
         else:
             self.play(plan["count"], plan["only"])
+            self._move_trees_in()
         self.finish()
 
     def _activate_groups(self):
@@ -111,13 +112,16 @@ class Trial:
         self._activate_groups()
         self._settle()
         self._workload = Workload(self, self._seed)
+        self._write_first_files()
+        self._settle()
+
+    def _write_first_files(self):
         while sum(change.is_acknowledged for change in self.ledger.changes()) < _FIRST_FILES:
             for _ in range(_FIRST_FILES):
                 self._workload.send()
             self._until(lambda: self._workload.is_idle, "the first requests are not answered")
             if time.monotonic() > self._began + _RECOVERY_SECONDS:
                 raise Complaint("the pool takes no files")
-        self._settle()
 
     def play(self, count, only):
         """Cause this many faults whose names match `only`. An old node is upgraded after three quarters of them."""
@@ -137,6 +141,13 @@ class Trial:
                 faults = [fault for fault in chosen if fault.is_for_old or not node.is_old]
                 self._cause(self._dice.choices(faults, [fault.weight for fault in faults])[0], node)
             self._settle()
+
+    def _move_trees_in(self):
+        """Believe each interface by itself once. That also shows that the test still understands its answers."""
+        for interface in originals.INTERFACES:
+            self._until(lambda: self._workload.is_idle, "requests are not answered")
+            self._settle()
+            self._workload.send_tree(self._dice.choice([node for node in self.nodes if not node.is_old]), interface)
 
     def flip_a_root(self):
         """Cause one fault: a bit of a small file's CID flips in one table of names."""

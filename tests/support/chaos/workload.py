@@ -10,9 +10,10 @@ from random import Random
 
 from entrances import USABLE_ENTRANCES, Entrances
 from memory_dags import file_of
-from waits import wait_for
+from waits import LIMIT_SECONDS, wait_for
 from webdav_drive import sign_in
 
+from chaos import originals
 from chaos.auditor import COPIES
 from chaos.ledger import ABSENT, Change, digest_of
 from ralnode.api import RalnodeError
@@ -28,6 +29,10 @@ _SIZES = (*[300, 5_000, 40_000] * 10, 300_000, 1_100_000)
 """The last has two leaves, and the one before it too when it comes in a CAR."""
 _WAIT_SECONDS = 5
 _WATCHER_SECONDS = 20
+_DRAFT = "draft"
+"""A watched file whose name begins so stays on the disk until it has been edited once."""
+_TREE_SIZES = (*[300] * 30, 1_100_000)
+"""The pool reads the last file from the watched folder until it has copied it."""
 
 
 class NodeEntrances(Entrances):
@@ -36,7 +41,15 @@ class NodeEntrances(Entrances):
     def __init__(self, node, secret):
         self.client, self._ports, self._folder, self._secret = node.client, node.gateway_ports, node.folder, secret
         self._token = self.client.command("token", {"action": "add", "name": "page", "scopes": ["admin"]})["secret"]
+        self._node = node
         self.await_open()
+
+    def watched_page(self):
+        """Return the page that lists the watched folders, or an empty string if the node gives none."""
+        try:
+            return self._ask("page", "GET", "/watched", {"authorization": f"Bearer {self._token}"})[1].decode()
+        except REFUSALS:
+            return ""
 
     def delete(self, entrance, path):
         match entrance:
@@ -53,13 +66,16 @@ class NodeEntrances(Entrances):
                 (self._running_mount() / path).unlink()
 
     def _watcher(self, path, data, _halfway):
-        """Take it for the answer when the node has the file. The release cannot be asked what it has left out."""
-        new, file = self._folder / "new", self._folder / "watched" / path
-        new.write_bytes(data)
-        file.parent.mkdir(parents=True, exist_ok=True)
-        new.rename(file)
+        """Keep the original, and take it for the answer when the node has the file. This works with every release."""
+        originals.move_in(self._node, path, {path: data})
         root = cid.to_text(file_of(data, V1_2025).root)
         wait_for(lambda: time.sleep(0.3) or self.client.command("cid", {"path": path})["cid"] == root, _WATCHER_SECONDS)
+
+
+def _deletes_original(node, change):
+    """An earlier release is not believed, because it is known to call a folder up to date too early."""
+    is_new_draft = change.before == ABSENT and f"/{_DRAFT}" in change.path
+    return change.entrance == "watcher" and not node.is_old and not is_new_draft
 
 
 class Workload:
@@ -96,16 +112,26 @@ class Workload:
         is_deletion = entrance in DELETING and dice.random() < len(files) / _FILES_MAX
         if entrance == "watcher":  # over any other file it would write a conflict copy
             files = [each for each in files if (each.entrance, each.node) == (entrance, node.name)]
+            files = [each for each in files if (node.watched / each.path).exists()]
         content = None if is_deletion else dice.randbytes(dice.choice(_SIZES))
         if files and (is_deletion or dice.random() < 0.3 + 0.5 * len(files) / _FILES_MAX):
             earlier = dice.choice(files)
             path, before = earlier.path, earlier.after
         else:
             folder = f"scans-{node.name}" if entrance == "watcher" else dice.choice(("docs", "photos", "photos/2026"))
-            path, before = f"{folder}/file{next(self._numbers)}", ABSENT
+            stem = dice.choice(("file", _DRAFT)) if entrance == "watcher" else "file"
+            path, before = f"{folder}/{stem}{next(self._numbers)}", ABSENT
         change = Change(path, before, ABSENT if is_deletion else digest_of(content), node.name, entrance)
         thread = threading.Thread(target=self.request, args=(node, change, content, dice.random() < 0.3), daemon=True)
         self._threads[node.name, entrance] = thread
+        thread.start()
+
+    def send_tree(self, node, interface):
+        """Begin to move a tree into a watched folder, and to delete it on the word of this one interface."""
+        top = f"scans-{node.name}/tree{next(self._numbers)}"
+        files = {f"{top}/{index}/scan": self._dice.randbytes(size) for index, size in enumerate(_TREE_SIZES)}
+        thread = threading.Thread(target=self._request_tree, args=(node, top, files, interface), daemon=True)
+        self._threads[node.name, "watcher"] = thread
         thread.start()
 
     def close(self):
@@ -130,6 +156,9 @@ class Workload:
                     (each.watched / change.path).unlink(missing_ok=True)
             if content is None:
                 client.delete(change.entrance, change.path)
+            elif _deletes_original(node, change):
+                interfaces = Random(change.after).sample(list(originals.INTERFACES), len(originals.INTERFACES))
+                self._hand_over(node, change.path, {change.path: content}, interfaces, _WATCHER_SECONDS)
             else:
                 client.write(change.entrance, change.path, content)
         except REFUSALS as error:
@@ -144,6 +173,24 @@ class Workload:
             trial.auditor.note_waited(change)  # with `sync` the answer itself is the promise
         elif waits and content is not None:
             self._wait(node, change)
+
+    def _request_tree(self, node, top, files, interface):
+        changes = [Change(path, ABSENT, digest_of(content), node.name, "watcher") for path, content in files.items()]
+        for change in changes:
+            self._trial.ledger.begin(change)
+        try:
+            self._hand_over(node, top, files, [interface], LIMIT_SECONDS)
+        except OSError as error:
+            self._trial.complaints.append(f"in a pool without faults, {error}")
+            return
+        for change in changes:
+            self._trial.ledger.acknowledge(change)
+
+    def _hand_over(self, node, top, files, interfaces, seconds):
+        originals.move_in(node, top, files)
+        interface = originals.delete_when_safe(node, self._clients[node.name], top, interfaces, seconds)
+        self._trial.note(f"BELIEVED {interface} on {node.name}, and deleted the original of {top}")
+        self._trial.auditor.counts[f"originals deleted on the word of {interface}"] += len(files)
 
     def _wait(self, node, change):
         """Ask what `add --wait` asks."""
