@@ -16,7 +16,9 @@ Beside the audit's checks, the test requires the following:
 - The recorder deletes a clip only if its quota or the pool really lacks room.
 - After the last fault every status turns healthy, each node keeps its share and no more, and erased files have left the
   disks.
-- One node and both mounts run throughout the test. The rounds after the first are split into two halves. Each process
+- After the last round, only one storing machine survives a power cut, and takes new files. Its off-site copy counts, and
+  a restore into a new pool brings back exactly the household's files.
+- One node and both mounts run through all rounds. The rounds after the first are split into two halves. Each process
   may use at most 10 MiB and 4 descriptors more in the second half than in the first. Connections to other nodes are
   counted separately, and may grow by 20. A run of fewer than three rounds shows only fast leaks.
 - In a run of two hours, none of these processes grows by more than 10 MiB in the second hour.
@@ -51,13 +53,15 @@ GOES_ON = os.environ.get("RALNODE_HOUSEHOLD_GO_ON") == "1"
 MINUTES = float(os.environ.get("RALNODE_HOUSEHOLD_MINUTES", "0"))
 RELEASE = os.environ.get("RALNODE_HOUSEHOLD_RELEASE", "")
 
-pytestmark = [pytest.mark.slow, pytest.mark.needs_plugin("watch"), needs_fuse, needs_samba]
+pytestmark = [pytest.mark.slow, pytest.mark.needs_plugin("watch", "offsite"), needs_fuse, needs_samba]
 
 
 @pytest.fixture(autouse=True)
 def _needs():
     if not shutil.which("cc"):
         pytest.skip("no C compiler")
+    if not shutil.which("restic"):
+        pytest.skip("needs: apt-get install restic")
     if not private_network.is_permitted():
         pytest.skip("network namespaces are not permitted here")
 
@@ -75,6 +79,7 @@ def check(tally):
     if tally.complaints:
         pytest.fail("\n".join(tally.complaints), pytrace=False)
     audited = ["green statuses audited", "promises checked", "files read back", *(each.__name__ for each in PHASES)]
+    audited.append("restored files compared")
     programs = ("logger", "recorder", "database", "random writer")
     audited += ["clips deleted for the quota", *(f"times that the {each}'s bytes were stored" for each in programs)]
     assert [each for each in audited if not tally.audit[each]] == []

@@ -10,9 +10,12 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from chaos.ledger import digest_of
+
 _CID = re.compile(b"\x01[\x55\x70]\x12\x20")
 _CID_BYTES = 36
 _RAW = 0x55
+EMPTY_ROOT = b"\x01\x55\x12\x20" + hashlib.sha256().digest()
 _FILES = "SELECT parent, shown, root FROM rows WHERE shown IS NOT NULL AND kind = 1"
 _FACTS = "SELECT parent, shown, facts FROM rows WHERE shown IS NOT NULL"
 _COPIES = "SELECT key, file, offset, length FROM blocks WHERE until <= 0 AND file >= 0"
@@ -44,6 +47,12 @@ class DataFolder:
     def files(self):
         """Return the root of each file that the table of names shows, by path."""
         return self._cached("files", self._database("names.db"), self._read_files)
+
+    def digests(self):
+        """Return the digest of each user's file, by path. Raises KeyError if this folder lacks a block."""
+        blocks = self.blocks() | {EMPTY_ROOT: b""}
+        roots = {path: root for path, root in self.files().items() if not path.startswith(".ralnode ")}
+        return {path: digest_of(assemble(root, blocks)[0]) for path, root in roots.items()}
 
     def versions(self):
         """Return the path, birth, end and `until` of each version that has content, by its writer and number."""

@@ -3,6 +3,7 @@
 | Module | Job | To extend the test |
 |---|---|---|
 | `story` | The phases of a round: quotas fill, machines go off, the pool fills and empties. | Add a function to `PHASES`. |
+| `disaster` | After the last round, cuts the power and restores the off-site copy. | Add a fault before the second copy. |
 | `members` | The users and programs, who send requests all the time. | Add a member to `move_in`, or a habit to one. |
 | `programs` | The members that hold files open in a mount, and the bytes that the pool owes them. | Add a class to `install`. |
 | `calls` | The process that makes the system calls of one such program. | Add a function to `CALLS`. |

@@ -5,7 +5,6 @@ compared with the nodes' data folders, so no cache of a mount can hide a loss. T
 program's own (calls.py), for the reason that `doors.Mounted` gives.
 """
 
-import hashlib
 import os
 import pickle
 import sqlite3
@@ -18,7 +17,7 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 from chaos.auditor import COPIES
-from chaos.folders import assemble
+from chaos.folders import EMPTY_ROOT, assemble
 from chaos.household import calls
 from chaos.household.doors import Reason, Refusal, mount_refusal
 from chaos.household.members import Member
@@ -30,7 +29,6 @@ TURNS_IN_A_PHASE = 5
 _PAUSE_SECONDS = (2, 4, 8, 12)
 _TICK_SECONDS = 0.25
 _LEAF_BYTES = 2**20
-_EMPTY_ROOT = b"\x01\x55\x12\x20" + hashlib.sha256().digest()
 _VERBS = {"transact": "transaction", "df": "df", "unlink": "delete"}
 """The referee's verb for each call that is not an "edit"."""
 
@@ -159,7 +157,7 @@ class Program(Member):
         found = [f"{path}: {fault}" for node in nodes for path, fault in self.unstored(node).items()]
         copies = Counter(cid for node in nodes if not node.is_laptop for cid in node.disk.copies())
         for path, root in self._roots(self.node).items():
-            if root != _EMPTY_ROOT and any(copies[cid] < COPIES for cid in self.trial.auditor.cids_of(root)):
+            if root != EMPTY_ROOT and any(copies[cid] < COPIES for cid in self.trial.auditor.cids_of(root)):
                 found.append(f"{path} lacks copies")
         for path, count in self.version_counts().items():
             if count > (allowed := self._versions_max(path)):
@@ -188,7 +186,7 @@ class Program(Member):
 
     def _stored(self, node):
         """Return the content of each file that a node's table has in the folder, if the disks have its blocks."""
-        blocks, found = self.trial.auditor.blocks() | {_EMPTY_ROOT: b""}, {}
+        blocks, found = self.trial.auditor.blocks() | {EMPTY_ROOT: b""}, {}
         for path, root in self._roots(node).items():
             with suppress(KeyError):
                 found[path] = assemble(root, blocks)[0]

@@ -14,10 +14,10 @@ from mounts import Mount
 from smb_machines import SmbMachine
 from spawned_node import end_all
 
-from chaos.auditor import COPIES, Complaint, is_green
+from chaos.auditor import COPIES, Complaint, is_green, is_in_doubt
 from chaos.clocks import History
 from chaos.faults import KILL
-from chaos.household import members, memory_log, programs
+from chaos.household import disaster, members, memory_log, programs
 from chaos.household.doors import Refusal
 from chaos.household.referee import LIMIT_SECONDS, Referee
 from chaos.household.resources import Resources
@@ -40,7 +40,7 @@ _AGED_DELETED_NAMES = 1000
 
 
 class Household(Trial):
-    """The machine `attic` and the mounts are never restarted, so that a leak has time to show."""
+    """The machine `attic` and the mounts are not restarted during the rounds, so that a leak has time to show."""
 
     _poll_seconds = 1.0
     _always_reads_disks = True
@@ -56,6 +56,7 @@ class Household(Trial):
         self._mounts = [Mount(self.attic), Mount(self.laptop)]
         self._history = History(self.nodes, lambda path: any(is_within(path, each) for each in _KEPT_FOLDERS))
         self._is_killed = False
+        self._is_measuring = True
         self.smb = None
         """The Samba of `attic`. Release 0.3.0 has none for its users."""
         self.members = {}
@@ -136,12 +137,15 @@ class Household(Trial):
         """Wait until a node's status has this health, apart from the nodes' own problems. Complain if it takes long.
 
         The status may instead say that a file cannot be read, if a machine went off just after it had taken a write.
+        It may not say that changes may be missing, because `attic` has stayed on.
         """
         looks = count()
 
         def is_shown():
             status = self.auditor.statuses[node.name]
-            shown = status and (status["health_without_problems"] or status["health"])
+            if not status or is_in_doubt(status):
+                return False
+            shown = status["health_without_problems"] or status["health"]
             off = [each.name for each in self.nodes if not each.is_running]
             may_lack_file = any(each.node in off and not each.is_promised for each in self.ledger.changes())
             return shown == health or (shown == "data unavailable" and may_lack_file)
@@ -284,7 +288,7 @@ class Household(Trial):
             list(self.attic.client.frames("/v1/read", {"ref": "missing"}))
 
     def finish(self):
-        """Read every file through some node, and judge the use of memory and descriptors."""
+        """Read every file through some node, judge the use of memory and descriptors, and restore the off-site copy."""
         self.settle()
         self.is_resting = True
         grown = self._resources.complaints()  # now, so that the last measurement is one at rest
@@ -297,6 +301,10 @@ class Household(Trial):
         self._until(self._is_idle, "requests are not answered")
         self.act("owner", read_all)
         self.complaints += grown + memory_log.complaints(self._memory_file)
+        self._is_measuring = False
+        if not self.attic.is_old:
+            self.note("PHASE restore_the_survivors_copy")
+            disaster.restore_the_survivors_copy(self, self._folder / "offsite")
         self.complaints += [f"{mount.log} has a traceback" for mount in self._mounts if "Traceback" in mount.read_log()]
         self.complaints += [f"{node.log} has a traceback" for node in self.nodes if "Traceback" in node.read_log()]
         if self.smb and "Traceback" in self.smb.read_logs():
@@ -337,7 +345,7 @@ class Household(Trial):
         for mount in self._mounts:
             if mount.process and mount.process.poll() is not None:
                 raise Complaint(f"the mount on {mount.node.name} has exited: {mount.read_log()[-600:]!r}")
-        if self.round_number:
+        if self.round_number and self._is_measuring:
             self._resources.measure(self.round_number)
             self._memory_log.record(now - self._began, self._pids())
 
