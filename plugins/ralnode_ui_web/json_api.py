@@ -24,8 +24,8 @@ from ralnode_ui_web.compat import OldStatus
 from ralnode_ui_web.guard import parse_number
 from ralnode_ui_web.replies import NO_STORE, as_json, node_of
 
-_CACHE_FACTOR = 10
-_CACHE_SECONDS_MAX = 1.0
+_PAUSE_FACTOR = 10
+_PAUSE_SECONDS_MAX = 1.0
 
 
 class JsonApi:
@@ -37,7 +37,7 @@ class JsonApi:
         self._node = node
         self._status: ClusterStatus | None = None
         self._computed_at = 0.0
-        self._rested_at = 0.0
+        self._pause_ends_at = 0.0
         self._old = OldStatus(node)
 
     def routes(self) -> list[Route]:
@@ -130,13 +130,13 @@ class JsonApi:
     async def _fresh(self) -> ClusterStatus:
         """Return a status that is newer than this call. An older one might be green although a new file waits."""
         asked_at = time.monotonic()
-        await asyncio.sleep(max(0.0, self._rested_at - asked_at))
+        await asyncio.sleep(max(0.0, self._pause_ends_at - asked_at))
         if self._status is None or self._computed_at <= asked_at:
             began = time.monotonic()
             self._status = self._node.status()
             self._computed_at = began
             cost = time.monotonic() - began
-            self._rested_at = began + cost + min(_CACHE_SECONDS_MAX, cost * _CACHE_FACTOR)
+            self._pause_ends_at = began + cost + min(_PAUSE_SECONDS_MAX, cost * _PAUSE_FACTOR)
         return self._status
 
 

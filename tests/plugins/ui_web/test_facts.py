@@ -64,8 +64,8 @@ async def test_the_event_log_is_a_file_to_keep(web: Web) -> None:
 
 
 async def test_the_status_is_never_older_than_its_request(web: Web, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ralnode_ui_web.json_api._CACHE_FACTOR", 10**9)
-    monkeypatch.setattr("ralnode_ui_web.json_api._CACHE_SECONDS_MAX", 0.2)
+    monkeypatch.setattr("ralnode_ui_web.json_api._PAUSE_FACTOR", 10**9)
+    monkeypatch.setattr("ralnode_ui_web.json_api._PAUSE_SECONDS_MAX", 0.2)
     client = web.client()
     for sentence in ("All is stored.", "A file waits."):
         web.node.now = replace(web.node.status(), sentence=sentence)
