@@ -32,7 +32,7 @@ _QUOTED_PART: Final = re.compile(r"""'([^']*)'|"((?:[^"\\]|\\.)*)\"""", re.DOTAL
 _NAME: Final = re.compile("[A-Za-z_][A-Za-z0-9_]*")
 _CURLY_QUOTED: Final = re.compile("[\u2018\u201a\u201c\u201e](.*)[\u2018\u2019\u201c\u201d]")
 
-_FOLDERS: Final = ("RESTIC_CACHE_DIR", "XDG_CACHE_HOME", "OFFSITE_MOUNT_IN", "TMPDIR")
+_FOLDER_VARIABLES: Final = ("RESTIC_CACHE_DIR", "XDG_CACHE_HOME", "OFFSITE_MOUNT_IN", "TMPDIR")
 """The variables whose folders a run creates or fills."""
 _KEEPS_TILDE: Final = ("RESTIC_REPOSITORY", "RESTIC_PASSWORD", "RCLONE_CONFIG")
 """variables.py refuses such a repository, a password may be in use as it is, and rclone expands a tilde itself."""
@@ -66,7 +66,7 @@ def parse_env_file(content: bytes) -> EnvFile:
         try:
             name = _name_of(statement)
             value = _value_of(statement, name)
-            _check_names_no_home(statement, name, value)
+            _refuse_home_tilde(statement, name, value)
             parsed.values[name] = value
         except _UnclearError as error:
             parsed.skipped.append(f"line {line_number} {error}")
@@ -109,10 +109,10 @@ def _check_is_literal(statement: re.Match[str], bare: str) -> None:
         raise _UnclearError("needs single quotes around its whole value")
 
 
-def _check_names_no_home(statement: re.Match[str], name: str, value: str) -> None:
+def _refuse_home_tilde(statement: re.Match[str], name: str, value: str) -> None:
     """Raise _UnclearError if a value begins with a tilde that stands for a home folder, since nothing expands it."""
     if not value.startswith("~") or name in _KEEPS_TILDE:
         return
     is_for_shell = statement["export"] and not statement["quoted"]
-    if name in _FOLDERS or (is_for_shell and re.match(r"~([a-z_][a-z0-9_-]*/|/|;?\s|;?$)", statement["bare"])):
+    if name in _FOLDER_VARIABLES or (is_for_shell and re.match(r"~([a-z_][a-z0-9_-]*/|/|;?\s|;?$)", statement["bare"])):
         raise _UnclearError("needs an absolute path in place of ~")

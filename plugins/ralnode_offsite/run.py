@@ -120,14 +120,14 @@ def _make_snapshot(
         raise UnavailableError(reason)
     pool_ids = ask_pool_ids(client)
     # This is asked before and after, since an absent machine may return, or finish a snapshot, during the run.
-    was_stale = _reason_if_stale(client, before, list_snapshots(only_untagged=False), pool_ids)
+    stale_reason = _reason_if_stale(client, before, list_snapshots(only_untagged=False), pool_ids)
     records, omission = make_records(client, before)
     with _mounted(ralnode, mount_point, lock):
         snapshot = restic.back_up(mount_point, records, read_all=read_all, tags=pool_ids)
     if not snapshot.file_count:
         raise UnavailableError("the mount showed no files")
     after = settled_status(client)
-    if reason := reason_not_to_count(before, after, snapshot.size_bytes) or omission or was_stale:
+    if reason := reason_not_to_count(before, after, snapshot.size_bytes) or omission or stale_reason:
         raise UnavailableError(reason)
     saved = list_snapshots(only_untagged=False)
     if reason := _reason_if_stale(client, after, saved, pool_ids):
