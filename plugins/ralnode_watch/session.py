@@ -78,7 +78,7 @@ class WatchSession:
         self.version_vector = publisher.node.engine.version_vector()
         """The namespace's state after the last such batch. A peer that has merged it knows the names of all stored files."""
         self._inherited = [each for each in alarms if each.reason is not Reason.NEVER_COPIED]
-        self._is_following_changes = True
+        self._has_pending_changes = True
         """Whether changes have left the monitor, but have yet to be scanned to the end or compared with the pool."""
         self._has_compared = False
         self._publisher = publisher
@@ -105,7 +105,7 @@ class WatchSession:
         self.monitor.drain()
         if self.monitor.has_gap or self._has_reported_changes():
             return replace(self._counted, is_scanning=True)
-        if self._is_following_changes and (self._scanner.queue or not self._counted.waiting_count):
+        if self._has_pending_changes and (self._scanner.queue or not self._counted.waiting_count):
             return replace(self._counted, is_scanning=True)
         return self._counted
 
@@ -170,7 +170,7 @@ class WatchSession:
     async def restore_removed(self) -> int:
         """Have the files of `removed` stored again, and return how many they are."""
         if paths := [each.path for each in self.removed]:
-            self._is_following_changes = True
+            self._has_pending_changes = True
             await self.removals.forget(paths)
             self._scanner.queue[b""] = None
             self._count()
@@ -190,7 +190,7 @@ class WatchSession:
     async def _scan(self) -> None:
         """Examine the changed paths and a part of the queued directories, and update the backlog and the index."""
         monitor, began, mounted = self.monitor, self._clock.seconds(), list(self._saved.mounts)
-        self._is_following_changes |= self._has_reported_changes()
+        self._has_pending_changes |= self._has_reported_changes()
         monitor.reported.clear()
         dirty, gone, monitor.dirty, self._gone = monitor.dirty, self._gone, set(), set()
         found = await self._run(
@@ -217,7 +217,7 @@ class WatchSession:
 
     async def _queue_doubted(self) -> None:
         """Have the next scan examine some files whose stamps prove nothing, so that they are read again."""
-        self._is_following_changes = True
+        self._has_pending_changes = True
         paths = await self._run(self._scanner.take_doubted)
         self.monitor.dirty.update(paths)
         if not paths:  # otherwise the next scan counts them
@@ -232,7 +232,7 @@ class WatchSession:
         if self._publisher.indexed_paths:
             self.batch_count += 1
             self.version_vector = self._publisher.node.engine.version_vector()
-            self._is_following_changes = True  # a file that was put back may still be removed from the pool
+            self._has_pending_changes = True  # a file that was put back may still be removed from the pool
         self.removals.note_indexed(self._publisher.indexed_paths)
         self._publisher.indexed_paths.clear()
         for path in (each.path for each in batch):
@@ -254,11 +254,11 @@ class WatchSession:
             self._saved.is_adopting = False
             self._publisher.untouched.names.clear()
             await self._save()
-        if (self._is_following_changes or now >= self._compare_at) and await self.removals.find():
+        if (self._has_pending_changes or now >= self._compare_at) and await self.removals.find():
             self._compare_at = now + (self._clock.seconds() - now) / _SCAN_SHARE
             self._count()
-        if self._is_following_changes:
-            self._is_following_changes = False
+        if self._has_pending_changes:
+            self._has_pending_changes = False
             self._has_compared = True
             self._count()
         if self._publisher.node.engine.is_away():  # every file that a laptop has handed over would seem to be lost
