@@ -24,7 +24,7 @@ from ralnode.engine.pool_view import PoolView
 DOCUMENT: Final = b"node/last contact"
 _SAVE_INTERVAL_MS: Final = 60_000
 """The least time between two saves that only renew the time."""
-_RECORD_SECONDS: Final = 15.0
+_GOSSIP_SECONDS: Final = 15.0
 """The time after a pull within which the peer's present record arrives. Its older record may show an earlier start."""
 
 
@@ -95,13 +95,13 @@ class LastContact:
         if summary is None:
             self._old_release_pulled_at.setdefault(peer, time.monotonic())
         else:
-            self._take_over(summary)
+            self._merge_summary(summary)
         self._unheard -= self._heard
         doubts_other_machines = not all(is_on_this_machine(self._engine, each) for each in self.unheard_peers())
         if not (doubts_other_machines and is_on_this_machine(self._engine, peer)):
             self._has_caught_up = True
 
-    def _take_over(self, summary: Summary) -> None:
+    def _merge_summary(self, summary: Summary) -> None:
         me = {self._engine.me.id}
         self._heard |= summary.heard_peers - me
         newly_unheard = summary.unheard_peers - self._heard - self._unheard - me
@@ -134,7 +134,7 @@ class LastContact:
 
         Such a peer gives no summary. Its start counts for good only once its present record must have arrived.
         """
-        settled_before = time.monotonic() - _RECORD_SECONDS
+        settled_before = time.monotonic() - _GOSSIP_SECONDS
         for peer, pulled_at in list(self._old_release_pulled_at.items()):
             if pulled_at > settled_before:
                 continue

@@ -148,13 +148,13 @@ def _forget(engine: PoolView, status: ClusterStatus, name_or_id: str) -> ChangeP
             lines[1],
         )
         return ChangePreview(found.name, lines, _unstored(found.name, found.laptop))
-    warnings = _unheard(status, found.name)
+    warnings = _missed_changes_warnings(status, found.name)
     if not engine.copies().is_whole:
         warnings += _only_here(found.name)
     return ChangePreview(found.name, lines, warnings)
 
 
-def _unheard(status: ClusterStatus, name: str) -> tuple[str, ...]:
+def _missed_changes_warnings(status: ClusterStatus, name: str) -> tuple[str, ...]:
     """Warn if any node may lack changes that were made on the machine `name`."""
     doubts = [problem for node in status.nodes for problem in node.problems if problem.kind == NAMES_IN_DOUBT]
     for doubt in doubts:
