@@ -29,7 +29,7 @@ def is_catching_up(status: ClusterStatus) -> bool:
 def describe_doubt(status: ClusterStatus) -> str:
     """Return a sentence if the node may lack the changes of an absent machine, or an empty string.
 
-    Such a doubt is only a remark, because it lasts as long as that machine is broken. known_snapshots.py has the exception.
+    The snapshot still counts, or none would count while that machine is broken. known_snapshots.py has the exception.
     """
     me = _me(status)
     return " ".join(me.headline(problem) for problem in me.problems if problem.kind == NAMES_IN_DOUBT)

@@ -35,7 +35,10 @@ _CURLY_QUOTED: Final = re.compile("[\u2018\u201a\u201c\u201e](.*)[\u2018\u2019\u
 _FOLDER_VARIABLES: Final = ("RESTIC_CACHE_DIR", "XDG_CACHE_HOME", "OFFSITE_MOUNT_IN", "TMPDIR")
 """The variables whose folders a run creates or fills."""
 _KEEPS_TILDE: Final = ("RESTIC_REPOSITORY", "RESTIC_PASSWORD", "RCLONE_CONFIG")
-"""variables.py refuses such a repository, a password may be in use as it is, and rclone expands a tilde itself."""
+"""The variables whose leading tilde passes here.
+
+variables.py refuses such a repository later, a password may really begin with a tilde, and rclone expands its own path.
+"""
 
 
 @dataclass(slots=True)

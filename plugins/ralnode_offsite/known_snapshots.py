@@ -1,6 +1,7 @@
 """Tells whether a repository has a snapshot that an absent machine may have made from a newer list of files and users.
 
-A snapshot of this node must then not count. It would decide on the users of a restore, and age the other one out.
+This node's snapshot must then not be tagged as complete. A restore would take its outdated users, and `restic forget`
+would age out the absent machine's snapshot.
 
 Snapshots do not name their machine, because restic thins each host and each set of tags by itself. Instead, a run notes
 its snapshot's time in the off-site record (record.py) before it tags the snapshot. The note replicates with the files and
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
 COMMAND: Final = "offsite.snapshots"
 _TIME: Final = re.compile("[0-9]{1,15}")
 _NOTES_MAX: Final = 100
-"""The most times that the record keeps, so that they fit into one setting. Earlier snapshots count as known."""
+"""The number of snapshot times that the record keeps; they must fit into one setting. Earlier snapshots count as known."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +48,7 @@ class KnownSnapshots:
     absent: tuple[str, ...] = ()
     """The names of the storing nodes whose latest changes this node may lack."""
     contact_ms: int = 0
-    """The last contact of a node that is in doubt, or else 0."""
+    """The time since which this node may lack changes, or 0 if it has no unheard peer."""
     noted_ms: tuple[int, ...] = ()
     success_began_ms: int = 0
     success_ended_ms: int = 0
@@ -60,7 +61,7 @@ class KnownSnapshots:
         complete = [each for each in snapshots if each.is_complete]
         candidates = [each for each in complete if each.pool_ids.intersection(pool_ids)]
         if self.contact_ms and not candidates:
-            candidates = complete  # an absent machine may have drawn the pool's first id
+            candidates = complete  # an absent machine may have created the pool's first id
         if not candidates or self._has_heard_of(candidates[0].unix_ms):
             return None
         return candidates[0]
@@ -69,7 +70,7 @@ class KnownSnapshots:
         notes_begin_ms = min(self.noted_ms, default=self.success_began_ms)
         known_until_ms = max(notes_begin_ms, self.contact_ms)
         if not known_until_ms:
-            return True  # the pool has made no copy yet, so the snapshot is that of a pool which it has replaced
+            return True  # the pool has made no copy yet, so the snapshot belongs to its predecessor
         is_last_success = self.success_began_ms <= unix_ms <= self.success_ended_ms
         return unix_ms <= known_until_ms or unix_ms in self.noted_ms or is_last_success
 

@@ -46,7 +46,7 @@ _MOUNT_VARIABLE: Final = "OFFSITE_MOUNT_IN"
 _CHECKING_SECONDS_MAX: Final = 60.0
 """The longest wait for the health CHECKING to end. A node reports it briefly after a start or a large change."""
 _CATCHING_UP_SECONDS_MAX: Final = 3600.0
-"""The longest wait for a node to catch up. It gives up after minutes by itself, unless names are still arriving."""
+"""The longest wait for a node to catch up. The node stops waiting after five minutes, unless names are still arriving."""
 _MOUNT_SECONDS_MAX: Final = 120.0
 """The longest wait for the mount. `ralnode mount` itself gives up sooner."""
 _POLL_SECONDS: Final = 0.2
