@@ -61,14 +61,14 @@ class Backlog:
         return bool(path)
 
     def accounts_for_writes(self, path: bytes) -> bool:
-        """Tell whether a write to this file leaves the counts true, because it is counted as unstored or never read."""
+        """Tell whether the counts stay true after a write to this file: it already counts as unstored, or is another user's."""
         if entry := self._waiting.get(path):
             return entry.left_out is None or entry.left_out.reason.is_problem
         skipped = self._skipped_at(path)
         return skipped is not None and skipped.reason is Reason.OTHER_USER
 
     def has_waiting_entries(self) -> bool:
-        """Tell whether a file or a directory merely waits."""
+        """Tell whether a file or a directory is queued without being left out."""
         return any(each.left_out is None for each in self._waiting.values())
 
     def update(self, found: ScanResult, now: float, wall_ns: int) -> None:
@@ -157,7 +157,7 @@ def _schedule(candidate: Candidate, old: _QueuedEntry | None, now: float, wall_n
         return _QueuedEntry(candidate, now, now + SETTLE_SECONDS - min(max(age_seconds, 0), SETTLE_SECONDS))
     if old.candidate == candidate or candidate.item.kind == DIRECTORY:
         return _QueuedEntry(candidate, old.since, old.due, old.left_out)
-    if old.left_out is not None and not old.left_out.reason.is_problem:  # it may be no private key any more
+    if old.left_out is not None and not old.left_out.reason.is_problem:  # it may no longer be a private key
         return _QueuedEntry(candidate, now, now + SETTLE_SECONDS)
     if old.left_out is not None and old.left_out.reason is not Reason.BUSY:
         return _QueuedEntry(candidate, now, now + SETTLE_SECONDS, old.left_out)

@@ -29,7 +29,7 @@ def problems_of(watcher: FolderWatcher, state: FolderState, alarms: list[Problem
         yield Problem(WATCH_MISSING if verdict is Verdict.MISSING else WATCH_FAILED, text=text)
         return
     yield from alarms_of(watcher, state) if alarms is None else alarms
-    # A later scan shows only as "at least" while files wait, because each new kind of problem is sent to all peers.
+    # Each new kind of problem is sent to all peers. So while files wait, a later scan only makes their count a lower bound.
     if verdict is Verdict.SCANNING and (state.is_first_scan or not state.waiting_count):
         yield Problem(SCANNING, is_transient=True)
     if state.waiting_count:

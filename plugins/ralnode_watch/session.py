@@ -51,7 +51,7 @@ class Clock:
 class WatchSession:
     """One period of watching, which lasts while no inotify event is lost and the folder stays on the same disk.
 
-    `alarms` are the problems among the entries that the previous session left out. They stand until they are examined again.
+    `alarms` are the left-out entries that the previous session reported as problems. Each is reported until it is examined again.
     """
 
     def __init__(
@@ -79,8 +79,9 @@ class WatchSession:
         """The namespace's state after the last such batch. A peer that has merged it knows the names of all stored files."""
         self._inherited = [each for each in alarms if each.reason is not Reason.NEVER_COPIED]
         self._has_pending_changes = True
-        """Whether changes have left the monitor, but have yet to be scanned to the end or compared with the pool."""
+        """Whether changes were taken from the monitor, but have yet to be scanned to the end or compared with the pool."""
         self._has_compared = False
+        """Whether this session has finished a scan and then looked for files that were removed from the pool."""
         self._publisher = publisher
         self._folder, self._saved, self._index = publisher.folder, publisher.saved, publisher.node.file_index
         self._run = publisher.disk.run
