@@ -17,7 +17,7 @@ _SEPARATOR: Final = ", "
 
 
 def missed_changes_problem(absent_names: Sequence[str], since: str) -> Problem:
-    """Return the problem of a node that may lack changes. There are no names if their authors are all online."""
+    """Return the problem of a node that may lack changes. `absent_names` is empty if all unheard peers are online."""
     machines = _SEPARATOR.join(absent_names) or _UNNAMED
     return Problem(NAMES_IN_DOUBT, text=f"those made on {machines} since {since}")
 
@@ -29,7 +29,7 @@ def describe_missed_changes(problem: Problem) -> str:
 
 
 def absent_machines(problem: Problem) -> list[str]:
-    """Return the names of the absent machines whose changes may be missing, as far as the problem has them."""
+    """Return the names of the absent machines whose changes may be missing, if the problem's text lists them."""
     match = _parse(problem)
     if match is None or match["machines"] == _UNNAMED:
         return []

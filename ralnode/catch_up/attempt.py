@@ -128,7 +128,7 @@ class Attempt:
         return names.has_digest(digest) or names.is_former_digest(digest)
 
     async def _pull(self, summary: Summary | None) -> None:
-        """Pull once. The pull follows the summary, so it brings all changes for which the summary vouches."""
+        """Pull once. The summary was received first, so the pull brings every change that the summary covers."""
         began_at = time.monotonic()
         try:
             await self._parts.sync.pull(self._parts.engine.peer(self._peer))
@@ -139,7 +139,7 @@ class Attempt:
                 self._failure_count += 1
             return
         if summary is None and await self._request_summary() is not None:
-            return  # the peer is not of an older release after all, so the next turn gets its summary
+            return  # the peer does give summaries, so repeat the attempt's loop with one
         self._finish(summary)
 
     def _finish(self, summary: Summary | None) -> None:

@@ -192,7 +192,7 @@ class CatchUp:
                 self._begin(peer, Reason.ABSENCE)
 
     def _meet(self, peer: NodeId) -> None:
-        """Catch up with a peer that has come online. A peer that flaps keeps its unfinished attempt, and so its limits."""
+        """Catch up with a peer that has come online. A peer that flaps keeps its unfinished attempt, so no wait starts anew."""
         attempt = self._attempts.get(peer)
         if attempt is not None and attempt.has_met_peer and attempt.reason is not Reason.ROUTINE:
             is_flapping = time.monotonic() - attempt.began_at < states.REQUIRED_SECONDS
@@ -203,7 +203,7 @@ class CatchUp:
         attempt.has_peer_appeared = True
 
     def _reason_to_catch_up(self, peer: NodeId) -> Reason:
-        """Return the reason for a peer that has just come online."""
+        """Return why this node catches up with a peer that has just come online."""
         now = time.monotonic()
         is_searching = now - self._returned_at <= states.SEARCH_SECONDS
         if self._is_laptop(peer) and not is_searching:
@@ -217,7 +217,7 @@ class CatchUp:
         return Reason.ROUTINE
 
     def _begin(self, peer: NodeId, reason: Reason) -> Attempt:
-        """Begin an attempt in place of the peer's earlier one. A pull from a laptop never has to succeed."""
+        """Begin an attempt in place of the peer's earlier one. A stalled laptop is given up even after an absence."""
         if self._is_laptop(peer) and reason is not Reason.ROUTINE:
             reason = Reason.LOST_CONTACT if storing_members(self._engine) else Reason.ROUTINE
         if peer in self._attempts:

@@ -2,7 +2,7 @@
 
 The peers that are running when this node stops or pauses become *unheard*. A peer is *heard* once this node has caught up
 with it, or with a node that has heard it. An absence makes a node forget whom it has heard. So a machine that stayed on
-vouches for one that is off, but machines that were off or asleep together do not. A node also takes over the unheard peers
+vouches for one that is off, but machines that were off or asleep together do not. A node also inherits the unheard peers
 of each node with which it catches up.
 
 The record is a document in the block store's index, so it survives a power cut.
@@ -25,7 +25,7 @@ DOCUMENT: Final = b"node/last contact"
 _SAVE_INTERVAL_MS: Final = 60_000
 """The least time between two saves that only renew the time."""
 _GOSSIP_SECONDS: Final = 15.0
-"""The time after a pull within which the peer's present record arrives. Its older record may show an earlier start."""
+"""The time after a pull within which gossip brings the peer's current start time. Until then it may be outdated."""
 
 
 class LastContact:
@@ -132,7 +132,7 @@ class LastContact:
     def _let_old_releases_vouch(self) -> None:
         """Count all peers as heard if a peer of a release up to 0.5.0 has run since the last contact.
 
-        Such a peer gives no summary. Its start counts for good only once its present record must have arrived.
+        Such a peer gives no summary. It may have restarted unnoticed, so the decision is final only after `_GOSSIP_SECONDS`.
         """
         settled_before = time.monotonic() - _GOSSIP_SECONDS
         for peer, pulled_at in list(self._old_release_pulled_at.items()):

@@ -24,9 +24,9 @@ STALL_SECONDS: Final = 8.0
 It is shorter than the wait of an HTTP request, so a peer that is given up has delayed requests but refused none.
 """
 REQUIRED_SECONDS: Final = 300.0
-"""The time after an absence for which a pull must succeed. It covers a peer's check of several million names."""
+"""After an absence, requests wait this long even for a stalled peer, which may be checking several million names."""
 FAILURES_MAX: Final = 3
-"""The failed pulls after which received bytes no longer count as progress. A single pull may break off by chance."""
+"""The number of failed pulls after which received bytes no longer count as progress. A single pull may break off by chance."""
 
 
 class Reason(Enum):
