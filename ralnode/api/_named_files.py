@@ -51,7 +51,7 @@ def read_small_regular(path: Path) -> bytes:
 
 
 def _open_without_waiting(path: str, flags: int) -> int:
-    is_pipe = Path(path).is_fifo()  # with this flag, a regular file would fail while Samba has a lease on it
+    is_pipe = Path(path).is_fifo()  # with O_NONBLOCK, opening a regular file fails while Samba has a lease on it
     return os.open(path, flags | os.O_NONBLOCK if is_pipe else flags)
 
 

@@ -96,9 +96,8 @@ class PushShell:
         self.gate = SimpleNamespace(after_flush=lambda callback: callback())  # a simulated table defers no commit
         node.fetches = GuardedFetches(node, self.guard)
         discard = Committer(self, self.guard, self, engine, None).discard
-        self.leases = Leases(
-            self, self.guard, engine, node.send_event, discard, delete_cached=None
-        )  # nothing is preloaded
+        # The simulation preloads no blocks, so `delete_cached` is never called.
+        self.leases = Leases(self, self.guard, engine, node.send_event, discard, delete_cached=None)
         shared = {"storage": self, "engine": engine, "namespace_db": self}
         boundary = SimpleNamespace(around=nullcontext)
         vectors = PeerVectors(None, lambda _peer: True, engine.version_vector)

@@ -91,7 +91,7 @@ class GroupCommit:
         """Store a block and apply `name`, the change that writes its row. The future is done when both are durable, and
         the push has ended.
 
-        `name` may run twice. If it raises, its changes are undone and only this file fails, whose block stays stored.
+        `name` may run twice. If it raises, its changes are undone and only this file fails. The block stays stored.
         A fault of the disk fails the whole group.
         """
         done: asyncio.Future[Committed[T]] = asyncio.get_running_loop().create_future()
@@ -249,7 +249,7 @@ def _name_all(
 ) -> tuple[list[Any], dict[str, Policy]]:
     """Write the rows. Return each file's result or refusal, and the policies that their folders pass on to files.
 
-    Raise a refusal that comes after a part of its file's change, so that the namespace rolls everything back.
+    If a file is refused after it has changed rows, raise the refusal, so that the namespace rolls the whole group back.
     """
     results: list[Any] = []
     inherited: dict[str, Policy] = {}
