@@ -107,7 +107,7 @@ class System:
 def system(request):
     """A machine on which `ralnode.service` runs, with one file."""
     with Pool() as pool:
-        made = System(request.param, pool.machine("attic"))
+        made = System(request.param, pool.machine("attic", joins=False))
         with made.running("ralnode.service"):
             made.machine.add("our photos", {"beach.jpg": b"beach"})
             yield made
