@@ -53,6 +53,8 @@ class KnownSnapshots:
     success_began_ms: int = 0
     success_ended_ms: int = 0
     """The end of the last successful run. Releases up to 0.5.0 note no snapshot, but record that run."""
+    pool_id_ms: int = 0
+    """The time at which the pool created its id, or took over that of a restored pool."""
 
     def find_unheard(self, snapshots: Sequence[SavedSnapshot], pool_ids: Sequence[str]) -> SavedSnapshot | None:
         """Return the pool's newest complete snapshot if this node may lack its changes. Pass the newest first."""
@@ -67,10 +69,9 @@ class KnownSnapshots:
         return candidates[0]
 
     def _has_heard_of(self, unix_ms: int) -> bool:
-        notes_begin_ms = min(self.noted_ms, default=self.success_began_ms)
-        known_until_ms = max(notes_begin_ms, self.contact_ms)
-        if not known_until_ms:
-            return True  # the pool has made no copy yet, so the snapshot belongs to its predecessor
+        known_until_ms = min(self.noted_ms, default=self.success_began_ms)
+        if not known_until_ms:  # this node knows of no copy, so an earlier snapshot belongs to the pool's predecessor
+            known_until_ms = min(filter(None, (self.contact_ms, self.pool_id_ms)), default=0)
         is_last_success = self.success_began_ms <= unix_ms <= self.success_ended_ms
         return unix_ms <= known_until_ms or unix_ms in self.noted_ms or is_last_success
 
@@ -82,8 +83,7 @@ async def offsite_snapshots(node: NodeAccess, note: SnapshotNote) -> KnownSnapsh
     if note.unix_ms:
         await node.namespace.remove(partial(add_note, note.unix_ms))  # also on a full disk
     contact = node.catch_up.contact
-    has_doubt = contact.is_in_doubt or contact.unheard_peers()
-    contact_ms = contact.unix_ms if has_doubt else 0
+    contact_ms = contact.unix_ms if contact.unheard_peers() else 0
     return await node.namespace.read(partial(read_known, _absent_nodes(node), contact_ms))
 
 
@@ -103,7 +103,9 @@ def read_known(absent: tuple[str, ...], contact_ms: int, txn: ReadTransaction) -
     began_ms = success_began_ms(read_settings(txn, OWNER))
     success = setting_row(txn, OWNER, "success")
     ended_ms = success.born if success and began_ms else 0
-    return KnownSnapshots(absent, contact_ms, _read_notes(txn), began_ms, ended_ms)
+    pool_id = setting_row(txn, OWNER, "pool")
+    pool_id_ms = pool_id.born if pool_id else 0
+    return KnownSnapshots(absent, contact_ms, _read_notes(txn), began_ms, ended_ms, pool_id_ms)
 
 
 def add_note(unix_ms: int, batch: WriteBatch) -> None:

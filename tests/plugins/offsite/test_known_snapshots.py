@@ -19,13 +19,15 @@ CASES = {
     "a later copy went to another repository": ({"contact_ms": 10, "noted_ms": (20, 70)}, {}, True),
     "older than all notes": ({"noted_ms": (60, 70)}, {}, False),
     "made unseen": ({"noted_ms": (20,)}, {}, True),
+    "made unseen, before a later doubt": ({"noted_ms": (20,), "contact_ms": 60}, {}, True),
+    "the pool's first, made unseen": ({"pool_id_ms": 40}, {}, True),
     "nobody is absent": ({"noted_ms": (20,), "absent": ()}, {}, False),
     "a recorded run of 0.5.0": ({"noted_ms": (20,), "success_began_ms": 45, "success_ended_ms": 55}, {}, False),
     "a later run of 0.5.0": ({"success_began_ms": 35, "success_ended_ms": 45}, {}, True),
     "incomplete": ({"contact_ms": 40}, {"is_complete": False}, False),
     "of another pool": ({"noted_ms": (20,)}, {"pool": "pool-b"}, False),
     "with an id that may be this pool's": ({"contact_ms": 40}, {"pool": "pool-b"}, True),
-    "of the pool that was restored": ({}, {}, False),
+    "of the pool that was restored": ({"pool_id_ms": 60}, {}, False),
 }
 
 
