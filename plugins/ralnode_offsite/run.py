@@ -152,8 +152,9 @@ def _reason_if_stale(
     if unheard is None:
         return ""
     return (
-        f"another machine has made the {unheard.describe()}, whose changes this one may lack. "
-        f"Switch on {join_words(known.absent)}, or use `ralnode forget` for a machine that is gone for good"
+        f"another machine has made the {unheard.describe()}, and may have newer files and users. "
+        f"Switch on {join_words(known.absent)}, or use `ralnode forget` for a machine that is gone for good; "
+        "its files can then be restored from that snapshot with --merge"
     )
 
 

@@ -18,6 +18,7 @@ from typing import Final
 import typer
 
 from ralnode.api import ConfigError, LocalError
+from ralnode.api._named_files import read_small, read_small_regular
 from ralnode.api.files import atomic_write
 from ralnode.api.typed_text import decode_text
 from ralnode.internal.layout import Layout
@@ -102,7 +103,7 @@ def _check_is_absolute(found: EnvFile, settings: Path) -> None:
     repositories = {settings: found.values.get("RESTIC_REPOSITORY", "")}
     if name := found.values.get("RESTIC_REPOSITORY_FILE"):
         with suppress(OSError):  # restic reports a file that it cannot read
-            repositories[Path(name)] = decode_text(Path(name).read_bytes()).strip()
+            repositories[Path(name)] = decode_text(read_small_regular(Path(name))).strip()
     for source, repository in repositories.items():
         is_local = is_local_path(repository) or repository.startswith(("local:", ".", "~"))
         if is_local and not repository.removeprefix("local:").startswith("/"):
@@ -136,7 +137,7 @@ def export_variables(files: SetupFiles, target: Path) -> None:
 def _read(settings: Path) -> EnvFile:
     """Return the file's contents, which are empty if it does not exist. Raises ConfigError."""
     try:
-        return parse_env_file(settings.read_bytes())
+        return parse_env_file(read_small(settings))
     except FileNotFoundError:
         return EnvFile()
     except OSError as error:

@@ -13,6 +13,7 @@ from typing import Annotated
 import typer
 
 from ralnode.api import LocalError, UsageError
+from ralnode.api._named_files import read_small
 from ralnode.api.filenames import escape_typed
 from ralnode.api.paths import check_path
 from ralnode.api.quantities import format_size
@@ -114,7 +115,7 @@ def _set_variables(repository: str | None, password_file: Path | None, files: Se
         raise UsageError("name the repository, or set RESTIC_REPOSITORY. Nothing was changed")
     if password_file:
         try:  # it is read once, since it may be a pipe
-            password = decode_text(password_file.read_bytes()).strip()
+            password = decode_text(read_small(password_file)).strip()
         except OSError as error:
             raise UsageError(f"cannot read {password_file}: {error.strerror}. Nothing was changed") from None
     elif is_set(PASSWORD_VARIABLES):
@@ -172,5 +173,8 @@ def _format_report(request: Request, report: procedure.RestoreReport) -> str:
             f"apply them: {request.without_choices().command_line} --give-up"
         )
     if report.newer_snapshots:
-        lines += ["" if report.is_finished else "Once it has ended, consider this too:", *report.newer_snapshots]
+        lines += [
+            "" if report.is_finished else "Finish or give up this restore before you take a newer snapshot:",
+            *report.newer_snapshots,
+        ]
     return "\n".join(map(clean, lines))
