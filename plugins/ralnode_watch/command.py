@@ -381,7 +381,7 @@ def _format(answer: FoldersAnswer) -> RenderableType:
     if any(line.state == "missing" for line in answer.folders):
         notes.append("If you have moved a folder: ralnode watch move OLD NEW")
     if any(line.state == "storing" for line in answer.folders):
-        notes.append("Keep the originals until their files have all copies. If that takes long, see: ralnode status")
+        notes.append("Keep the originals until the folder is up to date. If that takes long, see: ralnode status")
     if any(line.left_out_count or line.withheld_count for line in answer.folders):
         notes.append("To see what is left out, and why: ralnode watch left-out")
     return Group(table, *map(plain, notes))
