@@ -130,3 +130,9 @@ def test_no_copy_is_claimed_before_the_count_if_the_offline_machines_may_have_al
     pool.files.entries["film"] = replace(pool.files.entries["film"], other_copies=other_copies)
     assert (pool.status(off=off, is_damage_exact=False).sentence == "Counting the copies of film.") == is_in_doubt
     assert "Counting" not in pool.status(off=off).sentence
+
+
+def test_the_count_ends_if_a_file_with_one_copy_is_still_readable():
+    pool = Pool(kept=[(ME, BOB)])
+    pool.files.entries["film"] = replace(pool.files.entries["film"], copies=1)
+    assert pool.status(off=[BOB]).sentence.startswith("Some copies of film are on a machine that is offline.")

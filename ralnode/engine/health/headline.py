@@ -133,6 +133,8 @@ def _without_repair(inputs: HeadlineInputs, concerned: Sequence[EntryStatus], ob
         return _too_few(inputs, concerned)
     if obstacle is Health.NO_ROOM:
         return ["There is no room to replace all missing copies.", _switch_on(inputs)]
+    if inputs.is_count_exact:
+        return [f"Some copies of {_named(concerned)} are on a machine that is offline.", _switch_on(inputs)]
     return [f"Counting the copies of {_named(concerned)}."]  # the count shows whether their only copy is lost
 
 
