@@ -14,6 +14,7 @@ from typing import NamedTuple, Protocol
 
 from ralnode.api import LocalError, RefusedError
 from ralnode.api._folders import is_within
+from ralnode.api._named_files import read_small
 from ralnode.api.filesystem import file_system_type, mounts
 from ralnode.files.ingest.file_index import join_local, split_local
 from ralnode.internal.folder_list import WatchedFolder
@@ -166,7 +167,7 @@ class DirectFiles:
 
     def read_ignore_file(self, directory: bytes) -> bytes:
         file = Path(os.fsdecode(self._prefix + join_local(directory, IGNORE_FILE)))
-        return file.read_bytes() if file.is_file() else b""
+        return read_small(file) if file.is_file() else b""
 
     def file_system_type(self, path: bytes) -> str:
         return file_system_type(self._folder.path / os.fsdecode(path))

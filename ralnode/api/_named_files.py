@@ -37,9 +37,14 @@ def open_named(path: Path) -> Iterator[BinaryIO]:
 def read_small(path: Path) -> bytes:
     """Return the whole content of a file, which may have at most `TEXT_BYTES_MAX` bytes."""
     with open_named(path) as file:
-        data = file.read(TEXT_BYTES_MAX + 1)
+        return read_rest(file, str(path))
+
+
+def read_rest(file: BinaryIO, name: str) -> bytes:
+    """Return the rest of an open file, which may have at most `TEXT_BYTES_MAX` bytes."""
+    data = file.read(TEXT_BYTES_MAX + 1)
     if len(data) > TEXT_BYTES_MAX:
-        raise OSError(errno.EFBIG, f"it is larger than {TEXT_BYTES_MAX // MIB} MiB", str(path))
+        raise OSError(errno.EFBIG, f"{Path(name).name} is larger than {TEXT_BYTES_MAX // MIB} MiB", name)
     return data
 
 

@@ -18,6 +18,7 @@ from threading import Lock
 from typing import Final
 
 from ralnode.api import LocalError, UsageError
+from ralnode.api._named_files import read_rest
 from ralnode.files.ingest.file_index import join_local, split_local
 from ralnode.internal import reader_protocol as protocol
 from ralnode.internal.grants import ReaderGrant
@@ -259,7 +260,7 @@ class ReaderFiles:
 
     def read_ignore_file(self, directory: bytes) -> bytes:
         with suppress(FileNotFoundError), os.fdopen(self._open("open ignore file", directory), "rb") as file:
-            return file.read()
+            return read_rest(file, ".ralignore")
         return b""
 
     def file_system_type(self, path: bytes) -> str:

@@ -97,6 +97,12 @@ async def test_excludes_and_litter_are_no_problem_and_ralignore_applies_at_once(
     assert not lab.warnings()
 
 
+async def test_a_folder_with_a_huge_ralignore_is_reported(lab):
+    lab.start()
+    await lab.store({"in/.ralignore": b"#" * 5_000_000, "in/file": b""})
+    assert lab.left_out() == {"in": "unreadable"}
+
+
 async def test_a_folder_of_an_earlier_release_counts_its_hidden_files_and_follows_top_links(lab, tmp_path):
     lab.start(includes_hidden=False, follows_top_links=True)
     (lab.path / "second").symlink_to(tmp_path / "disk")
