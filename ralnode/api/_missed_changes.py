@@ -6,6 +6,7 @@ Release 0.5.0 sends the same form without names, and shows any text as it is.
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Sequence
 from typing import Final
 
@@ -39,9 +40,9 @@ def absent_machines(problem: Problem) -> list[str]:
 def describe_remedy(absent_names: Sequence[str]) -> str:
     """Return the clause that tells the owner what to do about these absent machines."""
     if len(absent_names) == 1:
-        return f"switch on {absent_names[0]}, or `ralnode forget` it if it is gone for good"
+        return f"switch on {absent_names[0]}, or run `ralnode forget {shlex.quote(absent_names[0])}` if it is gone for good"
     listed = f"{_SEPARATOR.join(absent_names[:-1])} and {absent_names[-1]}"
-    return f"switch on {listed}, or `ralnode forget` any that is gone for good"
+    return f"switch on {listed}, or run `ralnode forget NAME` for any that is gone for good"
 
 
 def _parse(problem: Problem) -> re.Match[str] | None:

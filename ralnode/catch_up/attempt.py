@@ -21,6 +21,8 @@ from ralnode.namespace.service.peer_sync import NamespaceSync
 RETRY_SECONDS: Final = 0.25
 _LATE_RETRY_SECONDS: Final = 5.0
 """The pause between two requests to a peer that is not awaited, or makes no progress."""
+_LATE_NETWORK_SECONDS: Final = 60.0
+"""The time after an absence in which the network may still be coming up. The engine notices that only every 10 s."""
 _NEVER: Final = float("-inf")
 
 
@@ -54,6 +56,8 @@ class Attempt:
         self.began_at = time.monotonic()
         self.has_peer_appeared = False
         """Whether the attempt began because the peer came online."""
+        self.is_peer_unheard = False
+        """Whether to go on asking the peer after the search, because it may have changes that nobody else has."""
         self._parts = parts
         self._peer = peer
         self._returned_at = returned_at
@@ -106,12 +110,16 @@ class Attempt:
                 self._finish(summary)
             if self._is_over:
                 return
-            if self._pull_task is None or self._pull_task.done():
-                self._pull_task = self._parts.tasks.spawn("catching up", self._pull(summary))
-            is_urgent = self.state() in (State.SEARCHING, State.PULLING)
-            await asyncio.sleep(RETRY_SECONDS if is_urgent else _LATE_RETRY_SECONDS)
-            if not self._is_peer_online() and self.state() is not State.SEARCHING:
+            may_answer = self._is_peer_online() or self.state() is State.SEARCHING
+            if not may_answer and not self._awaits_network():
                 return
+            if may_answer and (self._pull_task is None or self._pull_task.done()):
+                self._pull_task = self._parts.tasks.spawn("catching up", self._pull(summary))
+            is_urgent = self.state() in (State.SEARCHING, State.OFFLINE, State.PULLING)
+            await asyncio.sleep(RETRY_SECONDS if is_urgent else _LATE_RETRY_SECONDS)
+
+    def _awaits_network(self) -> bool:
+        return self.is_peer_unheard and time.monotonic() - self._returned_at < _LATE_NETWORK_SECONDS
 
     async def _request_summary(self) -> Summary | None:
         summary = await request_summary(self._parts.transport, self._parts.engine.peer(self._peer))

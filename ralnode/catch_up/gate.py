@@ -223,6 +223,7 @@ class CatchUp:
         if peer in self._attempts:
             self._attempts[peer].abandon()
         attempt = Attempt(self._parts, peer, reason, self._returned_at, self._note_caught_up)
+        attempt.is_peer_unheard = peer in self.contact.unheard_peers()
         self._attempts[peer] = attempt
         attempt.start()
         return attempt

@@ -14,6 +14,8 @@ from ralnode.catch_up import gate, last_contact, states
 from ralnode.catch_up.reliability import are_names_reliable
 from ralnode.catch_up.states import State
 from ralnode.control.commands.registry import Origin, run
+from ralnode.core.loop.peer_exchange import PeerExchanges
+from ralnode.engine.cluster.membership import Membership
 from ralnode.files.tree import node_tree
 from ralnode.namespace.service import peer_sync
 
@@ -260,6 +262,21 @@ async def test_a_node_that_refuses_the_changes_of_an_online_peer_stays_behind(po
     assert await notes(b) == ["notes/one", "notes/two"]
 
 
+async def test_an_unheard_peer_is_found_through_a_late_network_without_the_engine(pool, monkeypatch):
+    a = await leave_b_behind(pool)
+    monkeypatch.setattr(states, "SEARCH_SECONDS", 0.0)
+    monkeypatch.setattr(PeerExchanges, "begin", Mock())
+    monkeypatch.setattr(Membership, "live_others", lambda _: [])
+    with monkeypatch.context() as patch:
+        refuse = Mock(side_effect=PeerError("the network is down"))
+        patch.setattr(a.first_contact, "check_incoming", refuse)
+        b = await pool.start("b")
+        await until(lambda: refuse.call_count > 3)
+        assert kinds(b) == [NAMES_IN_DOUBT]
+    await until(lambda: kinds(b), equals=[])
+    assert await notes(b) == ["notes/one", "notes/two"]
+
+
 async def test_an_equal_digest_ends_the_wait_although_the_peer_answers_no_pull(pool):
     a, b = await pool.start_together("a", "b")
     await pool.write(a, "one")
@@ -314,7 +331,7 @@ async def test_machines_that_were_off_together_are_at_risk_until_the_one_that_ra
     monkeypatch.setattr(states, "SEARCH_SECONDS", 0.1)
     b, _ = await pool.start_together("b", "c")
     assert b.status().health is Health.AT_RISK
-    await until(lambda: "Switch on a, or `ralnode forget` it" in words_of(b.status()))
+    await until(lambda: "Switch on a, or run `ralnode forget a`" in words_of(b.status()))
     assert b.catch_up.seconds_in_doubt() is None and are_names_reliable(b.namespace_db, b.engine, b.catch_up)
     preview = await run(b, "preview", {"action": "forget", "node": "a"})
     assert "a may have the only copies" in preview["warnings"][0]

@@ -67,7 +67,7 @@ def test_a_machine_that_is_changing_over_or_offline_may_have_another_planner(inp
 def test_the_page_and_doctor_give_the_same_remedy_for_the_problem_of_an_offline_machine():
     now = replace(status(0), nodes=(node("desk", liveness=Liveness.DEAD, problems=(Problem(LEFT_OUT),)),))
     for text in (on_page(now), *from_doctor(now)):
-        assert "`ralnode forget` it" in text and Problem(LEFT_OUT).advice in text
+        assert "or run `ralnode forget " in text and Problem(LEFT_OUT).advice in text
 
 
 def test_more_capacity_is_advised_only_where_it_helps():
