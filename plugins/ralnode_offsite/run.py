@@ -38,6 +38,7 @@ from ralnode_offsite.configuration import HOUSEHOLD_NAME, Household, encode_hous
 from ralnode_offsite.folder_settings import SCRIPT_NAME, settings_script
 from ralnode_offsite.pool_ids import ask_pool_ids
 from ralnode_offsite.record import REPORT_SECONDS
+from ralnode_offsite.remaining import as_typed
 from ralnode_offsite.restore.repository import SavedSnapshot, list_snapshots
 from ralnode_offsite.variables import SetupFiles, check_variables, load_variables
 
@@ -151,10 +152,12 @@ def _reason_if_stale(
     unheard = known.find_unheard(saved, pool_ids)
     if unheard is None:
         return ""
+    rescue = as_typed(f"ralnode offsite restore --snapshot {unheard.short_id} --merge")
     return (
         f"another machine has made the {unheard.describe()}, and may have newer files and users. "
-        f"Switch on {join_words(known.absent)}, or use `ralnode forget` for a machine that is gone for good; "
-        "its files can then be restored from that snapshot with --merge"
+        f"Switch on {join_words(known.absent)}. If that machine is gone for good, get its new files with `{rescue}`; "
+        "--overwrite in place of --merge also takes its edits. Then repeat any removal of users or keys that was "
+        "made there, and run `ralnode forget NAME`"
     )
 
 

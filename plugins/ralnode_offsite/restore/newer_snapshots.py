@@ -21,8 +21,8 @@ def describe_newer(snapshots: Sequence[SavedSnapshot], chosen: SavedSnapshot, re
 
 
 def _describe(snapshot: SavedSnapshot, request: Request) -> str:
-    caveat = "" if snapshot.is_complete else ", which is incomplete and may lack files"
-    purpose = "To take its files in place of the pool's present versions"
+    caveat = "" if snapshot.is_complete else ", which is incomplete and may lack files or have older versions of them"
+    purpose = "To take its files (the replaced versions stay in the history)"
     if request.merge:  # the owner wants to keep the pool's own files
         purpose = "To add its further files (--overwrite in place of --merge also takes the changed ones)"
     command = replace(request, snapshot=snapshot.short_id, overwrite=not request.merge).command_line

@@ -163,7 +163,7 @@ def _missed_changes_warnings(status: ClusterStatus, name: str) -> tuple[str, ...
         missed = describe_missed_changes(doubt) or "may lack recent changes"
         return (
             f"The pool {missed}: {name} may have the only copies of files that were added or changed there.",
-            f"Those files are lost unless {name} comes back. If it still works, switch it on before you wipe its disk.",
+            f"The pool lacks them unless {name} comes back or you restore them. If it still works, switch it on before you wipe its disk.",
         )
     return ()
 

@@ -60,6 +60,7 @@ def test_a_stale_list_does_not_displace_the_snapshot_of_an_absent_machine(reposi
         wait_for(lambda: any(node["liveness"] in ("dead", "left") for node in nas.status()["nodes"]))
         nas.stop()
         attic.start()
+    attic.add("late", b"only on attic")
     unheard = repository.copy(attic)
     attic.kill()
     nas.start()
@@ -68,5 +69,8 @@ def test_a_stale_list_does_not_displace_the_snapshot_of_an_absent_machine(reposi
         assert done.returncode == 69 and unheard in done.stderr.decode() and b"attic" in done.stderr
     assert is_in_doubt(nas) == was_witnessed
     assert json.loads(repository.restic("snapshots", "--json", "--tag=complete"))[-1]["short_id"] == unheard
+    rescue = " ".join(done.stderr.decode().split()).split("`")[1]
+    nas.run(*rescue.partition("ralnode ")[2].split(), "--yes")
+    assert nas.read("late") == b"only on attic"
     nas.run("forget", "attic", "--yes")
     repository.copy(nas)
