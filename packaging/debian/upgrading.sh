@@ -30,7 +30,7 @@ reader_of_0_3_0 $own_unit /opt/ralnode/ralnode
 as_earlier_build
 on "$here" systemctl stop ralnode
 must "the reader outlives its node" on "$here" systemctl is-active --quiet ralnode-reader
-must "an upgrade while the node is stopped" says 'reload systemd' on "$here" /root/trial install
+must "an upgrade while the node is stopped" says 'restart the reader' on "$here" /root/trial install
 must "... does not advise enabling a service that is enabled" not grep -q 'systemctl enable' "$place/said"
 on "$here" systemctl start ralnode
 must "... and mends the reader too" watch_works Two
