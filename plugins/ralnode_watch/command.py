@@ -380,6 +380,8 @@ def _format(answer: FoldersAnswer) -> RenderableType:
     notes = [f"! {line.problem}" for line in answer.folders if line.problem]
     if any(line.state == "missing" for line in answer.folders):
         notes.append("If you have moved a folder: ralnode watch move OLD NEW")
+    if answer.is_pool_of_one and any(line.state == "up to date" for line in answer.folders):
+        notes.append("This pool has only one machine, so a file has just one copy once you delete its original.")
     if any(line.state == "storing" for line in answer.folders):
         notes.append("Keep the originals until the folder is up to date. If that takes long, see: ralnode status")
     if any(line.left_out_count or line.withheld_count for line in answer.folders):

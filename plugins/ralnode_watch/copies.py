@@ -31,7 +31,7 @@ async def state_with_copies(node: NodeAccess, watcher: FolderWatcher, timeout_se
     if state.problem or state.has_work:
         return state
     status = node.api.status()
-    copies_max = _possible_copies(node, status)
+    copies_max = possible_copies(node, status)
     if _is_pool_whole(node, status, copies_max):
         return replace(state, uncopied_count=0)
     if not timeout_seconds:
@@ -46,7 +46,7 @@ async def state_with_copies(node: NodeAccess, watcher: FolderWatcher, timeout_se
     return replace(watcher.state(), uncopied_count=count)  # the folder may have changed during the count
 
 
-def _possible_copies(node: NodeAccess, status: ClusterStatus) -> int:
+def possible_copies(node: NodeAccess, status: ClusterStatus) -> int:
     """Return how many copies the pool can make of a file: one on each storing machine, whether or not it is online."""
     if any(each.kind in (NOT_JOINED, OTHER_POOL) for each in status.findings):
         return sys.maxsize  # this node does not know the other machines yet

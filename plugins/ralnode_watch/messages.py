@@ -83,6 +83,8 @@ class FoldersAnswer:
     """The node's process ID, by which the command finds its systemd unit."""
     has_reader: bool = False
     """Whether the node's unit gives it a reader."""
+    is_pool_of_one: bool = False
+    """Whether the pool can keep only one copy of a file."""
 
 
 @dataclass(frozen=True, slots=True)

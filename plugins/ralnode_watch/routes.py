@@ -23,7 +23,7 @@ from ralnode.control.peer_user import is_owner
 from ralnode.control.protocol.jsonable import to_jsonable
 from ralnode.core.config.parsing import parse_request
 from ralnode.internal.extension import NodeAccess
-from ralnode_watch.copies import state_with_copies
+from ralnode_watch.copies import possible_copies, state_with_copies
 from ralnode_watch.messages import FolderLine, FoldersAnswer, LinkedAnswer, UnlinkParams, UnwatchParams, WatchParams
 from ralnode_watch.registry import FolderRegistry
 from ralnode_watch.replication import unlink_if_copied
@@ -42,7 +42,9 @@ def folder_routes(node: NodeAccess, registry: FolderRegistry) -> list[Route]:
         seconds = 0 if request.query_params.get("count_uncopied") == "false" else _COUNT_SECONDS
         lines = await asyncio.gather(*(_describe(node, watcher, seconds) for watcher in node.watchers))
         lines.sort(key=lambda line: line.path)
-        return _answer(FoldersAnswer(tuple(lines), is_owner(request), os.getpid(), registry.reader is not None))
+        has_reader = registry.reader is not None
+        is_pool_of_one = possible_copies(node, node.api.status()) == 1
+        return _answer(FoldersAnswer(tuple(lines), is_owner(request), os.getpid(), has_reader, is_pool_of_one))
 
     async def add(request: Request) -> Response:
         params = parse_request(WatchParams, await read_params(request), "watch add")

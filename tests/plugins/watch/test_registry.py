@@ -61,6 +61,7 @@ def test_a_folder_is_added_changed_moved_and_removed(machine):
         ask(machine, "remove", new)
     settled(machine)
     assert b"hidden files" in machine.run("watch", "list")
+    wait_for(lambda: b"only one machine" in machine.run("watch", "list"))
     away = new.rename(machine.folder / "away")
     wait_for(lambda: "missing" in words_of(machine.status()), explain=machine.read_log)
     assert b"missing" in machine.run("watch", "list") and machine.client.command("left_out")
