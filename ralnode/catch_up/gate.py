@@ -193,6 +193,7 @@ class CatchUp:
 
     def _meet(self, peer: NodeId) -> None:
         """Catch up with a peer that has come online. A peer that flaps keeps its unfinished attempt, so no wait starts anew."""
+        self._parts.sync.end_hanging_request(peer)
         attempt = self._attempts.get(peer)
         if attempt is not None and attempt.has_met_peer and attempt.reason is not Reason.ROUTINE:
             is_flapping = time.monotonic() - attempt.began_at < states.REQUIRED_SECONDS
@@ -230,7 +231,7 @@ class CatchUp:
 
     def _note_caught_up(self, peer: NodeId, summary: Summary | None) -> None:
         del self._attempts[peer]
-        self.contact.note_caught_up(peer, summary)
+        self.contact.note_caught_up(peer, summary, max(0, clock().unix_ms))
 
     def _is_laptop(self, peer: NodeId) -> bool:
         info = self._engine.node(peer)

@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from ralnode.api import NodeId
+from ralnode.api import Liveness, NodeId
 from ralnode.catch_up.members import is_on_this_machine, storing_members
 from ralnode.catch_up.summary import UNIX_MS_MAX, Summary
 from ralnode.engine.events import SaveState
@@ -36,7 +36,9 @@ class LastContact:
         """The latest time at which the node is known to have had no unheard peer."""
         self._engine = engine
         self._save = save
-        self._heard: set[NodeId] = set()
+        self._heard: dict[NodeId, int] = {}
+        """For each heard peer, the Unix time in ms at which this node or its witness last saw that peer online."""
+        self._peers_at_pause: frozenset[NodeId] = frozenset()
         self._unheard: set[NodeId] = set()
         self._has_caught_up = True
         """Whether the node has caught up with another machine since its latest pause."""
@@ -62,9 +64,9 @@ class LastContact:
         """Tell whether the node has unheard peers, and has caught up with no other machine."""
         return not self._has_caught_up and bool(self.unheard_peers())
 
-    def heard_peers(self) -> frozenset[NodeId]:
-        """Return the peers for whose changes this node vouches."""
-        return frozenset(self._heard)
+    def heard_peers(self) -> Mapping[NodeId, int]:
+        """Return the peers for whose changes this node vouches, each with the Unix time in ms up to which it does."""
+        return self._heard
 
     def unheard_peers(self) -> frozenset[NodeId]:
         """Return the storing members whose changes since `unix_ms` may be missing here."""
@@ -82,29 +84,39 @@ class LastContact:
     def note_pause(self) -> None:
         """Note that the peers which were running have gone on without this node."""
         self._unheard = set(self._saved_peers)
-        self._heard -= self._unheard
+        self._peers_at_pause = self._saved_peers
+        for peer in self._unheard:
+            self._heard.pop(peer, None)
         self._has_caught_up = False
         self._old_release_pulled_at.clear()
 
-    def note_caught_up(self, peer: NodeId, summary: Summary | None) -> None:
+    def note_caught_up(self, peer: NodeId, summary: Summary | None, unix_ms: int) -> None:
         """Note that this node has all changes of a peer. A laptop vouches for nothing."""
         info = self._engine.node(peer)
         if info is not None and info.laptop:
             return
-        self._heard.add(peer)
+        self._heard[peer] = unix_ms
         if summary is None:
             self._old_release_pulled_at.setdefault(peer, time.monotonic())
         else:
-            self._merge_summary(summary)
-        self._unheard -= self._heard
+            self._merge_summary(peer, summary)
+        self._unheard.difference_update(self._heard)
         doubts_other_machines = not all(is_on_this_machine(self._engine, each) for each in self.unheard_peers())
         if not (doubts_other_machines and is_on_this_machine(self._engine, peer)):
             self._has_caught_up = True
 
-    def _merge_summary(self, summary: Summary) -> None:
-        me = {self._engine.me.id}
-        self._heard |= summary.heard_peers - me
-        newly_unheard = summary.unheard_peers - self._heard - self._unheard - me
+    def _merge_summary(self, witness: NodeId, summary: Summary) -> None:
+        """Take over a peer's heard and unheard peers.
+
+        A witness that was offline when this node stopped may only have been cut off. Its earlier sightings prove nothing.
+        """
+        me = self._engine.me.id
+        was_witness_online = witness in self._peers_at_pause
+        for peer, seen_unix_ms in summary.heard_peers.items():
+            is_outdated = peer in self._unheard and not was_witness_online and seen_unix_ms < self.unix_ms
+            if peer != me and not is_outdated:
+                self._heard[peer] = max(seen_unix_ms, self._heard.get(peer, 0))
+        newly_unheard = summary.unheard_peers.difference(self._heard, self._unheard, [me])
         if newly_unheard:
             self._unheard |= newly_unheard
             self.unix_ms = min(self.unix_ms or UNIX_MS_MAX, summary.last_contact_unix_ms)
@@ -112,6 +124,9 @@ class LastContact:
     def renew(self, unix_ms: int, *, is_stopping: bool = False) -> None:
         """Record the peers that are running or unheard now. An idle node saves nothing, so that its disk may sleep."""
         self._let_old_releases_vouch()
+        for peer in self._heard:
+            if self._engine.liveness(peer) is Liveness.ALIVE:
+                self._heard[peer] = unix_ms
         peers: frozenset[NodeId] = frozenset()
         unheard: frozenset[NodeId] = frozenset()
         if not self._engine.me.laptop:
@@ -140,7 +155,7 @@ class LastContact:
                 continue
             del self._old_release_pulled_at[peer]
             if self._has_run_throughout(peer):
-                self._heard |= self._unheard
+                self._heard.update(dict.fromkeys(self._unheard, self.unix_ms))
                 self._unheard.clear()
 
     def _has_run_throughout(self, peer: NodeId) -> bool:

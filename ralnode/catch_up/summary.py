@@ -7,6 +7,7 @@ the request. Unknown trailing elements are ignored, so that fields can be added.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -30,13 +31,14 @@ class Summary:
 
     digest: bytes
     """The vector digest of the node's names. It is empty while the node has changes that the digest would not cover."""
-    heard_peers: frozenset[NodeId]
+    heard_peers: Mapping[NodeId, int]
     unheard_peers: frozenset[NodeId]
     last_contact_unix_ms: int
 
     def encode(self) -> bytes:
-        peers = [sorted(self.heard_peers), sorted(self.unheard_peers)]
-        return dagcbor.encode([VERSION, TYPE_SUMMARY, self.digest, *peers, self.last_contact_unix_ms])
+        heard = [list(pair) for pair in self.heard_peers.items()]
+        unheard = sorted(self.unheard_peers)
+        return dagcbor.encode([VERSION, TYPE_SUMMARY, self.digest, heard, unheard, self.last_contact_unix_ms])
 
 
 def is_request(body: bytes) -> bool:
@@ -60,12 +62,16 @@ def _decode(body: bytes) -> Summary:
         raise ValueError("the answer is not a summary")
     return Summary(
         fields.binary(digest, "the digest", _DIGEST_BYTES_MAX),
-        _decode_peers(heard),
-        _decode_peers(unheard),
+        dict(map(_decode_heard_peer, fields.array(heard, "the heard peers", 0, AUTHORS_MAX))),
+        frozenset(map(_decode_id, fields.array(unheard, "the unheard peers", 0, AUTHORS_MAX))),
         fields.integer(unix_ms, "the last contact", UNIX_MS_MAX),
     )
 
 
-def _decode_peers(value: Any) -> frozenset[NodeId]:
-    items = fields.array(value, "the peers", 0, AUTHORS_MAX)
-    return frozenset(NodeId(fields.binary(each, "a node's id", _NODE_ID_BYTES)) for each in items)
+def _decode_heard_peer(value: Any) -> tuple[NodeId, int]:
+    peer, unix_ms = fields.array(value, "a heard peer", 2)[:2]
+    return _decode_id(peer), fields.integer(unix_ms, "the time of a sighting")
+
+
+def _decode_id(value: Any) -> NodeId:
+    return NodeId(fields.binary(value, "a node's id", _NODE_ID_BYTES))

@@ -357,6 +357,32 @@ async def test_machines_that_slept_together_do_not_vouch_for_one_that_is_off(poo
     assert sleepers[0].catch_up.contact.unheard_peers() == {a.identity.id}
 
 
+async def test_a_machine_that_was_cut_off_does_not_vouch_for_what_it_did_not_see(pool, monkeypatch):
+    a, b, c = await pool.start_together("a", "b", "c")
+    monkeypatch.setattr(a.catch_up.contact, "renew", lambda *_, **__: None)  # a sees nobody from now on
+    monkeypatch.setattr(b.engine, "live_storing", lambda: [c.identity.id])
+    await pool.write(c, "one")
+    await pool.stop("b", "c")
+    monkeypatch.setattr(states, "SEARCH_SECONDS", 0.1)
+    b = await pool.start("b")
+    await until(lambda: a.identity.id in b.catch_up.contact.heard_peers())
+    assert b.catch_up.contact.unheard_peers() == {c.identity.id}
+
+
+async def test_a_pull_that_hangs_since_an_outage_does_not_block_catching_up(pool, monkeypatch):
+    a, b = await pool.start_together("a", "b")
+    monkeypatch.setattr(peer_sync, "SYNC_SECONDS_MAX", NEVER_SECONDS)
+    monkeypatch.setattr(peer_sync, "_HANGING_SECONDS", 0.0)
+    with monkeypatch.context() as patch:
+        hang = Mock(side_effect=lambda *_: asyncio.Event().wait())
+        patch.setattr(b.peer_vectors, "sync", hang)
+        await a.namespace_db.change(lambda batch: batch.put("notes/one", node_tree._FOLDER))
+        await until(lambda: hang.called and b.namespace_sync.is_busy)
+    flap(b)
+    await until(lambda: kinds(b), equals=[])
+    assert await notes(b) == ["notes/one"]
+
+
 @pytest.mark.parametrize("witness", ["stayed on", "restarted in the evening", "gives no summary"])
 async def test_a_machine_that_saw_another_one_stop_vouches_for_it(pool, monkeypatch, witness):
     _, _, c = await pool.start_together("a", "b", "c")

@@ -50,7 +50,7 @@ async def answered_with(body):
 
 
 async def test_a_summary_may_gain_fields():
-    summary = Summary(b"digest", frozenset([bytes(32)]), frozenset([b"x" * 32]), 5)
+    summary = Summary(b"digest", {bytes(32): 7}, frozenset([b"x" * 32]), 5)
     assert await answered_with(dagcbor.encode([*dagcbor.decode(summary.encode()), "new"])) == summary
 
 

@@ -44,6 +44,8 @@ TYPE_NAMES: Final = 4
 PIECE_BYTES: Final = 4 * limits.MIB
 _ANSWER_SECONDS: Final = 5.0
 """The time after which a requester that can poll is told to ask again, well before any transport times out."""
+_HANGING_SECONDS: Final = 6.0
+"""The age from which a request to a peer that was offline meanwhile counts as lost."""
 _PAUSE_SECONDS: Final = 0.1
 _READY_SECONDS_MAX: Final = 3600.0
 """The longest wait for a peer to prepare its delta. Five million rows take a few minutes, after the deltas for other
@@ -122,6 +124,8 @@ class NamespaceSync:
         self._progress_at: dict[NodeId, float] = {}
         """For each peer that was ever pulled from, the monotonic time at which a pull last made progress."""
         self._merging: set[NodeId] = set()
+        self._requests: dict[NodeId, tuple[asyncio.Timeout, float]] = {}
+        """The timeout and the monotonic start of each peer's unanswered request."""
         self._pushed_at: dict[NodeId, tuple[float, float]] = {}
         """For each peer that has ever pushed names, the monotonic times of its last two pushes."""
         self._too_large: dict[NodeId | None, tuple[NamesTooLargeError, float]] = {}
@@ -147,6 +151,14 @@ class NamespaceSync:
         if peer in self._merging:
             return time.monotonic()
         return self._progress_at.get(peer, float("-inf"))
+
+    def end_hanging_request(self, peer: NodeId) -> None:
+        """Fail a request from before a peer's outage. Its dead connection would hold up the next pull for many seconds."""
+        if peer not in self._requests:
+            return
+        timeout, sent_at = self._requests[peer]
+        if time.monotonic() - sent_at >= _HANGING_SECONDS and not timeout.expired():
+            timeout.reschedule(0)
 
     @property
     def _version(self) -> int:
@@ -242,8 +254,7 @@ class NamespaceSync:
         prepared_bytes = 0
         while True:
             encode = partial(encode_request, number=number, offset=len(spool), version=self._version)
-            async with asyncio.timeout(SYNC_SECONDS_MAX):
-                _, _, body = await self._vectors.sync(peer, EMPTY_VECTOR if number else vector, encode)
+            body = await self._request(peer, EMPTY_VECTOR if number else vector, encode)
             number, total, piece = _read_answer(body, len(spool))
             if 0 < (capacity_bytes := self._namespace_db.store.capacity_bytes()) < total:
                 raise NamesTooLargeError(PEAK_PER_DELTA_BYTE * total, capacity_bytes)
@@ -259,6 +270,16 @@ class NamespaceSync:
             if len(spool) == total:
                 return
             del body, piece  # not to hold two pieces while the next comes
+
+    async def _request(self, peer: Peer, vector: VersionVector, encode: Callable[[VectorField], bytes]) -> bytes:
+        assert peer.id is not None
+        async with asyncio.timeout(SYNC_SECONDS_MAX) as timeout:
+            self._requests[peer.id] = (timeout, time.monotonic())
+            try:
+                _, _, body = await self._vectors.sync(peer, vector, encode)
+            finally:
+                del self._requests[peer.id]
+        return body
 
     async def answer(self, peer: NodeId, body: bytes) -> bytes:
         """Answer a peer's request with the next piece of its delta. Raises PeerError if the request is malformed, stale
