@@ -117,6 +117,7 @@ class Trial:
 
     def _write_first_files(self):
         while sum(change.is_acknowledged for change in self.ledger.changes()) < _FIRST_FILES:
+            self._check_pool()  # requests go only to the nodes that have answered the last look
             for _ in range(_FIRST_FILES):
                 self._workload.send()
             self._until(lambda: self._workload.is_idle, "the first requests are not answered")
