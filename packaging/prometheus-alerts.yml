@@ -43,7 +43,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: There is no room for more files
-          description: "Raise the capacity of a machine, add a machine, or remove files."
+          description: "`ralnode status` says what would help."
   - name: ralnode-node
     rules:
       - alert: RalnodeDown

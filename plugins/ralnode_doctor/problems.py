@@ -11,14 +11,15 @@ from ralnode.api import ClusterStatus, Health, Liveness
 from ralnode.api._joining import NOT_JOINED, OTHER_POOL
 from ralnode.api._missed_changes import describe_missed_changes
 from ralnode.api._repair_outlook import announced_health
+from ralnode.api._room import ALMOST_FULL
 from ralnode.api._status_text import problem_remedy
 from ralnode.api.checks import Finding
 from ralnode.api.problems import CLOCK_WRONG, DISK_KINDS, NAMES_BEHIND
 from ralnode_doctor.finding import Target, bad, ok, warning
 
-_SUBJECTS: Final = {"planners differ": "planner", NOT_JOINED: "peers", OTHER_POOL: "peers"}
+_SUBJECTS: Final = {"planners differ": "planner", ALMOST_FULL: "room", NOT_JOINED: "peers", OTHER_POOL: "peers"}
 _REMEDIES: Final = {
-    Health.TOO_FEW_MACHINES: "switch on or add a machine, or ask for fewer copies: ralnode set PATH --copies N",
+    Health.TOO_FEW_MACHINES: "add a machine, or ask for fewer copies: ralnode set PATH --copies N",
     Health.REPAIRING: "wait, or switch on the machines that are offline",
 }
 
@@ -62,4 +63,7 @@ def _check_files(status: ClusterStatus) -> Iterator[Finding]:
         found = "some cannot be read" if health is Health.UNAVAILABLE else "some have too few copies"
         found += "; see `ralnode status`"
     remedy = _REMEDIES.get(announced_health(status, health), "follow the advice of `ralnode status`")
+    offline = [node.name for node in status.storing_nodes if node.liveness is Liveness.DEAD and not node.draining]
+    if offline and announced_health(status, health) is Health.TOO_FEW_MACHINES:
+        remedy = f"switch on {' or '.join(offline)}, or add a machine"
     yield warning("files", found, remedy)

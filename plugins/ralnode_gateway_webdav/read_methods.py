@@ -14,6 +14,7 @@ from starlette.responses import PlainTextResponse, Response, StreamingResponse
 from starlette.types import Receive, Scope, Send
 
 from ralnode.api import Item, NodeApi, NotFoundError, RefusedError, Room, Root
+from ralnode.api._path_rooms import path_rooms_of
 from ralnode.api._pauses import allow_pause, rechecking
 from ralnode.api._range_response import range_response
 from ralnode.api.access import Right
@@ -169,16 +170,12 @@ class ReadMethods:
         quota of a client's only writable folder.
         """
         knows_pool = call.grant.has(Right.DIAGNOSTICS)
-        rooms = [await self._node.tree.room()] if knows_pool else []
         path = call.grant.write[0] if not call.path and len(call.grant.write) == 1 else call.path
-        try:
-            quotas = (await self._node.tree.policy(path)).quotas if path and call.grant.may_read(path) else ()
-        except NotFoundError:  # an admin has moved or deleted the granted folder
-            quotas = ()
-        for quota in quotas:
-            if knows_pool or call.grant.may_read(quota.folder):
-                used_bytes = quota.used_bytes - quota.exempt_bytes
-                rooms.append(Room(used_bytes, max(0, quota.quota_bytes - used_bytes)))
+        path_rooms = path_rooms_of(self._node.tree)
+        rooms = [await path_rooms.in_pool(path)] if knows_pool else []
+        if path and call.grant.may_read(path):
+            quotas = await path_rooms.in_quotas(path)
+            rooms += [room for folder, room in quotas.items() if knows_pool or call.grant.may_read(folder)]
         return min(rooms, key=lambda room: room.free_bytes, default=None)
 
     async def _described(

@@ -352,6 +352,12 @@ def _path(form: Form) -> str:
     return path
 
 
+def _describe_capacity(answer: Mapping[str, Any]) -> str:
+    shares = f"{answer['node']} now shares {format_size(int(answer['capacity_bytes']))}"
+    gain = answer.get("pool_gain_text")  # an earlier release does not send it
+    return f"{shares}; {gain}" if gain else shares
+
+
 _MAKE_ROOM: Final = ("capacity", "drain")
 """The actions that take `one_copy`, with which the user accepts that some files may end up on one machine only."""
 ACTIONS: Final[Mapping[str, Callable[[Actions, Form], Change]]] = {
@@ -392,7 +398,7 @@ _DONE: Final[Mapping[str, Callable[[Mapping[str, Any]], str]]] = {
     "move": lambda answer: (
         f"renamed {answer['old']} to {answer['new']}" + (answer["warning"] and f". {answer['warning']}")
     ),
-    "capacity": lambda answer: f"{answer['node']} now shares {format_size(int(answer['capacity_bytes']))}",
+    "capacity": _describe_capacity,
     "drain": _drained,
     "undrain": _drained,
     "stop": lambda answer: f"{answer['node']} is stopping",

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from ralnode.api import READERS_SENTENCES, Activity, ClusterStatus, Health, PlanChange
+from ralnode.api import READERS_SENTENCES, Activity, ClusterStatus, Health, Liveness, PlanChange
 from ralnode.api._phrases import counted
 from ralnode.api._repair_outlook import announced_health
 from ralnode.api._status_text import causes, full_text, statements_in
@@ -53,8 +53,18 @@ class Headline:
         self.help_subject = subject_of(status)
         self.css = css
         self.icon = _ICONS.get(health, css)
-        self.summary = " · ".join([nodes, counted(files, "file", "files"), *map(_progress, status.activities)])
-        """The number of machines and files, for the line below."""
+        figures = [nodes, counted(files, "file", "files"), _free_room(status), *map(_progress, status.activities)]
+        self.summary = " · ".join(filter(None, figures))
+        """The number of machines and files, and the free room, for the line below."""
+
+
+def _free_room(status: ClusterStatus) -> str:
+    """State the free room, or return "" while too few machines are online to have a figure."""
+    if status.storable_bytes:
+        return f"{format_size(status.storable_bytes)} free"
+    is_any_offline = any(node.liveness is Liveness.DEAD for node in status.storing_nodes)
+    is_full = status.stored_health in (Health.FULL, Health.NO_ROOM)
+    return "0 B free" if is_full or not (is_any_offline or status.is_away) else ""
 
 
 def _without_findings(status: ClusterStatus) -> str:

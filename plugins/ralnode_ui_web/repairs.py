@@ -16,6 +16,7 @@ from ralnode.api._joining import NOT_JOINED, OTHER_POOL
 from ralnode.api._missed_changes import describe_missed_changes
 from ralnode.api._phrases import counted
 from ralnode.api._repair_outlook import announced_nodes, why_not_replaced
+from ralnode.api._room import ALMOST_FULL
 from ralnode.api._status_text import problem_remedy
 from ralnode.api.problems import DISK_FILLED, WATCH_KINDS
 from ralnode.api.quantities import format_duration, format_size
@@ -23,8 +24,6 @@ from ralnode_ui_web.nodecards import DRAINED, UP, WELL
 from ralnode_ui_web.text_format import listed, sentence
 
 _SHOWN_MAX: Final = 20
-_ROOM_PART: Final = 0.1
-"""A warning appears when the remaining space is less than this fraction of the stored data."""
 _FREE_PART_MIN: Final = 0.9
 """The least part of a node's unused capacity that its disk should have free. A smaller shortfall gets no warning:
 rounded sizes may not show it, and it is normal where the capacity is the whole disk.
@@ -33,6 +32,7 @@ _RECENT_MS: Final = 3_600_000
 FINDING_TITLES: Final[dict[str, tuple[str, str]]] = {
     Health.UNAVAILABLE: (Health.UNAVAILABLE, "Some files cannot be opened"),
     Health.NO_ROOM: (Health.NO_ROOM, "No room for some copies"),
+    ALMOST_FULL: (Health.FULL, "Almost no free space"),
     "planner at fault": ("planner", "Some copies have no place"),
     "planners differ": ("planner", "Machines use different planners"),
     NOT_JOINED: ("joining", "This machine has not joined"),
@@ -119,16 +119,6 @@ def _drained(status: ClusterStatus) -> Iterator[Repair]:
             yield Repair("drained", "info", title, text, link, "Stop it", needs_admin=True)
 
 
-def _almost_full(status: ClusterStatus) -> Iterator[Repair]:
-    if any(entry.health is Health.NO_ROOM for entry in status.entries):  # a finding says more
-        return
-    kept_bytes = sum(entry.size_bytes for entry in status.entries)
-    is_enough = len([*_up(status)]) >= status.default_copies
-    if is_enough and status.storable_bytes < _ROOM_PART * kept_bytes:
-        text = f"{format_size(status.storable_bytes)} more can be stored. Raise a capacity, add a machine, or remove files."
-        yield Repair(Health.FULL, "warning", "Almost no free space", text)
-
-
 def _capacity_repair(subject: str, node_id: str, title: str, text: str) -> Repair:
     return Repair(
         subject, "warning", title, text, f"/machines/{quote(node_id)}", "Change its capacity", needs_admin=True
@@ -203,7 +193,6 @@ _FINDERS: Final[tuple[Callable[[ClusterStatus], Iterator[Repair]], ...]] = (
     _reported,
     _away,
     _drained,
-    _almost_full,
     _overpromised,
     _alone,
     _different_versions,

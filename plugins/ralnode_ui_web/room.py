@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from ralnode.api import ClusterStatus
 from ralnode.api._phrases import counted
+from ralnode.api._room import RoomBalance
 from ralnode.api.machines import Machine, by_host, unit_of_copies
 from ralnode.api.quantities import format_size
 from ralnode_ui_web.nodecards import UP
@@ -47,7 +48,7 @@ def room(status: ClusterStatus) -> Room:
     copies = max(1, min(status.default_copies, len(live)))
     return Room(
         storable=format_size(status.storable_bytes) if status.storable_bytes else "",
-        copies=counted(status.default_copies, "copy", "copies"),
+        copies=counted(copies if status.storable_bytes else status.default_copies, "copy", "copies"),
         reasons=tuple(_reasons(status, live, copies)),
         shares=_shares(live),
     )
@@ -66,7 +67,7 @@ def _reasons(status: ClusterStatus, live: list[Machine], copies: int) -> list[st
         subject = "By default a file" if differs else "Each file"
         times = "twice" if copies == 2 else f"{copies} times"
         sentences.append(f"{subject} takes up {times} its size: it is stored on {copies} {unit}s.")
-        unpaired = live[0].free_bytes - status.storable_bytes - status.deficit_bytes
+        unpaired = _unpaired_bytes(status, live, copies)
         if unpaired > 0:
             which = "the second copy" if copies == 2 else "the other copies"
             sentences.append(
@@ -90,6 +91,15 @@ def _reasons(status: ClusterStatus, live: list[Machine], copies: int) -> list[st
         what = "disk" if is_shared and unit == "machine" else unit
         sentences.append(f"{counted(len(gone), what, f'{what}s')} {offline} not counted.")
     return sentences
+
+
+def _unpaired_bytes(status: ClusterStatus, live: list[Machine], copies: int) -> int:
+    """Return how much of the first machine's free space the other machines can never match."""
+    rooms = [machine.free_bytes + sum(node.copy_bytes for node in machine.nodes) for machine in live]
+    empty = RoomBalance(rooms, {})
+    if not empty.is_oversized(rooms[0], copies):
+        return 0
+    return min(rooms[0] - empty.free_bytes(copies), live[0].free_bytes - status.storable_bytes)
 
 
 def _shares(live: list[Machine]) -> tuple[Share, ...]:

@@ -13,6 +13,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from ralnode.api._room import RoomBalance
 from ralnode.api.machines import by_host
 from ralnode.api.model import Liveness
 from ralnode.api.problems import DISK_GONE, READ_ONLY, UNREADABLE
@@ -63,13 +64,11 @@ def assess_repair(nodes: Sequence[NodeStatus], entries: Sequence[EntryStatus], d
     missing_bytes = sum(node.missing_bytes for node in members)
     unplaced_bytes = max(0, deficit_bytes - missing_bytes)
     wanted_bytes = unplaced_bytes + sum(node.copy_bytes for node in (*online, *awaited))
-    # No machine keeps a block twice, so room beyond one copy of everything is of no use.
     fewest_copies = min(_wanted_copies(entries), default=1)
-    content_bytes = wanted_bytes // fewest_copies + 1
-    usable_bytes = sum(min(room, content_bytes) for room in rooms)
+    balance = RoomBalance(rooms, {fewest_copies: wanted_bytes // fewest_copies})
 
     is_fetching = len(online) > 1 and any(node.missing_bytes and _room_bytes(node) for node in online)
-    return RepairOutlook(len(rooms), usable_bytes >= wanted_bytes, is_fetching and not awaited)
+    return RepairOutlook(len(rooms), not balance.shortage(), is_fetching and not awaited)
 
 
 def find_repair_obstacle(status: ClusterStatus) -> Health | None:

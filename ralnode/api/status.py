@@ -304,7 +304,7 @@ class PoolFinding:
     """A fault that belongs to no single node, with its remedy."""
 
     kind: str
-    """`data unavailable`, `no room`, `planner at fault`, `planners differ`, `not joined` or `other pool`. Later releases may add others."""
+    """`data unavailable`, `no room`, `almost full`, `planner at fault`, `planners differ`, `not joined` or `other pool`. Later releases may add others."""
     found: str
     """A sentence that says what is wrong."""
     remedy: str
@@ -338,7 +338,9 @@ class ClusterStatus:
     deficit_bytes: int
     """Bytes to copy until every block has its copies, including those that no machine has room for."""
     storable_bytes: int
-    """The further content that fits on the live nodes with the default number of copies, once the deficit is copied."""
+    """The further content that fits on the live nodes with the default number of copies, or with one on each machine
+    of a smaller pool. It is 0 if the pool is full, or too few of its machines are online.
+    """
     seconds_left: float | None
     """The estimated time until the copying ends; None without an estimate."""
     events: tuple[EventLine, ...]
@@ -383,6 +385,8 @@ class ClusterStatus:
     """The sentences that follow `sentence`, such as remedies and further problems. A problem's own text is in `nodes`."""
     findings: tuple[PoolFinding, ...] = ()
     """The faults of the whole pool, which the page and `ralnode doctor` list beside the nodes' problems."""
+    used_percent: int | None = None
+    """How full the pool is, counting its offline machines too; None until this node knows the size of all files."""
 
     @property
     def storing_nodes(self) -> tuple[NodeStatus, ...]:

@@ -22,7 +22,7 @@ Priority = Annotated[
     typer.Option(
         min=-PRIORITY_MAX,
         max=PRIORITY_MAX,
-        help="Files with a higher priority are kept first when space runs out.",
+        help="When room is short, files with a higher priority get their missing copies first.",
         show_default="0",
     ),
 ]

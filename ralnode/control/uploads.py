@@ -263,7 +263,7 @@ def _answer_of(node: NodeAccess, added: Added, outcome: AddOutcome) -> AddedAnsw
         reused_bytes=added.reused_bytes,
         machine_count=node.writes.copies.machine_count(),
         is_away=node.engine.is_away(),
-        lacking_bytes=node.writes.admission.unplaced_bytes(),
+        lacking_bytes=node.writes.room.overfill().excess_bytes,
         left_out=tuple(
             SkippedFile(item.pool_path, "failed", brief_reason(error, item.display_name))
             for item, error in added.failed.items()

@@ -80,6 +80,15 @@ class PoolView:
         return self._state.usage
 
     @property
+    def unrestricted_offer_bytes(self) -> int:
+        """This node's space offer before any temporary restriction."""
+        return self._state.space_offer.unrestricted_bytes
+
+    def storing_members(self) -> list[NodeInfo]:
+        """Return the members to which plans may give a share, online or not."""
+        return [info for info in self.nodes() if info.takes_copies and self.is_member(info)]
+
+    @property
     def cut_off(self) -> frozenset[NodeId]:
         """The live nodes that no other node can reach."""
         return self._state.cut_off

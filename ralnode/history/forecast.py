@@ -29,8 +29,6 @@ _BURST_FACTOR: Final = 3
 """A one-off change is more than this many times as fast as any other change of that length."""
 _HORIZON_DAYS: Final = 3 * 365
 """Three months of history say nothing about a date beyond this."""
-_FULL_PARTS: Final = 1000
-"""The pool is full when at most 1/1000 of its capacity is free. The last bytes are never filled exactly."""
 
 
 class Outlook(StrEnum):
@@ -85,7 +83,7 @@ def forecast(days: Sequence[UsageDay], default_copies: int) -> Forecast:
     if latest.capacity_bytes is None:
         return Forecast(Outlook.UNKNOWN)
     free_bytes, today = latest.capacity_bytes - latest.used_bytes, date.fromisoformat(latest.date)
-    if free_bytes * _FULL_PARTS <= latest.capacity_bytes:
+    if free_bytes <= 0:
         return Forecast(Outlook.FULL)
     points = [
         _Point((today - date.fromisoformat(day.date)).days, max(day.used_bytes, day.copy_bytes // default_copies))

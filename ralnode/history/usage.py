@@ -8,9 +8,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from ralnode.api import ClusterStatus, Liveness
+from ralnode.api import ClusterStatus
 from ralnode.engine.cluster.membership import LIVE
-from ralnode.engine.placement.space_offer import storable_bytes
 from ralnode.engine.pool_view import PoolView
 
 DAYS_MAX: Final = 730
@@ -45,14 +44,8 @@ def _free_bytes(pool: PoolView, status: ClusterStatus) -> int | None:
     A pool with fewer machines than the default number of replicas still takes files, with one replica on each machine.
     """
     machines = pool.machines()
-    members = [
-        info
-        for info in pool.nodes()
-        if info.capacity_bytes and info.takes_copies and pool.liveness(info.id) is not Liveness.LEFT
-    ]
-    copies = min(status.default_copies, machines.count(info.id for info in members))
-    live = [info for info in members if pool.liveness(info.id) in LIVE]
-    rooms = machines.rooms({info.id: max(0, info.room_bytes - info.report.planned_bytes) for info in live})
-    if not rooms or len(rooms) < copies:
+    members = [info.id for info in pool.storing_members() if info.capacity_bytes]
+    online_count = machines.count(node for node in members if pool.liveness(node) in LIVE)
+    if not online_count or online_count < min(status.default_copies, machines.count(members)):
         return None
-    return status.storable_bytes if copies == status.default_copies else storable_bytes(rooms, copies)
+    return status.storable_bytes

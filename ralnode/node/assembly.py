@@ -437,7 +437,7 @@ def _open_pushes(node: Node, stack: AsyncExitStack) -> None:
         engine=node.engine, storage=node.storage, namespace_db=node.namespace_db, targets=targets,
         recipients=Recipients(node.peer_calls, node.bandwidth, node.peer_vectors, node.engine),
         wait_seconds=node.config.node.second_copy_wait_seconds,
-        is_overcommitted=lambda: node.writes.admission.is_overcommitted(),  # noqa: PLW0108
+        is_overcommitted=lambda: node.writes.room.is_overcommitted(),  # noqa: PLW0108
     )  # fmt: skip
     node.leases = Leases(
         node.storage, node.gc_guard, node.engine,

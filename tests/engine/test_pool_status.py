@@ -14,6 +14,7 @@ from ralnode.api import (
     Report,
 )
 from ralnode.api._status_text import divide
+from ralnode.api.status import PoolFinding
 from ralnode.engine.events import NamesChanged
 from ralnode.engine.health.findings import find_shortages
 from ralnode.engine.health.headline import HeadlineInputs, listed, statements
@@ -32,7 +33,7 @@ CHECKING = {"checking": Activity("Checking this node's files", 3200, 11_000)}
 SILENT = {BOB: {"report": Report()}}
 LEAVING, GONE = {BOB: {"draining": True}}, {BOB: {"draining": True, "activity": DRAINED}}
 DISK_FULL = {BOB: {"activity": "disk full"}}
-FULL = {node: {"used_bytes": 990_000_000} for node in NODES}
+FULL = {node: {"room_bytes": 8_300_000} for node in NODES}
 LACK = "There is no room for 5.0 MB of further copies"
 
 
@@ -80,9 +81,9 @@ LACK = "There is no room for 5.0 MB of further copies"
          f"At least 1 file cannot be opened. Switch on bob: it may have the missing parts. {SEE}"),
         # There is no place for all copies.
         ({}, {"copies": ReplicaSummary(unplaced_bytes=5_000_000)}, Health.NO_ROOM,
-         f"{LACK}. Add a machine or a disk, raise a capacity (`ralnode capacity`) or delete files for good (`ralnode rm --now`)."),
+         f"{LACK}. The machines offer enough, so see `ralnode log` if this lasts."),
         ({}, {"copies": ReplicaSummary(unplaced_bytes=5_000_000), "records": DISK_FULL}, Health.NO_ROOM,
-         f"{LACK}: bob's disk is full of other data. Make room there, or add a machine."),
+         f"{LACK}. Make room on the disk of bob, which other data has filled."),
         # Not everything is known yet.
         ({}, CHECKING, Health.CHECKING, "Checking this node's files: 3,200 of 11,000."),
         ({}, {**ASKING, "is_settling": True}, Health.CHECKING, "Looking for the other machines."),
@@ -108,11 +109,12 @@ def test_the_sentence_says_what_is_known_and_what_is_waited_for(
 def test_many_machines_and_long_names_leave_the_sentence_short(health: Health, name: str) -> None:
     names = ["ann", "bob", "eve", "joe"]
     (entry,) = Pool().status().entries
-    base = HeadlineInputs(health, [replace(entry, name=name, health=health)], 10**9, 10**9, 100.0, 2, taking=names)
-    lists = [{field: names} for field in ("away", "leaving", "drained", "offline", "full_disks")]
+    base = HeadlineInputs(health, [replace(entry, name=name, health=health)], 10**9, 100.0, 2, taking=names)
+    lists = [{field: names} for field in ("away", "leaving", "drained", "offline")]
+    no_room = PoolFinding("no room", "There is no room.", "Switch on ann, bob, eve and joe, which are offline.")
     for changes in (*lists, {"away": names, "repair_in_seconds": 500.0}, {"damage": Damage(names)}):
         inputs = replace(base, **changes)
-        sentence, _ = divide(statements(inputs, list(find_shortages(inputs, ())), awaited=names))
+        sentence, _ = divide(statements(inputs, list(find_shortages(inputs, lambda: no_room)), awaited=names))
         assert len(sentence.split()) <= 20 and sentence.endswith(".")
 
 
@@ -173,13 +175,17 @@ def test_of_many_files_and_machines_a_few_are_named() -> None:
     assert listed(["a", "b", "c", "d", "e", "f"], "and") == "a, b, c and 3 others"
 
 
-def test_what_can_be_stored_reckons_with_copies_on_different_nodes_and_with_those_still_to_be_made() -> None:
-    assert Pool().status().storable_bytes == 1_500_000_000  # three free disks of 1 GB, two copies of each block
-    assert Pool().status(ReplicaSummary(unplaced_bytes=3_000_000)).storable_bytes == 1_497_000_000
-    assert Pool().status(off=[ANN]).storable_bytes == 10**9
+def test_what_can_be_stored_follows_from_the_offers_and_the_files_and_not_from_the_plan() -> None:
+    def is_a_little_below(status, fitting_bytes):
+        return 0.97 * fitting_bytes < status.storable_bytes < fitting_bytes
+
+    assert is_a_little_below(Pool().status(), 1_490_000_000)  # three disks of 1 GB, two copies of each block
+    filled_by_plan = {node: {"report": replace(REPORT, planned_bytes=10**9)} for node in (ANN, BOB)}
+    assert is_a_little_below(Pool().status(records=filled_by_plan), 1_490_000_000)
+    assert is_a_little_below(Pool().status(off=[ANN]), 990_000_000)
     assert Pool().status(off=[ANN, BOB]).storable_bytes == 0
     small = {ANN: {"room_bytes": 10**8}, BOB: {"draining": True}}
-    assert Pool().status(records=small).storable_bytes == 10**8
+    assert is_a_little_below(Pool().status(records=small), 90_000_000)
 
 
 def test_the_time_left_is_reported_once_copying_has_begun_and_not_before() -> None:

@@ -3,8 +3,9 @@
 import pytest
 
 from ralnode.api import Demand, Instant, Usage
+from ralnode.api._room import RoomBalance, bytes_by_copies
 from ralnode.api.limits import GIB, MIB
-from ralnode.engine.placement.space_offer import Intake, SpaceOffer, quantised, shortfall_bytes, unplaceable_bytes
+from ralnode.engine.placement.space_offer import Intake, SpaceOffer, quantised
 
 
 def measured(
@@ -63,11 +64,6 @@ def test_a_rounded_room_is_never_more_and_at_most_two_percent_less(room_bytes: i
     assert room_bytes * 0.98 <= quantised(room_bytes) <= room_bytes
 
 
-def test_copies_that_find_no_place_are_counted_with_no_node_keeping_a_block_twice() -> None:
-    assert shortfall_bytes([100, 100], 100, 200) == 0
-    assert shortfall_bytes([1000, 50], 100, 200) == 50
-
-
 def test_the_pause_after_a_refusal_doubles_and_is_short_again_after_a_good_hour() -> None:
     room, usage = SpaceOffer(), Usage(1000 * MIB, 0, room_bytes=1000 * MIB)
 
@@ -99,10 +95,10 @@ def test_a_refusal_lowers_an_offer_that_was_held_and_then_withdraws_it() -> None
         ([100, 10], {2: 30}, 20),
         ([100, 100, 10], {1: 50, 3: 20}, 10),
         ([100], {2: 100}, 0),
-        ([], {2: 100}, 0),
+        ([], {2: 100}, 100),
         ([100], {}, 0),
     ],
 )
 def test_copies_are_unplaceable_only_if_no_planner_could_place_them(rooms, size_by_copies, expected_bytes) -> None:
     demand = Demand(1, {(copies, 0): size_bytes for copies, size_bytes in size_by_copies.items()})
-    assert unplaceable_bytes(rooms, demand) == expected_bytes
+    assert RoomBalance(rooms, bytes_by_copies(demand)).unplaced_bytes == expected_bytes

@@ -2,7 +2,7 @@
 
 from types import SimpleNamespace
 
-from ralnode.api import NodeInfo
+from ralnode.api import NodeInfo, Usage
 from ralnode.blocks.gc_guard import GcGuard
 from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.blockmap.content_set import ContentSet
@@ -11,11 +11,8 @@ from ralnode.files.write.write_path import WritePath
 
 
 class NoTrash:
-    async def reclaimable_bytes(self, _path=""):
+    async def reclaimable_bytes(self, _path="", _shortage=None):
         return 0
-
-    async def advice(self):
-        return ""
 
 
 class NoSettings:
@@ -30,9 +27,6 @@ class NoPeers:
     targets = SimpleNamespace(has_groups=False, grouped_bytes_max=0)
 
     def wants_second_copy(self, _copies):
-        return False
-
-    def is_overcommitted(self):
         return False
 
     def begin_sync(self):
@@ -55,6 +49,8 @@ def lone_writes(storage, index, names=None):
         is_listed=lambda: False,
         left_out=lambda _now: [],
         nodes=list,
+        usage=Usage(0, 0),
+        unrestricted_offer_bytes=0,
         me=NodeInfo(bytes(32), "lone", 0),
         is_away=lambda: False,
     )

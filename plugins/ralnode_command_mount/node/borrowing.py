@@ -69,7 +69,8 @@ async def _hold(node: NodeAccess, transaction: DraftTransaction, root: Root) -> 
     if source is None or root not in node.engine.table or not spill.owner:
         return []
     # Under `sync`, only the commit would find a damaged source. Further copies need room, which a write reserves.
-    if destination.has_sync or (destination.needs_all_copies and destination.policy.copies > source.copies):
+    needs_all_copies = node.writes.room.needs_all_copies(destination.policy)
+    if destination.has_sync or (needs_all_copies and destination.policy.copies > source.copies):
         return []
     leaves = await aligned_leaves(root, lambda keys: node.writes.finder.get(WantedBlocks(None, keys)))
     if not leaves:

@@ -134,7 +134,7 @@ class Drafts:
                     draft.uses.update(await draft.transaction.reclaim(each.staged))
             for each, draft in drafts:
                 if draft.transaction is not None:
-                    await draft.transaction.reserved_room.reserve(each.unstaged_bytes, 0, may_wait=False)
+                    await draft.transaction.renew_reservation(each.unstaged_bytes)
 
     async def _wait_for_reclaim(self) -> None:
         async with self._reclaiming:

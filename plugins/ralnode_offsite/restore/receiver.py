@@ -160,7 +160,7 @@ async def _store_unless_refused(node: NodeAccess, offer: Offer, source: AsyncIte
         reason = str(error)
     except (StorageFullError, UnavailableError) as error:
         destination = await node.writes.destinations.resolve(AddTarget(item.path))
-        if not (destination.needs_all_copies and destination.policy.copies > 1):
+        if not (node.writes.room.needs_all_copies(destination.policy) and destination.policy.copies > 1):
             raise
         reason = str(error)
     # --overwrite sends equal files too, which the limits from an earlier attempt must not turn into failures.

@@ -293,7 +293,7 @@ def format_added(answer: AddedAnswer) -> str:
         lines.append("this laptop is away: the pool gets it when the laptop is back")
     if answer.lacking_bytes:
         lines.append(
-            f"there is no room for {format_size(answer.lacking_bytes)} of further copies: add a machine, or raise a capacity"
+            f"there is no room for {format_size(answer.lacking_bytes)} of further copies: `ralnode status` says what helps"
         )
     return "\n".join(lines)
 

@@ -60,6 +60,8 @@ def _format(answer: CapacityAnswer) -> RenderableType:
         f"{cached}{reserved}{linked}\n"
         f"its disk has {format_size(answer.disk_free_bytes)} of {format_size(answer.disk_total_bytes)} left for it"
     )
+    if answer.pool_gain_text:
+        text += f"\n{clean(answer.pool_gain_text)}"
     if answer.read_only_reason:
         text += f"\nnothing can be written now: {clean(answer.read_only_reason)}"
     return Text(text)

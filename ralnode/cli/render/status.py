@@ -9,6 +9,7 @@ from rich.text import Text
 
 from ralnode.api import READERS_SHORT, Address, ClusterStatus, GatewayStatus, Health, Liveness
 from ralnode.api._repair_outlook import announced_nodes
+from ralnode.api._room import ALMOST_FULL
 from ralnode.api.machines import by_host, unit_of_copies
 from ralnode.api.quantities import format_duration, format_size
 from ralnode.cli.render import health, nodes
@@ -20,6 +21,7 @@ lines.
 """
 
 _WORST_FIRST: Final = list(reversed(Health))
+_ROOM_FINDINGS: Final = (ALMOST_FULL, Health.NO_ROOM)
 _TRASH_DIVISOR: Final = 10
 """The trash is mentioned if it is larger than the free space divided by this number."""
 
@@ -78,16 +80,22 @@ def _format_space(status: ClusterStatus) -> str:
         free_bytes = next(node.free_bytes for node in status.nodes if node.is_me)
         return f"About {format_size(free_bytes)} more can wait on this laptop."
     trash = ""
-    if status.trash_bytes > status.storable_bytes // _TRASH_DIVISOR:
+    # A finding about room names the trash itself, and only if emptying it helps.
+    is_advised = status.used_percent is not None and any(each.kind in _ROOM_FINDINGS for each in status.findings)
+    if not is_advised and status.trash_bytes > status.storable_bytes // _TRASH_DIVISOR:
         size = format_size(status.trash_bytes)
         trash = f" Deleted files and old versions take up to {size}: ralnode rm --trash removes them."
+    if len(status.storing_nodes) == 1 and status.default_copies > 1:
+        invite = "To add a machine: ralnode invite"
+        if not status.storable_bytes:  # the pool is full, or its release has no figure for one machine
+            return invite
+        return f"About {format_size(status.storable_bytes)} more can be stored, with one copy.{trash}\n{invite}"
     if status.storable_bytes:
         return f"About {format_size(status.storable_bytes)} more can be stored.{trash}"
-    if len(status.storing_nodes) == 1 and status.default_copies > 1:
-        return "To add a machine: ralnode invite"
     unit = unit_of_copies(status.nodes)
     online = [node for node in status.storing_nodes if node.liveness is Liveness.ALIVE]
-    if 0 < len(by_host(online) if unit == "machine" else online) < status.default_copies:
+    is_any_offline = len(online) < len(status.storing_nodes)
+    if is_any_offline and 0 < len(by_host(online) if unit == "machine" else online) < status.default_copies:
         return f"Too few {unit}s are online for {status.default_copies} copies of new files."
     return f"There is no room for more files with {count(status.default_copies, 'copy', 'copies')}.{trash}"
 

@@ -9,21 +9,24 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections import Counter
 from dataclasses import asdict
 from typing import Final
 
 from ralnode.api import Liveness, NodeId, RefusedError, UnavailableError, Usage
+from ralnode.api._room import RoomBalance, bytes_by_copies
 from ralnode.api.quantities import format_size
 from ralnode.blocks.capacity import refusal
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.lookup import find_node
+from ralnode.control.commands.room_gain import Gain, gain_by_offer
 from ralnode.control.protocol import answers, parameters
 from ralnode.control.protocol.wire import decode_answer, encode
 from ralnode.dag import cid
 from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.cluster.hosts import disks_in_use_beside
-from ralnode.engine.placement.space_offer import estimate_offer, shortfall_bytes
+from ralnode.engine.placement.space_offer import estimate_offer, within_disk
 from ralnode.engine.pool_view import PoolView
 
 _PLAN_WAIT_SECONDS: Final = 10.0
@@ -50,7 +53,8 @@ async def capacity(node: ControlAccess, params: parameters.CapacityParams) -> an
     if params.one_copy or not node.engine.me.draining:
         await node.admin.accept_one_copy(params.one_copy)
     await node.admin.set_capacity(new_bytes)
-    return _capacity(node, before.capacity_bytes)
+    gain = estimate_gain(node, before, new_bytes)
+    return _capacity(node, before.capacity_bytes, gain)
 
 
 @command("drain", from_page=True)
@@ -148,6 +152,17 @@ def estimate_room(engine: PoolView, usage: Usage, capacity_bytes: int) -> int:
     return min(engine.me.room_bytes, estimate_offer(usage, engine.content_set.interior_bytes, capacity_bytes))
 
 
+def estimate_gain(node: ControlAccess, usage: Usage, capacity_bytes: int) -> Gain | None:
+    """Estimate what the pool gains if the store with this `usage` gets another capacity. Return None if this node takes
+    no copies.
+    """
+    if not node.engine.me.takes_copies:
+        return None
+    interior_bytes = node.engine.content_set.interior_bytes
+    before_bytes = within_disk(estimate_offer(usage, interior_bytes, usage.capacity_bytes), usage)
+    return gain_by_offer(node, before_bytes, estimate_offer(usage, interior_bytes, capacity_bytes))
+
+
 def check_room(engine: PoolView, room_bytes: int, *, one_copy: bool) -> None:
     """Raise RefusedError if replicas that have a place now would lose it when this node offers only `room_bytes`. With
     `one_copy`, it is enough that one replica of every block still fits.
@@ -171,17 +186,18 @@ def describe_shortfall(engine: PoolView, room_bytes: int) -> tuple[str, bool]:
         return "", True
     rooms = {holder: node.room_bytes for holder, node in zip(active_plan.holders, active_plan.view.nodes, strict=True)}
     before, after = map(engine.machines().rooms, (rooms, rooms | {engine.me.id: room_bytes}))
-    demand = engine.table.demand
-    block_bytes, copy_bytes = demand.wanted_bytes(1), demand.wanted_bytes(min(2, len(before)))
-    shortfall = shortfall_bytes(after, block_bytes, copy_bytes)
-    if shortfall <= shortfall_bytes(before, block_bytes, copy_bytes):
+    first_two_copies = Counter[int]()
+    for copies, size_bytes in bytes_by_copies(engine.table.demand).items():
+        first_two_copies[min(2, copies, len(before))] += size_bytes
+    shortfall = RoomBalance(after, first_two_copies).unplaced_bytes
+    if shortfall <= RoomBalance(before, first_two_copies).unplaced_bytes:
         return "", True
-    if (unplaced_bytes := block_bytes - sum(after)) > 0:
+    if unplaced_bytes := RoomBalance(after, {1: first_two_copies.total()}).unplaced_bytes:
         return f"{format_size(unplaced_bytes)} would have no place: the other machines have no room for it", False
     return f"{format_size(shortfall)} would be on one machine only: the others have no room for it", True
 
 
-def _capacity(node: ControlAccess, before_bytes: int | None) -> answers.CapacityAnswer:
+def _capacity(node: ControlAccess, before_bytes: int | None, gain: Gain | None = None) -> answers.CapacityAnswer:
     return answers.CapacityAnswer(
         **asdict(node.storage.usage()),
         node=node.engine.me.name,
@@ -189,4 +205,6 @@ def _capacity(node: ControlAccess, before_bytes: int | None) -> answers.Capacity
         is_laptop=bool(node.engine.me.laptop),
         data_dir=str(node.data.path),
         wanted_bytes=node.data.wanted_capacity(None),
+        pool_gain_bytes=gain.size_bytes if gain else None,
+        pool_gain_text=gain.sentence if gain else "",
     )

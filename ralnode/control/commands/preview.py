@@ -16,6 +16,7 @@ from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.departure import describe_shortfall, estimate_room, why_not_drainable
 from ralnode.control.commands.lookup import find_dead_node
+from ralnode.control.commands.room_gain import gain_by_disk
 from ralnode.control.protocol import parameters
 from ralnode.control.protocol.answers import ChangePreview
 from ralnode.dag import cid
@@ -31,6 +32,8 @@ async def preview(node: ControlAccess, params: parameters.PreviewParams) -> Chan
             return await _remove(node, params.path.strip("/"), now=params.now)
         case "capacity":
             return _capacity(node.engine, await node.storage.measure(), params)
+        case "disk":
+            return _new_disk(node, params.capacity_bytes)
         case "drain":
             return _drain(node.engine, one_copy=params.one_copy)
         case "restart":
@@ -76,6 +79,13 @@ def _capacity(engine: PoolView, usage: Usage, params: parameters.PreviewParams) 
             line += " Other machines take over what no longer fits. It stays here until they have it."
         return _room(engine, (line,), estimate_room(engine, usage, capacity_bytes), one_copy=params.one_copy)
     return ChangePreview(name, (line,), refusal=f"It cannot: {reason}." if reason else "")
+
+
+def _new_disk(node: ControlAccess, capacity_bytes: int | None) -> ChangePreview:
+    """Preview a further disk with this capacity in this node's machine."""
+    if capacity_bytes is None:
+        raise UsageError("a preview of a new disk needs its capacity. Nothing was changed")
+    return ChangePreview(node.engine.me.name, (gain_by_disk(node, capacity_bytes).sentence,))
 
 
 def _drain(engine: PoolView, *, one_copy: bool) -> ChangePreview:

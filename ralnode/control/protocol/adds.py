@@ -59,7 +59,7 @@ class AddedAnswer:
     machine_count: int = 0
     """The machines that are online and not draining, which limits the number of copies."""
     lacking_bytes: int = 0
-    """The size of the further copies for which no machine has space."""
+    """The size of the files that would have to go, so that the machines have room for all copies."""
     left_out: tuple[SkippedFile, ...] = ()
     moved_aside: tuple[RenamedFile, ...] = ()
     """Older files that gave up their names."""

@@ -25,6 +25,10 @@ class CapacityAnswer(Usage):
     data_dir: str = ""
     wanted_bytes: int | None = None
     """The capacity that was asked for. The node has less while its disk lacks the room."""
+    pool_gain_bytes: int | None = None
+    """How much more content the pool can hold through this change; negative for a loss, and None without a change."""
+    pool_gain_text: str = ""
+    """The same for people, with the reason if the pool gains nothing."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -229,7 +229,7 @@ class PreviewParams:
     """The change to preview, with the parameters that it would have."""
 
     action: str
-    """remove, capacity, drain, restart, stop or forget."""
+    """remove, capacity, disk, drain, restart, stop or forget."""
     path: str = ""
     now: bool = False
     node: str = ""
@@ -239,8 +239,10 @@ class PreviewParams:
     away_minutes: float = 0.0
 
     def __post_init__(self) -> None:
-        if self.action not in ("remove", "capacity", "drain", "restart", "stop", "forget"):
-            raise ValueError(f"action = {self.action!r}: must be remove, capacity, drain, restart, stop or forget")
+        if self.action not in ("remove", "capacity", "disk", "drain", "restart", "stop", "forget"):
+            raise ValueError(
+                f"action = {self.action!r}: must be remove, capacity, disk, drain, restart, stop or forget"
+            )
 
 
 @dataclass(frozen=True, slots=True)

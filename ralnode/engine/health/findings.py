@@ -4,30 +4,25 @@ the status. The headline, the page and `ralnode doctor` only show them, and so c
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
-from ralnode.api import Health, NodeInfo, NodeStatus
-from ralnode.api.problems import DISK_KINDS
-from ralnode.api.quantities import format_size
+from ralnode.api import Health, NodeInfo
 from ralnode.api.status import PoolFinding
-from ralnode.engine.cluster.membership import LIVE
 from ralnode.engine.health.headline import HeadlineInputs, listed
 from ralnode.engine.health.replica_reports import ReplicaSummary
 
 _PLANNER_AT_FAULT: Final = "planner at fault"
 _PLANNERS_DIFFER: Final = "planners differ"
-_CAPACITY_FACTOR: Final = 1.05
-"""An advised capacity has this margin, because a node's space offer leaves out its index and ignores a small rise."""
 
 
-def find_shortages(inputs: HeadlineInputs, nodes: Sequence[NodeStatus]) -> Iterator[PoolFinding]:
+def find_shortages(inputs: HeadlineInputs, describe_no_room: Callable[[], PoolFinding]) -> Iterator[PoolFinding]:
     """Yield a finding for unreadable files, and then one for copies without a place."""
     states = {entry.health for entry in inputs.entries}
     if Health.UNAVAILABLE in states:
         yield _unreadable(inputs)
     if Health.NO_ROOM in states:
-        yield _planner_fault(inputs) or _no_room(inputs, nodes)
+        yield _planner_fault(inputs) or describe_no_room()
 
 
 def _unreadable(inputs: HeadlineInputs) -> PoolFinding:
@@ -55,45 +50,6 @@ def _planner_fault(inputs: HeadlineInputs) -> PoolFinding | None:
         found = f"The planner `{name}` leaves some copies without a place, although the machines have room."
         return PoolFinding(_PLANNER_AT_FAULT, found, "Choose another planner (`ralnode plan use`).")
     return None
-
-
-def _no_room(inputs: HeadlineInputs, nodes: Sequence[NodeStatus]) -> PoolFinding:
-    found = f"There is no room for {format_size(inputs.unplaced_bytes)} of further copies"
-    if len(inputs.full_disks) == 1:
-        found += f": {inputs.full_disks[0]}'s disk is full of other data"
-        remedy = "Make room there, or add a machine."
-    elif inputs.full_disks:
-        disks = listed(inputs.full_disks, "and")
-        remedy = f"The disks of {disks} are full of other data. Make room there, or add a machine."
-    else:
-        first_step = f"Switch on {listed(inputs.offline, 'or')}, add" if inputs.offline else "Add"
-        remedy = f"{first_step} a machine or a disk, raise a capacity (`ralnode capacity`) or delete files for good (`ralnode rm --now`)."
-    node = _node_with_room(inputs, nodes)
-    if node is None:
-        return PoolFinding(Health.NO_ROOM.value, f"{found}.", remedy)
-    wanted_bytes = round((node.capacity_bytes + inputs.unplaced_bytes) * _CAPACITY_FACTOR)
-    advised = format_size(min(wanted_bytes, node.capacity_bytes + _spare_bytes(node)))
-    remedy += f" The disk of {node.name} has room: raise its capacity to at least {advised}."
-    return PoolFinding(Health.NO_ROOM.value, f"{found}.", remedy, node.id)
-
-
-def _node_with_room(inputs: HeadlineInputs, nodes: Sequence[NodeStatus]) -> NodeStatus | None:
-    """Return the node whose disk is best able to take the copies without a place, if its capacity were raised.
-
-    More capacity helps only on a node that does not hold everything yet, because two replicas on one node count as one.
-    """
-    kept_bytes = sum(entry.size_bytes for entry in inputs.entries)
-    storing = [node for node in nodes if node.liveness in LIVE and not node.laptop and not node.draining]
-    roomy = [node for node in storing if _spare_bytes(node) >= max(1, inputs.unplaced_bytes)]
-    useful = [node for node in roomy if node.copy_bytes + inputs.unplaced_bytes <= kept_bytes]
-    return max(useful, key=_spare_bytes, default=None)
-
-
-def _spare_bytes(node: NodeStatus) -> int:
-    """Return the free space on a node's disk beyond what its capacity already claims. A failing disk has none."""
-    if any(problem.kind in DISK_KINDS for problem in node.problems):
-        return 0
-    return node.disk_free_bytes - max(0, node.capacity_bytes - node.used_bytes)
 
 
 def find_planner_differences(

@@ -32,8 +32,6 @@ class HeadlineInputs:
     entries: Sequence[EntryStatus]
     missing_bytes: int = 0
     """The bytes still to be copied."""
-    unplaced_bytes: int = 0
-    """The bytes of replicas for which no machine has room."""
     seconds_left: float | None = None
     machine_count: int = 1
     """The number of live machines in the plan, at least 1."""
@@ -55,8 +53,6 @@ class HeadlineInputs:
     """All machines that are offline and may come back."""
     taking: Sequence[str] = ()
     """The machines that do not have their whole share yet."""
-    full_disks: Sequence[str] = ()
-    """The machines whose disks other programs have filled."""
     is_one_host: bool = False
     """Whether the pool has several nodes, all on one machine."""
     is_crowded: bool = False

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Final
 
 from ralnode.api import (
@@ -40,9 +41,9 @@ from ralnode.engine.cluster.membership import LIVE
 from ralnode.engine.health.findings import find_planner_differences, find_shortages
 from ralnode.engine.health.headline import CHANGING_OVER, HeadlineInputs, listed, statements
 from ralnode.engine.health.health_caveats import compared_nodes, find_caveat
-from ralnode.engine.health.replica_reports import DISK_FULL, ReplicaSummary
+from ralnode.engine.health.replica_reports import ReplicaSummary
+from ralnode.engine.health.room_status import RoomAssessor, RoomInputs
 from ralnode.engine.health.unreadable_contents import TRACED_BLOCKS_MAX, Damaged
-from ralnode.engine.placement.space_offer import storable_bytes
 
 _COPYING_BYTES_PER_SECOND: Final = 10_000
 """The least traffic from which the remaining time is estimated. Less than this is gossip, not copying."""
@@ -150,6 +151,7 @@ class HealthAssessor:
     def __init__(self, table: BlockTable, content_set: ContentSet) -> None:
         self._table = table
         self._content_set = content_set
+        self._room = RoomAssessor(table, content_set)
         self._whole_turn = 0
         """The `ContentSet.turn` at which the pool was last whole. Entries unchanged since then once had all their
         replicas.
@@ -203,7 +205,9 @@ class HealthAssessor:
             self._entry(inputs, entry, self._health(inputs, away, entry, shortfall))
             for _, entry in sorted(self._content_set.entries.items())
         )
-        health = _overall(entries, inputs)
+        room_inputs = _room_inputs(inputs)
+        room = self._room.measure(room_inputs)
+        health = _overall(entries, is_full=room.is_full)
         unanswered = [
             node.info.name for node in inputs.nodes if node.liveness is Liveness.SUSPECT and node.info.copy_bytes
         ]
@@ -216,7 +220,10 @@ class HealthAssessor:
         outlook = replace(outlook, unreadable_count=unreadable.file_count, has_trash=self._content_set.trash_bytes > 0)
         if health in (Health.REPAIRING, Health.UNCOPIED):
             outlook = replace(outlook, repair=assess_repair(nodes, entries, deficit_bytes))
-        shortages = list(find_shortages(outlook, nodes))
+        describe_no_room = partial(self._room.describe_no_room, room_inputs, inputs.copies.unplaced_bytes)
+        shortages = list(find_shortages(outlook, describe_no_room))
+        has_no_room = any(each.kind == Health.NO_ROOM for each in shortages)
+        warnings = [] if has_no_room else list(self._room.find_almost_full(room_inputs))
         told = statements(outlook, shortages, awaited=awaited, unanswered=unanswered)
         me = next(node.info for node in inputs.nodes if node.info.id == inputs.me)
         if inputs.changing and entries and health in (Health.HEALTHY, Health.FULL):
@@ -236,7 +243,7 @@ class HealthAssessor:
         return ClusterStatus(
             sentence=sentence,
             details=details,
-            findings=(*shortages, *find_planner_differences(me, compared, inputs.copies)),
+            findings=(*shortages, *find_planner_differences(me, compared, inputs.copies), *warnings),
             health=health,
             me=inputs.node_text(inputs.me),
             group=inputs.group,
@@ -246,7 +253,8 @@ class HealthAssessor:
             nodes=nodes,
             entries=entries,
             deficit_bytes=deficit_bytes,
-            storable_bytes=_storable(inputs, nodes),
+            storable_bytes=room.storable_bytes,
+            used_percent=room.used_percent,
             seconds_left=seconds_left,
             events=tuple(inputs.events),
             unix_ms=inputs.now.unix_ms,
@@ -374,7 +382,6 @@ class HealthAssessor:
             health=health,
             entries=entries,
             missing_bytes=inputs.copies.missing_bytes,
-            unplaced_bytes=inputs.copies.unplaced_bytes,
             seconds_left=seconds_left,
             machine_count=max(1, inputs.machines.count(node.info.id for node in staying)),
             checking=inputs.checking,
@@ -388,7 +395,6 @@ class HealthAssessor:
                 (info for info in leaving if info.activity == DRAINED), (node.info for node in staying)
             ),
             taking=[node.info.name for node in staying if node.info.report.missing_bytes],
-            full_disks=[node.info.name for node in staying if node.info.activity == DISK_FULL],
             offline=[info.name for info in gone],
             is_one_host=inputs.machines.is_one_host,
             is_crowded=inputs.copies.is_crowded,
@@ -467,24 +473,26 @@ def _awaited(inputs: HealthInputs) -> list[str]:
     return [node.info.name for node in silent if node.liveness in LIVE and not node.info.report.digest]
 
 
-def _overall(entries: Sequence[EntryStatus], inputs: HealthInputs) -> Health:
-    """Return the worst health of any entry. A healthy pool counts as full when every live node is over 95 % full."""
+def _overall(entries: Sequence[EntryStatus], *, is_full: bool) -> Health:
+    """Return the worst health of any entry, or `full` for a healthy pool without free room."""
     worst = max((entry.health for entry in entries), key=list(Health).index, default=Health.HEALTHY)
-    if worst is not Health.HEALTHY:
-        return worst
-    live = [n.info for n in inputs.nodes if n.liveness is Liveness.ALIVE and not n.info.laptop]
-    is_full = live and all(n.used_bytes - n.cache_bytes > 0.95 * n.capacity_bytes for n in live)
-    return Health.FULL if is_full else Health.HEALTHY
+    return Health.FULL if worst is Health.HEALTHY and is_full else worst
 
 
-def _storable(inputs: HealthInputs, nodes: Sequence[NodeStatus]) -> int:
-    """Return how much more content fits. Copies without a place have the first claim on the free room."""
-    free = {
-        node.info.id: max(0, min(shown.free_bytes, node.info.room_bytes - node.info.report.planned_bytes))
-        for node, shown in zip(inputs.nodes, nodes, strict=True)
-        if node.liveness in LIVE and node.info.takes_copies and not node.is_cut_off
-    }
-    return max(0, storable_bytes(inputs.machines.rooms(free), inputs.default_copies) - inputs.copies.unplaced_bytes)
+def _room_inputs(inputs: HealthInputs) -> RoomInputs:
+    members = []
+    online = []
+    for node in inputs.nodes:
+        info = node.info
+        if not info.takes_copies or has_left(info, node.liveness):
+            continue
+        if info.id == inputs.me:  # the record follows these figures in coarse steps
+            info = replace(info, used_bytes=inputs.usage.used_bytes, disk_free_bytes=inputs.usage.disk_free_bytes)
+        members.append(info)
+        if node.liveness in LIVE and not node.is_cut_off:
+            online.append(info)
+    are_files_known = not (inputs.checking or inputs.unlisted or inputs.names_from)
+    return RoomInputs(members, online, inputs.default_copies, are_files_known, inputs.node_text)
 
 
 def _seconds_left(missing_bytes: int, nodes: Sequence[NodeStatus], bytes_per_second: float) -> float | None:

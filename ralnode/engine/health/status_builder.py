@@ -8,7 +8,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
-from ralnode.api import ClusterStatus, Instant, NodeId, NodeInfo
+from ralnode.api import ClusterStatus, Health, Instant, NodeId, NodeInfo
+from ralnode.api._room import ALMOST_FULL
 from ralnode.api._status_text import with_remarks
 from ralnode.api.problems import Problem
 from ralnode.engine.blockmap.content_index import ContentIndex
@@ -107,6 +108,7 @@ class StatusBuilder:
         if names := sorted(map(state.name, self._cluster.turned_away)):
             advice.append(f"Upgrade ralnode on {listed(names, 'and')}: an outdated machine counts as offline.")
         advice += self._planner_advice()
+        advice += _almost_full_advice(status)
         return with_remarks(status, advice)
 
     def note_changeover(self, now: Instant) -> None:
@@ -191,6 +193,15 @@ class StatusBuilder:
         if self._cluster.clones.is_cloned(info.id, now.seconds):
             return "two machines run as this node, one of them on a copy of its disk. Switch that one off"
         return ""
+
+
+def _almost_full_advice(status: ClusterStatus) -> Iterator[str]:
+    """Yield the statements of the finding "almost full", if the status has it."""
+    for finding in status.findings:
+        if finding.kind == ALMOST_FULL:
+            if status.stored_health is not Health.FULL:  # the headline of a full pool says so already
+                yield finding.found
+            yield finding.remedy
 
 
 def _advice_on_obstacle(obstacle: str, planner: str, machines: str) -> str:

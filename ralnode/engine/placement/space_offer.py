@@ -1,18 +1,14 @@
 """`SpaceOffer` computes how many bytes this node offers to the planner: the room in its store, less what it needs
 beside planned blocks. The offer is published in the node record, and every change of it moves blocks, so it changes
-reluctantly.
-
-The functions at the end work out what fits into the offers of a whole pool.
+reluctantly. api/_room.py works out what fits into the offers of a whole pool.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from dataclasses import replace
+from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from ralnode.api import Demand, Instant, PlanNode, Usage, limits
-from ralnode.api.measures import host_rooms
+from ralnode.api import Instant, NodeInfo, Usage, limits
 
 SWAP_BYTES_MIN: Final = 4 * limits.MIB
 """The least space that is held back from the offer. Without room for one spare block, two full nodes could never
@@ -81,6 +77,11 @@ class SpaceOffer:
         self._closed_last = float("-inf")
         self._last_unrestricted_offer: tuple[int, int] | None = None
         """The last capacity and offer, unless a failure, a refusal or a full disk restricted that offer."""
+
+    @property
+    def unrestricted_bytes(self) -> int:
+        """The offer as it would be without a failure of the disk or a refusal of the store."""
+        return quantised(self._unlimited_bytes)
 
     @property
     def is_closed(self) -> bool:
@@ -167,7 +168,7 @@ def has_failed(usage: Usage) -> bool:
 
 
 def estimate_offer(usage: Usage, interior_bytes: int, capacity_bytes: int) -> int:
-    """Estimate what a store with this `usage` would offer if its capacity were lowered to `capacity_bytes`.
+    """Estimate what a store with this `usage` would offer if its capacity were `capacity_bytes`.
 
     Most of a store's overhead shrinks with its capacity. That of a large disk can exceed the whole new capacity.
     """
@@ -176,41 +177,17 @@ def estimate_offer(usage: Usage, interior_bytes: int, capacity_bytes: int) -> in
     return _offer(capacity_bytes - min(overhead_bytes, scaled_bytes), interior_bytes)
 
 
+def offer_of_capacity(capacity_bytes: int) -> int:
+    """Estimate what a working node with this capacity offers, without knowing its store."""
+    return _offer(capacity_bytes - _FIXED_OVERHEAD_BYTES, 0)
+
+
+def within_disk(offer_bytes: int, disk: Usage | NodeInfo) -> int:
+    """Limit an offer to what its disk can hold now. The offer itself follows a full disk only after ten minutes."""
+    if not disk.disk_total_bytes:
+        return offer_bytes
+    return min(offer_bytes, _offer(disk.used_bytes + disk.disk_free_bytes, 0))
+
+
 def _offer(room_bytes: int, interior_bytes: int) -> int:
     return max(0, room_bytes - interior_bytes - max(SWAP_BYTES_MIN, room_bytes // SWAP_PARTS))
-
-
-def shortfall_bytes(rooms: list[int], block_bytes: int, copy_bytes: int) -> int:
-    """Return how many bytes of replicas do not fit into machines with these rooms, given that no machine keeps a block
-    twice.
-
-    `block_bytes` is the size of all distinct blocks, and `copy_bytes` the size of all their replicas.
-    """
-    return max(0, copy_bytes - sum(min(room, block_bytes) for room in rooms))
-
-
-def fillable_rooms(nodes: Sequence[PlanNode]) -> list[int]:
-    """Return the room on each host that whole blocks are sure to fill: each node may be left with less than a block."""
-    return host_rooms([replace(node, room_bytes=max(0, node.room_bytes - limits.MIB)) for node in nodes])
-
-
-def unplaceable_bytes(rooms: Sequence[int], demand: Demand) -> int:
-    """Return how many bytes of replicas no planner could place on hosts with these rooms.
-
-    The k largest hosts can take at most k replicas of a block, so the other hosts need room for the rest. Unlike
-    `shortfall_bytes`, this is exact also where files ask for different numbers of copies.
-    """
-    rooms, wanted_bytes = sorted(rooms, reverse=True), demand.wanted_bytes(len(rooms))
-    most_copies = max((copies for copies, _ in demand.size_bytes), default=0)
-    lacking = (wanted_bytes - demand.wanted_bytes(count) - sum(rooms[count:]) for count in range(most_copies))
-    return max([0, *lacking])
-
-
-def storable_bytes(rooms: Sequence[int], copies: float) -> int:
-    """Return the most content D for which sum(min(room, D)) >= copies * D: each copy of a block needs another machine."""
-    low, high = 0, sum(rooms)
-    while low < high:
-        middle = (low + high + 1) // 2
-        fits = sum(min(each, middle) for each in rooms) >= copies * middle
-        low, high = (middle, high) if fits else (low, middle - 1)
-    return low

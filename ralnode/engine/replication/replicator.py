@@ -11,12 +11,13 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from ralnode.api import Instant, NodeId, Peer, PeerError
+from ralnode.api._room import RoomBalance, bytes_by_copies
 from ralnode.engine import events as ev
 from ralnode.engine.blockmap.block_rows import ABSENT, CACHED, COPY
 from ralnode.engine.blockmap.key_sets import distinct
 from ralnode.engine.events import Effect
 from ralnode.engine.health.headline import listed
-from ralnode.engine.placement.space_offer import Intake, shortfall_bytes
+from ralnode.engine.placement.space_offer import Intake
 from ralnode.engine.replication import have
 from ralnode.engine.replication.eviction_poll import EvictionPoll
 from ralnode.engine.replication.fetch_scheduler import FetchScheduler
@@ -260,5 +261,6 @@ class Replicator:
         if plan is None:
             return False
         offers = zip(plan.holders, plan.view.nodes, strict=True)
-        rooms = machines.rooms({node: each.room_bytes for node, each in offers if self._state.membership.is_live(node)})
-        return not shortfall_bytes(rooms, demand.wanted_bytes(1), demand.wanted_bytes(machines.count(plan.holders)))
+        is_live = self._state.membership.is_live
+        rooms = machines.rooms({node: each.room_bytes if is_live(node) else 0 for node, each in offers})
+        return not RoomBalance(rooms, bytes_by_copies(demand)).shortage()

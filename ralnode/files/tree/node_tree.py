@@ -20,7 +20,6 @@ from ralnode.api import (
     Facts,
     Instant,
     Item,
-    Liveness,
     NotEmptyError,
     NotFoundError,
     OccupiedError,
@@ -32,6 +31,7 @@ from ralnode.api import (
     joined_etag,
 )
 from ralnode.api._folders import is_within, joined
+from ralnode.api._path_rooms import PathRooms
 from ralnode.api.limits import MIB
 from ralnode.api.paths import path_argument
 from ralnode.api.tree_answers import MovedAnswer
@@ -61,6 +61,7 @@ from ralnode.files.tree.replacement_guard import relocated
 from ralnode.files.tree.small_files import OnFile, SmallFiles
 from ralnode.files.tree.sorted_listings import SortedListings
 from ralnode.files.tree.versions import FileVersions
+from ralnode.files.write.free_room import FreeRoom
 from ralnode.files.write.write_path import WritePath
 from ralnode.namespace.model import folders
 from ralnode.namespace.model.attributes import Write, facts_after
@@ -199,15 +200,11 @@ class NodeTree:
     async def room(self) -> Room:
         """Return the size of the pool's files, and how much more content fits if old trash is evicted."""
         used_bytes = sum(entry.size_bytes for entry in self._engine.content_set.entries.values())
-        status = self._engine.status(self._now())
-        # a single node keeps only one replica
-        live = [node for node in status.storing_nodes if node.liveness is Liveness.ALIVE]
-        live = live or [node for node in status.nodes if node.is_me]  # a laptop that is away has only its own space
-        reclaimable_bytes = await self._writes.trash.reclaimable_bytes()
-        if len(live) == 1:
-            return Room(used_bytes, live[0].free_bytes + reclaimable_bytes)
-        copies = min(self._writes.destinations.default_copies, len(live))
-        return Room(used_bytes, status.storable_bytes + reclaimable_bytes // max(1, copies))
+        return Room(used_bytes, (await self.path_rooms.in_pool("")).free_bytes)
+
+    @property
+    def path_rooms(self) -> PathRooms:
+        return FreeRoom(self._writes)
 
     async def put(self, path: str, parts: Sequence[Staged], facts: Facts = NO_FACTS, only_if: Condition = ANY) -> Item:
         await self._namespace.check_write(path)

@@ -2,8 +2,7 @@
 trash. `WriteTransaction` calls `Admission` before the first block, and for each group of blocks that has no
 reservation.
 
-A write is refused if it exceeds a quota, or if neither this machine has room for it nor the pool for all its replicas.
-Where a user has set `copies` or `sync`, only the pool's room counts.
+A write is refused if it exceeds a quota, or the room that room_account.py allows it. refusals.py words the errors.
 
 Only new blocks count, so a write is never refused for its upper bound alone. A source that can be read twice is
 measured first, and a stream is judged as it arrives.
@@ -17,39 +16,37 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections import Counter
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 import numpy as np
 import numpy.typing as npt
 
-from ralnode.api import Block, Demand, Held, Keys, PlanNode, Reservation, Storage, StorageFullError
+from ralnode.api import Block, Held, Keys, Reservation, Storage, StorageFullError
 from ralnode.api._folders import is_within
+from ralnode.api._room import NO_SHORTAGE, Shortage
 from ralnode.api.limits import MIB
-from ralnode.api.measures import host_rooms
-from ralnode.api.policy import QuotaError
-from ralnode.api.quantities import format_size
 from ralnode.blocks.writer import Put
 from ralnode.core.clock import clock
 from ralnode.core.limits import ROOM_SECONDS
 from ralnode.dag import cid as cids
 from ralnode.engine.blockmap.block_rows import COPY
-from ralnode.engine.placement.space_offer import shortfall_bytes
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.commit import Committer
 from ralnode.files.write.destination import Destination
+from ralnode.files.write.refusals import Refusals, RefusedWrite
+from ralnode.files.write.room_account import Claim, RoomAccount
 from ralnode.files.write.spill import Spill, Spiller, leaves_among
 from ralnode.files.write.stalls import (
     StallClock,
-    describe_stall,
     lacks_storing_peer,
     needed_machines,
-    offline_advice,
     peers_backlog_bytes,
 )
-from ralnode.files.write.trash import Trash, bytes_to_free, planned_host_count
+from ralnode.files.write.trash import Trash, planned_host_count
 from ralnode.files.write.unfinished import UploadEvictor
 
 _INDEX_BYTES: Final = 256
@@ -95,6 +92,7 @@ class SpaceRequest:
 
     destination: Destination
     spill: Spill
+    claim: Claim
     most_charged_bytes: int = 0
     """The most that a quota can charge for the write, or for what has arrived of a write without a length."""
     is_withdrawn: bool = False
@@ -115,6 +113,7 @@ class Admission:
 
     storage: Storage
     engine: PoolView
+    room: RoomAccount
     spiller: Spiller
     trash: Trash
     committer: Committer
@@ -138,56 +137,24 @@ class Admission:
         """
         self._unnamed = (0, 0.0)
         """A checksum of the replicas that belong to no file, and the time when it last changed."""
-        self._offers: dict[tuple[bytes, int], list[tuple[int, float]]] = {}
-        """The recent space offers in falling order, each with its expiry time, by node and capacity."""
-        self._overcommitted: tuple[object, bool] = (None, False)
+        self._refusals = Refusals(self.engine, self.room, self.upload_evictor)
 
     # --- the pool ---------------------------------------------------------------------------------------------------
 
-    def shortfall_bytes(self, size_bytes: int = 0, copies: int = 0) -> int | None:
-        """Return how much the pool must free to hold its files, the open writes and this much new content. Return None
-        if there are no peers.
-        """
-        spills = self.spiller.spills.values()
-        pending = [(each.new_bytes + each.left_bytes * each.is_active, each.copies) for each in spills]
-        return self._shortfall([*pending, (size_bytes, copies)])[1] if self._has_peers() else None
+    def _uncommitted(self, spill: Spill, rest_bytes: int) -> Counter[int]:
+        """Return the size of the open writes by their copies, if the remainder of this write has `rest_bytes`."""
+        sizes = self.spiller.unspilled_content(with_expected=True)
+        sizes[spill.copies] += rest_bytes - spill.left_bytes * spill.is_active
+        return sizes
 
-    def unplaced_bytes(self) -> int:
-        """Return the size of the replicas of committed files for which the pool has no room."""
-        return self._shortfall()[0]
+    def _spill_shortage(self, spill: Spill, rest_bytes: int) -> Shortage | None:
+        """Return what the pool lacks to take over all open writes, or None if there are no peers."""
+        if not self.room.has_peers():
+            return None
+        return self.room.balance().plus(self._uncommitted(spill, rest_bytes)).shortage(spill.copies)
 
-    def is_overcommitted(self) -> bool:
-        """Tell whether the active plan lacks room for some replicas. The result is cached, so this is cheap enough for
-        every small file.
-        """
-        plan = self.engine.active_plan
-        if plan is not None and plan is not self._overcommitted[0]:
-            self._overcommitted = plan, bool(self._shortfall(demand=plan.demand)[0])
-        return self._overcommitted[1]
-
-    def note_offers(self) -> list[int]:
-        """Return the `recent_offers` of each host together."""
-        return host_rooms(self.recent_offers())
-
-    def recent_offers(self) -> list[PlanNode]:
-        """Record each node's space offer, and return the plan's nodes with the most that each has offered recently.
-
-        An offer dips between the deletion of blocks and the return of their space. Such a dip must neither refuse a
-        write nor evict trash.
-        """
-        plan, now, offers = self.engine.active_plan, time.monotonic(), {}
-        for node in plan.view.nodes if plan else ():
-            info = self.engine.node(node.id)
-            key = node.id, info.capacity_bytes if info else 0  # a new capacity counts at once
-            higher = [each for each in self._offers.get(key, ()) if each[0] > node.room_bytes and each[1] > now]
-            offers[key] = [*higher, (node.room_bytes, now + _FREEING_SECONDS)]
-        self._offers = offers
-        nodes = plan.view.nodes if plan else ()
-        return [replace(node, room_bytes=each[0][0]) for node, each in zip(nodes, offers.values(), strict=True)]
-
-    def _has_peers(self) -> bool:
-        plan = self.engine.active_plan
-        return plan is not None and len(plan.view.nodes) > self.engine.own_copy_count and not self.engine.is_away()
+    def _can_spill(self, spill: Spill, rest_bytes: int) -> bool:
+        return self.room.has_peers() and not self._spill_shortage(spill, rest_bytes)
 
     def new_sizes(self, keys: Keys, sizes: npt.ArrayLike, copies: int) -> npt.NDArray[np.int64]:
         """Return the bytes that each block adds to the pool, per copy, if it is kept with `copies` copies.
@@ -196,7 +163,7 @@ class Admission:
         copies adds a third of its size.
         """
         table, found = self.engine.table, np.array(sizes, np.int64)
-        if self._has_peers():
+        if self.room.has_peers():
             rows, are_pooled = table.lookup(keys)
             wanted = min(copies, planned_host_count(self.engine))
             found[are_pooled] = found[are_pooled] * np.maximum(0, wanted - rows.copies.astype(np.int64)) // wanted
@@ -217,20 +184,6 @@ class Admission:
         found = self.new_sizes(keys, sizes, copies)
         found[np.isin(keys, stored_keys[are_copies | self.committer.uncommitted.are_needed(stored_keys)])] = 0
         return [int(each) for each in found]
-
-    def _shortfall(self, extra: Sequence[tuple[int, int]] = (), demand: Demand | None = None) -> tuple[int, int]:
-        """Return the size of the replicas that have no place, and the bytes that must be freed for them. `extra` lists
-        further content as (size, copies).
-        """
-        if not self._has_peers():
-            return 0, 0
-        rooms = self.note_offers()
-        demand = self.engine.table.demand if demand is None else demand
-        block_bytes = demand.wanted_bytes(1) + sum(size for size, _ in extra)
-        copy_bytes = demand.wanted_bytes(len(rooms)) + sum(size * min(copies, len(rooms)) for size, copies in extra)
-        if not (unplaced := shortfall_bytes(rooms, block_bytes, copy_bytes)):
-            return 0, 0
-        return unplaced, bytes_to_free(rooms, block_bytes, copy_bytes, unplaced)
 
     def _may_grow(self) -> bool:
         """Tell whether room may come soon: a machine was silent for a moment or has yet to be found, or a failed write
@@ -258,35 +211,47 @@ class Admission:
             await self.trash.wait_for_release(path)
             await self.trash.check_quotas(path, new_bytes)
 
-    async def check_copies(self, destination: Destination, new_bytes: int) -> None:
-        """Raise StorageFullError if the destination requires all its replicas, and no room can be made for them."""
-        began = time.monotonic()
-        while not await self.can_fit_copies(destination, new_bytes):
-            is_final = time.monotonic() - began > _GROWTH_SECONDS or not self._may_grow()
-            if is_final and (to_free := self._shortfall_for_copies(destination, new_bytes)):
-                raise await self.refusal(destination, to_free)
+    async def check_copies(self, request: SpaceRequest, new_bytes: int) -> None:
+        """Raise StorageFullError if the pool lacks the room for this much new content, and none can be made.
+
+        The write waits while its shortage is only possible, and while the pool may grow.
+        """
+        claim = request.claim
+        deadline = time.monotonic() + _GROWTH_SECONDS
+        while not await self.can_fit_copies(request, new_bytes):
+            shortage = self.room.certain_shortage(claim, new_bytes)
+            is_refusable = bool(shortage) and not await self._can_free(shortage, request.destination.path)
+            is_overdue = time.monotonic() > deadline
+            if is_refusable and (is_overdue or not self._may_grow()):
+                if await self._expire_trash():
+                    continue
+                uncommitted = Counter(self.room.claimed(claim)) + Counter({claim.policy.copies: new_bytes})
+                raise self._refusal(request, shortage.excess_bytes, uncommitted)
+            if is_overdue:
+                return
             await asyncio.sleep(ROOM_SECONDS)
 
-    async def can_fit_copies(self, destination: Destination, new_bytes: int) -> bool:
-        """Tell whether the pool has or can free the room for the replicas that a destination requires."""
-        to_free = self._shortfall_for_copies(destination, new_bytes)
-        return not to_free or await self._can_free(to_free, destination.path, with_staged=False)
+    async def claim_room(self, request: SpaceRequest, new_bytes: int) -> None:
+        """Check new content like `check_copies`, and count it against other writes until its transaction ends."""
+        await self.check_copies(request, new_bytes)
+        self.room.grant(request.claim, new_bytes)
 
-    def _shortfall_for_copies(self, destination: Destination, new_bytes: int) -> int:
-        if not destination.needs_all_copies:
-            return 0
-        unplaced, to_free = self._shortfall([(new_bytes, destination.policy.copies)])
-        return to_free if unplaced and unplaced > self.unplaced_bytes() else 0
+    async def can_fit_copies(self, request: SpaceRequest, new_bytes: int) -> bool:
+        """Tell whether the pool is sure to have the room for this much new content, or to be able to free it."""
+        shortage = self.room.possible_shortage(request.claim, new_bytes)
+        if not shortage:
+            return True
+        freeable_bytes = await self._freeable_bytes(shortage, request.destination.path)
+        # Other writes may have claimed room while the trash was read.
+        return self.room.possible_shortage(request.claim, new_bytes).replica_bytes <= freeable_bytes
 
-    async def fits_policy(self, destination: Destination, size_bytes: int) -> bool:
-        """Tell whether the quotas and the required replicas of a destination allow this much content, even if all of it
-        is new.
-        """
+    async def fits_policy(self, destination: Destination, claim: Claim, size_bytes: int) -> bool:
+        """Tell whether a destination's quotas and the pool's room allow this much content, even if all of it is new."""
         try:
             await self.check_quotas(destination, size_bytes)
         except StorageFullError:
             return False
-        return not self._shortfall_for_copies(destination, size_bytes)
+        return not self.room.possible_shortage(claim, size_bytes)
 
     async def try_reserve(self, size_bytes: int) -> Reservation | None:
         """Reserve room on this machine, if it has that much."""
@@ -325,7 +290,7 @@ class Admission:
             await asyncio.sleep(ROOM_SECONDS)
             request.admission_seconds = time.monotonic() - began
         self.spiller.expect(request.spill, request.spill.unseen_bytes)
-        if not self.interrupted and self.shortfall_bytes(request.spill.unseen_bytes, request.spill.copies) == 0:
+        if not self.interrupted and self._can_spill(request.spill, request.spill.unseen_bytes):
             await self.spiller.activate(request.spill)
 
     async def admit_oversize(self, request: SpaceRequest, size_bytes: int) -> None:
@@ -340,11 +305,11 @@ class Admission:
         await self._expire_trash()
         await self.storage.measure()  # the namespace's file may have shrunk a moment ago
         while not await self.fits_here(size_bytes):
-            shortfall = self._shortfall_for(request.spill, size_bytes)
+            shortage = self._spill_shortage(request.spill, size_bytes)
             freeable_bytes = sum(each.staged_bytes for each in await self.upload_evictor.candidates(destination.path))
-            if shortfall is None:
+            if shortage is None:
                 freeable_bytes += await self.trash.reclaimable_bytes(destination.path)
-            elif not shortfall or await self._can_free(shortfall, destination.path):
+            elif not shortage or await self._can_free(shortage, destination.path, with_staged=True):
                 await self.spiller.activate(request.spill)
                 return
             if freeable_bytes and await self._would_fit_here(size_bytes, freeable_bytes):
@@ -352,45 +317,30 @@ class Admission:
             if request.admission_seconds > _GROWTH_SECONDS or not (self._may_grow() or await self._is_freeing()):
                 if await self.fits_here(size_bytes):  # freed while the store was read
                     return
-                missing_bytes = shortfall or self._local_shortfall(size_bytes)
-                raise await self.refusal(destination, missing_bytes, can_link=request.can_link)
+                missing_bytes = shortage.excess_bytes if shortage else self._local_shortfall(size_bytes)
+                raise self._refusal(request, missing_bytes, self._uncommitted(request.spill, size_bytes))
             await asyncio.sleep(ROOM_SECONDS)
             request.admission_seconds = time.monotonic() - began
 
-    async def refusal(
+    def _refusal(
         self,
-        destination: Destination,
+        request: SpaceRequest,
         missing_bytes: int,
+        uncommitted: Counter[int],
         *,
-        can_link: bool = False,
         is_upper_bound: bool = False,
         fits_pool: bool = False,
     ) -> StorageFullError:
-        """Return the error with which every entrance refuses a write for lack of room. `fits_pool` says that the pool
-        has the room, but this node cannot pass enough blocks on.
-        """
-        if self.engine.is_away():
-            return StorageFullError(
-                f"there is no room for {destination.path or 'this upload'} on this laptop, which is away from its pool. "
-                "Nothing was stored. Connect it, or give it more space for waiting files (ralnode capacity)"
-            )
-        if fits_pool and not self._is_disk_full():
-            return StorageFullError(
-                f"there is no room for {destination.path or 'this upload'}: {describe_stall(self.engine)}"
-            )
-        copies = destination.policy.copies
-        purpose = f" for {copies} copies of it" if self._has_peers() and copies > 1 else ""
-        link = "share it from where it is (ralnode add --link), " if can_link and not self._has_peers() else ""
-        disk, remedy = "", "raise a capacity (ralnode capacity)"
-        if self._is_disk_full():
-            disk = f"The disk of {self.engine.me.name} is full, apart from what `[node] disk_floor` keeps free. "
-            remedy = "make room on that disk"
-        missing = f"{'up to ' if is_upper_bound else ''}{format_size(missing_bytes)} are missing{purpose}"
-        return StorageFullError(
-            f"there is no room for {destination.path or 'this upload'}: {missing}. Nothing was stored. {disk}"
-            f"{offline_advice(self.engine)}{self.upload_evictor.advice()}{await self.trash.advice()}"
-            f"You can add a machine or a disk, {remedy}, {link}or delete other files for good (ralnode rm --now)"
+        write = RefusedWrite(
+            request.destination,
+            missing_bytes,
+            uncommitted,
+            self._is_disk_full(),
+            request.can_link,
+            is_upper_bound,
+            fits_pool,
         )
+        return self._refusals.for_lack_of_room(write)
 
     def _local_shortfall(self, size_bytes: int) -> int:
         usage = self.storage.usage()
@@ -474,7 +424,7 @@ class Admission:
         The headroom is checked while the reservation is held, so that concurrent groups cannot use it up together.
         """
         reservation = await self.try_reserve(size_bytes)
-        if reservation is None or not self._has_peers():
+        if reservation is None or not self.room.has_peers():
             return reservation
         has_headroom = False
         try:
@@ -524,9 +474,9 @@ class Admission:
         while True:
             # Offer the write's blocks to peers, and try to reserve.
             self._stall_clock.observe(self.storage.usage(), peers_backlog_bytes(self.engine), time.monotonic())
-            if self._has_peers():
+            if self.room.has_peers():
                 await self.spiller.activate(spill)
-                if spill.is_due() and not self.shortfall_bytes():
+                if spill.is_due() and self._can_spill(spill, spill.left_bytes):
                     await self.spiller.publish(spill)
             reservation = await self.try_reserve(size_bytes)
             if reservation is not None:
@@ -538,10 +488,10 @@ class Admission:
                 continue
 
             # Measure what the pool lacks, and decide whether the write may wait any longer.
-            group_bytes = sum(self._new_blocks(spill, blocks).values()) if self._has_peers() else size_bytes
+            group_bytes = sum(self._new_blocks(spill, blocks).values()) if self.room.has_peers() else size_bytes
             turn_seconds = time.monotonic() - turn_began_at
             needed_bytes = max(group_bytes, spill.left_bytes)
-            fits_pool = self._shortfall_for(spill, needed_bytes) == 0
+            fits_pool = self._can_spill(spill, needed_bytes)
             if not can_disk_empty:
                 can_disk_empty = not self._is_disk_full() or await self._disk_may_empty()
             stalled_seconds = time.monotonic() - max(waiting_since, self._stall_clock.moved_at)
@@ -567,11 +517,13 @@ class Admission:
             return reservation
         self._note_refused(request, is_overdue=is_overdue)
         rest_bytes = max(needed_bytes, spill.unseen_bytes)
-        lacking_bytes = self._shortfall_for(spill, rest_bytes) or self._local_shortfall(max(size_bytes, rest_bytes))
-        raise await self.refusal(
-            request.destination,
-            lacking_bytes,
-            can_link=request.can_link,
+        shortage = self._spill_shortage(spill, rest_bytes)
+        if shortage is None:
+            shortage = self.room.certain_shortage(request.claim, spill.new_bytes + rest_bytes)
+        raise self._refusal(
+            request,
+            shortage.excess_bytes or self._local_shortfall(max(size_bytes, rest_bytes)),
+            self._uncommitted(spill, rest_bytes),
             is_upper_bound=rest_bytes > needed_bytes,
             fits_pool=fits_pool,
         )
@@ -611,10 +563,6 @@ class Admission:
             return False
         return not (self.spiller.has_leftovers() or await self._is_freeing())
 
-    def _shortfall_for(self, spill: Spill, rest_bytes: int) -> int | None:
-        """Return `shortfall_bytes`, assuming that the remainder of this write has the size `rest_bytes`."""
-        return self.shortfall_bytes(rest_bytes - spill.left_bytes * spill.is_active, spill.copies)
-
     async def _disk_may_empty(self) -> bool:
         """Tell whether blocks are about to leave this disk: replicas that the plan assigns to other nodes, or those of
         deleted files.
@@ -643,14 +591,8 @@ class Admission:
         a write that could still be refused.
         """
         for folder in destination.quota_folders:
-            if await self._fits_quota(destination.path, folder, most_charged_bytes):
-                continue
-            raise QuotaError(
-                f"there is no room for {destination.path} unless old trash or idle uploads go. They were kept, because "
-                f"with up to {format_size(most_charged_bytes)} it may exceed the quota of {folder}. Nothing was stored. "
-                f"{self.upload_evictor.advice()}{await self.trash.advice()}"
-                "You can also add a machine or a disk, or raise a capacity (ralnode capacity)"
-            )
+            if not await self._fits_quota(destination.path, folder, most_charged_bytes):
+                raise self._refusals.for_uncertain_quota(destination.path, folder, most_charged_bytes)
 
     async def _fits_quota(self, path: str, folder: str, size_bytes: int) -> bool:
         """Tell whether the quota of a folder, above or below the path of a write, has room for this size."""
@@ -666,21 +608,26 @@ class Admission:
 
         This is needed under `sync`, where the replicas are made before the commit checks the quotas.
         """
-        lacks_room = new_bytes and self._shortfall([(new_bytes, destination.policy.copies)])[1]
-        if lacks_room and await self._can_free(1, destination.path, with_staged=False):
+        if not new_bytes or not self.room.has_peers():
+            return
+        shortage = self.room.balance().plus({destination.policy.copies: new_bytes}).shortage()
+        if shortage and await self._freeable_bytes(shortage, destination.path):
             await self._check_may_evict(destination, most_charged_bytes)
 
     async def make_room_for_copies(self, path: str) -> None:
         """End idle uploads and evict old trash, if that gives every replica of the committed files a place."""
         if not (self.engine.content_set.trash_bytes or self.spiller.has_blocks()):
             return
-        if (to_free := self._shortfall()[1]) and await self._can_free(to_free, path, with_staged=False):
-            await self._expire_trash()
-            idle, to_free = await self.upload_evictor.candidates(path), self._shortfall()[1]
-            sizes = [each.pool_bytes(planned_host_count(self.engine), with_staged=False) for each in idle]
-            await self.upload_evictor.end(idle, sizes, to_free, path)
-            if to_free > sum(sizes):
-                await self.trash.make_room(to_free - sum(sizes), path)
+        shortage = self.room.committed_shortage()
+        if not shortage or not await self._can_free(shortage, path):
+            return
+        await self._expire_trash()
+        idle = await self.upload_evictor.candidates(path)
+        shortage = self.room.committed_shortage()
+        sizes = [each.relief_bytes(shortage, with_staged=False) for each in idle]
+        await self.upload_evictor.end(idle, sizes, shortage.replica_bytes, path)
+        if shortage.replica_bytes > sum(sizes):
+            await self.trash.make_room(shortage.replica_bytes - sum(sizes), path, shortage)
 
     async def make_room_for_planned(self, size_bytes: int) -> None:
         """End idle uploads, if that lets this node store `size_bytes` of the replicas that the plan assigns to it."""
@@ -702,25 +649,28 @@ class Admission:
         stored_bytes = spill.new_bytes + spill.spilled_bytes
         step_bytes = min(rest_bytes, max(needed_bytes, stored_bytes // _STEP_PARTS))
         idle_uploads = await self.upload_evictor.candidates(path)
-        trash_bytes = await self.trash.reclaimable_bytes(path)
 
         # Evict only if the remaining bytes of all open writes could then fit, and only for this write's next step.
         demand_bytes = rest_bytes + self._announced_bytes(other_than=spill)
         idle_sizes = [upload.staged_bytes for upload in idle_uploads]
-        pool_shortfall = self._shortfall_for(spill, demand_bytes)
+        shortage = self._spill_shortage(spill, demand_bytes)
+        trash_bytes = await self.trash.reclaimable_bytes(path, shortage or NO_SHORTAGE)
         to_free_bytes = step_bytes
-        if pool_shortfall is None:  # this node has no peers
+        if shortage is None:  # this node has no peers
             if await self.fits_here(needed_bytes):
                 return True
             can_fit = await self._would_fit_here(demand_bytes, sum(idle_sizes) + trash_bytes)
         elif any(idle_sizes) and await self.fits_here(demand_bytes - sum(idle_sizes)):
             can_fit = True
-        else:  # the room must come from the whole pool, where sizes include all replicas
-            idle_sizes = [upload.pool_bytes(planned_host_count(self.engine)) for upload in idle_uploads]
-            can_fit = pool_shortfall <= sum(idle_sizes) + trash_bytes
-            to_free_bytes = self._shortfall_for(spill, step_bytes) or 0
+        else:  # the room must come from the whole pool, where sizes count replicas
+            idle_sizes = [upload.relief_bytes(shortage) for upload in idle_uploads]
+            can_fit = shortage.replica_bytes <= sum(idle_sizes) + trash_bytes
+            later_bytes = shortage.relief_bytes(demand_bytes - step_bytes, spill.copies)
+            to_free_bytes = max(0, shortage.replica_bytes - later_bytes)
         can_evict = any(idle_sizes) or trash_bytes
         if not (can_fit and to_free_bytes and can_evict):
+            return False
+        if await self._would_commit_refuse(request, spill.new_bytes + rest_bytes):
             return False
 
         # Idle uploads go first. If they free too little, a later call evicts trash.
@@ -728,21 +678,33 @@ class Admission:
             await self._check_may_evict(request.destination, request.most_charged_bytes)
         if any(idle_sizes):
             await self.upload_evictor.end(idle_uploads, idle_sizes, to_free_bytes, path or "an upload")
-        elif not await self.trash.make_room(min(to_free_bytes, trash_bytes), path):
+        elif not await self.trash.make_room(min(to_free_bytes, trash_bytes), path, shortage or NO_SHORTAGE):
             return False
         self._stall_clock.moved_at = time.monotonic()  # nothing may be evicted for a write that is then refused
         return True
 
     def _announced_bytes(self, other_than: Spill) -> int:
-        """Return the most that the other open writes will still store, apart from what `shortfall_bytes` counts."""
+        """Return the most that the other open writes will still store, apart from what `_uncommitted` counts."""
         others = [each for each in self.spiller.spills.values() if each is not other_than]
         return sum(each.unseen_bytes + (0 if each.is_active else each.left_bytes) for each in others)
 
-    async def _can_free(self, size_bytes: int, path: str, *, with_staged: bool = True) -> bool:
-        """Tell whether evicting idle uploads and old trash would free this much of the pool's space."""
+    async def _would_commit_refuse(self, request: SpaceRequest, new_bytes: int) -> bool:
+        """Tell whether `check_copies` would refuse a write, although this node's store could take its blocks."""
+        shortage = self.room.certain_shortage(request.claim, new_bytes)
+        is_granted = request.claim.open_bytes > 0
+        return bool(shortage) and not is_granted and not await self._can_free(shortage, request.destination.path)
+
+    async def _can_free(self, shortage: Shortage, path: str, *, with_staged: bool = False) -> bool:
+        """Tell whether evicting idle uploads and old trash would end a shortage."""
+        return shortage.replica_bytes <= await self._freeable_bytes(shortage, path, with_staged=with_staged)
+
+    async def _freeable_bytes(self, shortage: Shortage, path: str, *, with_staged: bool = False) -> int:
+        """Return by how much evicting all idle uploads and old trash would reduce the replicas of a shortage.
+        `with_staged` says that the shortage includes the blocks that uploads have not spilled.
+        """
         idle = await self.upload_evictor.candidates(path)
-        size_bytes -= sum(each.pool_bytes(planned_host_count(self.engine), with_staged=with_staged) for each in idle)
-        return size_bytes <= await self.trash.reclaimable_bytes(path)
+        upload_bytes = sum(each.relief_bytes(shortage, with_staged=with_staged) for each in idle)
+        return upload_bytes + await self.trash.reclaimable_bytes(path, shortage)
 
     async def _expire_trash(self) -> bool:
         """Delete the trash that has expired, and return whether there was any."""

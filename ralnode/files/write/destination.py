@@ -33,15 +33,6 @@ class Destination:
     has_copies_below: bool = False
     """Whether a path below this one has its own number of copies."""
 
-    @property
-    def needs_all_copies(self) -> bool:
-        """Tell whether the pool must have room for all replicas, and not only for the first.
-
-        That is so under `sync`, or if a user has set `copies`. A raised priority lifts the latter, because it takes its
-        room from other files.
-        """
-        return self.policy.sync or ("copies" in self.policy.set_at and self.policy.priority <= 0)
-
 
 class Destinations:
     """Reads policies for writes. The callback `prepare` raises RefusedError if the pool cannot accept a write with the

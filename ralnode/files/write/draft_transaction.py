@@ -54,15 +54,35 @@ class DraftTransaction(WriteTransaction):
         `WritePath.resolve`.
         """
         self.destination = self._request.destination = await self._writes.resolve(AddTarget(path))
+        self._claim.policy = self.destination.policy
 
     async def reserve(self, size_bytes: int, ahead_bytes: int, *, may_wait: bool) -> int | None:
         """Hold room for bytes that will be put later, as `ReservedRoom.reserve` describes."""
-        admission = self._writes.admission
         new_bytes = self._spill.new_bytes + size_bytes
-        await admission.check_copies(self.destination, new_bytes)
-        while ahead_bytes and not await admission.can_fit_copies(self.destination, new_bytes + ahead_bytes):
-            ahead_bytes //= AHEAD_PARTS
+        if new_bytes > self._claim.open_bytes:
+            await self._writes.admission.claim_room(self._request, new_bytes)
+        ahead_bytes = await self._claim_ahead(new_bytes, ahead_bytes)
         return await self.reserved_room.reserve(size_bytes, ahead_bytes, may_wait=may_wait)
+
+    async def _claim_ahead(self, new_bytes: int, ahead_bytes: int) -> int:
+        """Claim up to `ahead_bytes` of the pool's room beyond `new_bytes`, and return how much was claimed.
+
+        Most of the free room is left to other writes, since the program may never use what is claimed ahead.
+        """
+        room = self._writes.room
+        others_bytes = sum(room.claimed(other_than=self._claim).values())
+        while ahead_bytes:
+            wanted_bytes = new_bytes + others_bytes + AHEAD_PARTS * ahead_bytes
+            if await self._writes.admission.can_fit_copies(self._request, wanted_bytes):
+                break
+            ahead_bytes //= AHEAD_PARTS
+        room.grant(self._claim, new_bytes + ahead_bytes)
+        return ahead_bytes
+
+    async def renew_reservation(self, size_bytes: int) -> None:
+        """After `reclaim`, hold room again for bytes that the mount has accepted. Even an overfull pool takes them."""
+        self._writes.room.grant(self._claim, self._spill.new_bytes + size_bytes)
+        await self.reserved_room.reserve(size_bytes, 0, may_wait=False)
 
     async def reclaim(self, keys: Sequence[BlockKey]) -> list[BlockKey]:
         """Stage the leaves that an earlier transaction of the same owner has left in the cache.
@@ -139,6 +159,11 @@ class DraftTransaction(WriteTransaction):
         if has_failed:
             self._protection.close()
         await super()._stop_writer(has_failed=has_failed)
+
+    async def _check_room_for_copies(self, dags: Dags) -> None:
+        """Check only copies that a user has asked for. The program was told long ago that its bytes are written."""
+        if self._writes.room.needs_all_copies(self.destination.policy):
+            await super()._check_room_for_copies(dags)
 
     async def _publish(self, dags: Dags, change: Callable[[WriteBatch], T]) -> T:
         with self._protection:

@@ -28,7 +28,8 @@ from ralnode.engine.events import Listed
 from ralnode.files.push.push import Push
 from ralnode.files.push.pusher import Pusher
 from ralnode.files.push.targets import Placement
-from ralnode.files.write.destination import Destination, Destinations
+from ralnode.files.write.destination import Destinations
+from ralnode.files.write.room_account import Claim, RoomAccount
 from ralnode.namespace.model.rows import split
 from ralnode.namespace.service.database import NamespaceDb, resolve_all
 from ralnode.namespace.write.batch import WriteBatch
@@ -73,13 +74,20 @@ class GroupCommit:
     """The queue of small files of one node. The node cannot work without the task that calls `run`."""
 
     def __init__(
-        self, storage: Storage, guard: GcGuard, namespace_db: NamespaceDb, destinations: Destinations, pusher: Pusher
+        self,
+        storage: Storage,
+        guard: GcGuard,
+        namespace_db: NamespaceDb,
+        destinations: Destinations,
+        pusher: Pusher,
+        room: RoomAccount,
     ) -> None:
         self._storage = storage
         self._guard = guard
         self._namespace_db = namespace_db
         self._destinations = destinations
         self._pusher = pusher
+        self._room = room
         self._waiting: list[_File] = []
         self._wanted_count = 1
         self._enough = asyncio.Event()
@@ -142,7 +150,9 @@ class GroupCommit:
         synced = []
         plain = []
         for file, policy in zip(group, policies, strict=True):
-            if policy.sync:
+            if not self._claim_room(file, policy):
+                resolve_all([file.done], [NeedsTransactionError()])
+            elif policy.sync:
                 synced.append((file, policy))
             else:
                 plain.append((file, policy))
@@ -154,7 +164,14 @@ class GroupCommit:
             is_written = asyncio.Event()
             tasks.append(self._start(plain, partial(self._write_plain, is_written=is_written)))
             await is_written.wait()
-        await asyncio.wait(tasks, timeout=_NEXT_GROUP_DELAY_SECONDS_MAX)
+        if tasks:
+            await asyncio.wait(tasks, timeout=_NEXT_GROUP_DELAY_SECONDS_MAX)
+
+    def _claim_room(self, file: _File, policy: Policy) -> bool:
+        """Claim the pool's room for a file until it is answered. Return False unless the file is sure to fit."""
+        claim = Claim(policy, is_committing=True)
+        file.done.add_done_callback(lambda _: self._room.release(claim))
+        return self._room.try_grant(claim, len(file.block.data))
 
     async def _expected_policies(self, paths: Sequence[str]) -> list[Policy]:
         """Return the probable policy of each path. Files that follow others into a folder need no query."""
@@ -225,7 +242,7 @@ class GroupCommit:
         If that change is rolled back although the disk works, each file gets a change of its own.
         """
         default_copies = self._destinations.default_copies
-        change = partial(_name_all, files, default_copies, is_overcommitted=self._pusher.is_overcommitted())
+        change = partial(_name_all, files, default_copies)
         try:
             results, self._last_policies = await self._namespace_db.change(change, listed)
         except Exception as error:
@@ -244,9 +261,7 @@ async def _push_blocks(files: _Files, push: Push) -> bool:
     return all([await push.store(some, placement) for placement, some in blocks.items()])
 
 
-def _name_all(
-    files: _Files, default_copies: int, batch: WriteBatch, *, is_overcommitted: bool
-) -> tuple[list[Any], dict[str, Policy]]:
+def _name_all(files: _Files, default_copies: int, batch: WriteBatch) -> tuple[list[Any], dict[str, Policy]]:
     """Write the rows. Return each file's result or refusal, and the policies that their folders pass on to files.
 
     If a file is refused after it has changed rows, raise the refusal, so that the namespace rolls the whole group back.
@@ -260,7 +275,7 @@ def _name_all(
             inherited[folder] = policy
         change_count = batch.table.db.total_changes
         try:
-            _check_policy(file.path, policy, expected, is_overcommitted=is_overcommitted)
+            _check_policy(policy, expected)
             results.append(file.name(batch))
         except RalnodeError as error:
             if _is_disk_fault(error) or batch.table.db.total_changes != change_count:
@@ -273,10 +288,10 @@ def _is_disk_fault(error: Exception) -> bool:
     return isinstance(error, LocalError) and not isinstance(error, QuotaError)
 
 
-def _check_policy(path: str, policy: Policy, expected: Policy, *, is_overcommitted: bool) -> None:
-    """Raise NeedsTransactionError if a file's replicas need admission, or if it was pushed for another policy."""
-    is_as_expected = (policy.copies, policy.sync) == (expected.copies, expected.sync)
-    if not is_as_expected or (is_overcommitted and Destination(path, policy).needs_all_copies):
+def _check_policy(policy: Policy, expected: Policy) -> None:
+    """Raise NeedsTransactionError if a file was admitted and pushed for another policy than it has."""
+    has_new_copies_setting = "copies" in policy.set_at and "copies" not in expected.set_at
+    if (policy.copies, policy.sync) != (expected.copies, expected.sync) or has_new_copies_setting:
         raise NeedsTransactionError
 
 

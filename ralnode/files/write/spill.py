@@ -249,6 +249,17 @@ class Spiller:
                 self._anchors[file] = _Anchor(part.anchor, spill.name)
         await self._renew_spare()
 
+    def unspilled_content(self, *, with_expected: bool = False) -> Counter[int]:
+        """Return the new bytes of the open writes that the block table lacks, by their number of copies.
+        `with_expected` adds what the active spills are sure to store later.
+        """
+        sizes = Counter[int]()
+        for spill in self.spills.values():
+            sizes[spill.copies] += spill.new_bytes
+            if with_expected and spill.is_active:
+                sizes[spill.copies] += spill.left_bytes
+        return sizes
+
     def has_blocks(self) -> bool:
         """Tell whether open writes have stored something that peers could take."""
         return any(each.leaves or each.part_count for each in self.spills.values())

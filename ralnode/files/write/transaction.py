@@ -39,6 +39,7 @@ from ralnode.files.write.commit import Dags, UncommittedBlocks
 from ralnode.files.write.destination import Destination
 from ralnode.files.write.group_guess import GroupGuess, guessed_groups
 from ralnode.files.write.packed_dags import PackedDags
+from ralnode.files.write.room_account import Claim
 from ralnode.files.write.second_copy import with_second_copy, without_second_copy
 from ralnode.files.write.sizes import WriteSize, most_charged_bytes
 from ralnode.files.write.spill import leaves_among
@@ -98,7 +99,8 @@ class WriteTransaction:
         self._writes = writes
         self._options = options
         self._spill = writes.spiller.open(destination.policy.copies, destination.policy.priority, owner)
-        self._request = SpaceRequest(destination, self._spill, can_link=options.can_link)
+        self._claim = Claim(destination.policy, self._spill)
+        self._request = SpaceRequest(destination, self._spill, self._claim, can_link=options.can_link)
         self._reservation: Reservation | None = None
         self._writer: GroupWriter | None = None
         self._keys = array("Q")
@@ -166,7 +168,8 @@ class WriteTransaction:
         self._spill.unseen_bytes = size.stored_bytes
         request.most_charged_bytes = most_charged_bytes(size.content_bytes, size.name_count)
         self._is_sized = bool(size.content_bytes)
-        fits_policy = await admission.fits_policy(self.destination, size.content_bytes)
+        self._claim.needs_own_room = not size.is_linked
+        fits_policy = await admission.fits_policy(self.destination, self._claim, size.content_bytes)
         if fits_policy and await self._take_room(size.stored_bytes):
             return
         if size.measure is not None and not (fits_policy and size.is_linked):
@@ -174,7 +177,7 @@ class WriteTransaction:
             # The files in a CAR can be larger than the CAR itself.
             request.most_charged_bytes = most_charged_bytes(max(size.content_bytes, changed_bytes), size.name_count)
             await admission.check_quotas(self.destination, changed_bytes)
-            await admission.check_copies(self.destination, new_bytes)
+            await admission.check_copies(request, new_bytes)
             await self._admit_exactly(size.stored_bytes if size.is_linked else new_bytes, may_reserve=size.is_linked)
             return
         if not fits_policy:
@@ -391,9 +394,11 @@ class WriteTransaction:
         are not published yet.
         """
         self.expires_at = float("inf")
+        self._claim.is_committing = True
         try:
             yield
         except Exception:
+            self._claim.is_committing = False
             await self._after_failed_commit()
             raise
         except BaseException:
@@ -416,7 +421,9 @@ class WriteTransaction:
         """Commit one part of a large write, inside `committing`. `pages` and `files` are read in threads. `not_kept`
         comes from `Committer.keeping`.
         """
-        if self.destination.needs_all_copies or self.destination.has_sync:
+        room = self._writes.room
+        may_lack_room = room.possible_shortage(self._claim, self._request.most_charged_bytes)
+        if may_lack_room or room.needs_all_copies(self.destination.policy) or self.destination.has_sync:
             return await self._commit(await asyncio.to_thread(lambda: list(chain.from_iterable(pages))), files, change)
         async with without_second_copy(self._writes.pusher):
             return await self._writes.committer.commit_kept(self.destination.path, pages, change, not_kept)
@@ -442,9 +449,10 @@ class WriteTransaction:
             return await self._publish(dags, change)
 
     async def _check_room_for_copies(self, dags: Dags) -> None:
-        """Raise StorageFullError if the policy demands all copies and the pool has no room for them."""
-        if self.destination.needs_all_copies:
-            await self._writes.admission.check_copies(self.destination, await self._unpooled_bytes(dags))
+        """Claim the pool's room for the new blocks, or raise StorageFullError."""
+        upper_bound_bytes = sum(dag.leaves.total_bytes for _, dag in dags)
+        if not self._writes.room.try_grant(self._claim, upper_bound_bytes):
+            await self._writes.admission.claim_room(self._request, await self._unpooled_bytes(dags))
 
     async def _publish(self, dags: Dags, change: Callable[[WriteBatch], T]) -> T:
         """Make the local replicas and apply the change, for a destination without `sync`."""
@@ -471,6 +479,7 @@ class WriteTransaction:
             self._writes.committer.uncommitted.remove_all(self._spooled_counts)
         self._spooled, self._spooled_counts = [], None
         self._writes.spiller.close(self._spill)
+        self._writes.room.release(self._claim)
         self._writes.open.pop(self.id, None)
         self._writes.uploads.remove_part(self.id)
         return keys

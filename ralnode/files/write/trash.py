@@ -13,18 +13,18 @@ from dataclasses import dataclass
 from typing import Final
 
 import numpy as np
+import numpy.typing as npt
 
-from ralnode.api import Demand, Instant, Liveness, RalnodeError, Root
+from ralnode.api import Instant, Liveness, RalnodeError, Root
+from ralnode.api._room import NO_SHORTAGE, Shortage
 from ralnode.api.measures import host_rooms
 from ralnode.core.limits import ROOM_SECONDS
 from ralnode.engine.health.replica_reports import has_disk_problem
-from ralnode.engine.placement.space_offer import fillable_rooms, storable_bytes, unplaceable_bytes
 from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.model import folder_quotas
 from ralnode.namespace.model.change_log import Changes
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import NEVER, Content, Kind, Row, node_of
-from ralnode.namespace.model.trash import largest_trash, trash_advice
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.retention import eviction, mount_versions
 from ralnode.namespace.retention.expiry import TrashExpiry
@@ -38,16 +38,14 @@ _CHECK_SECONDS: Final = 15.0
 _RELEASE_SECONDS: Final = 10.0
 _REWRITTEN_SECONDS: Final = 1.0
 """The interval at which the holds of files that a mount keeps rewriting are checked."""
-_ADVISED_MAX: Final = 2000
-"""The number of the largest files in the trash that `advice` checks for blocks shared with other files."""
 
 
 @dataclass(eq=False, repr=False)
 class Trash:
     """The trash of one node, which must keep `run` running. Nothing is deleted while this machine's clock may be wrong.
 
-    `confirm` returns the contents that have the given numbers of replicas. Sizes include all replicas, except the size
-    for quotas.
+    `confirm` returns the contents that have the given numbers of replicas. Sizes count the replicas that relieve the
+    given `shortage`. Without one, they count each block once.
     """
 
     namespace_db: NamespaceDb
@@ -63,11 +61,6 @@ class Trash:
         self._freed_bytes = 0
         """The total that `make_room` has freed."""
         self._was_short_of_room = False
-        self._unfreed_bytes = 0
-        """The part of the trash's size that emptying it would not free. It was computed when the engine's files had the
-        turn `_advised_turn`.
-        """
-        self._advised_turn = -1
         self._rewritten: set[str] = set()
         """The paths that were given to `release_soon` and have not been checked since."""
         self._has_rewritten = asyncio.Event()
@@ -234,11 +227,11 @@ class Trash:
                     wanted[source.root] = hosts.wanted_replicas(source.copies)
         return wanted
 
-    async def reclaimable_bytes(self, path: str = "") -> int:
+    async def reclaimable_bytes(self, path: str = "", shortage: Shortage = NO_SHORTAGE) -> int:
         """Return the most that `make_room` could free now for a write to this path."""
-        return int(self._freed_by(await self._victims(path)).sum())
+        return int(self._freed_by(await self._victims(path, shortage), shortage).sum())
 
-    async def make_room(self, size_bytes: int, path: str = "") -> bool:
+    async def make_room(self, size_bytes: int, path: str = "", shortage: Shortage = NO_SHORTAGE) -> bool:
         """Evict the oldest trash, enough to free `size_bytes` for a write to `path`. Return False, and evict nothing,
         if the trash cannot free that much.
         """
@@ -249,8 +242,8 @@ class Trash:
                 if size_bytes <= 0:
                     return True
             await self.expire()
-            victims = await self._victims(path)
-            freed = self._freed_by(victims)
+            victims = await self._victims(path, shortage)
+            freed = self._freed_by(victims, shortage)
             count = int(np.searchsorted(np.cumsum(freed), max(1, size_bytes))) + 1
             if count > len(victims):
                 return False
@@ -275,20 +268,8 @@ class Trash:
             lambda batch: folder_quotas.room_in_quotas(batch.table, batch.policies, path, content, batch.clock)
         )
 
-    async def advice(self) -> str:
-        """Return the sentence for a refused write that says how large the trash is and what emptying it would free."""
-        files = self.engine.content_set
-        if files.trash_bytes and self._advised_turn != files.turn:
-            turn = files.turn
-            roots = await self.namespace_db.read(lambda txn: largest_trash(txn.table, _ADVISED_MAX))
-            sizes = [source.size_bytes if (source := files.get(root)) else None for root in roots]
-            if None in sizes or not self.engine.is_listed():
-                return trash_advice(files.trash_bytes)
-            self._unfreed_bytes = sum(filter(None, sizes)) - int(self.engine.table.freed_by(roots, 1).sum())
-            self._advised_turn = turn
-        return trash_advice(files.trash_bytes, unfreed_bytes=self._unfreed_bytes)
-
-    async def _victims(self, path: str) -> Sequence[eviction.Victim]:
+    async def _victims(self, path: str, shortage: Shortage) -> Sequence[eviction.Victim]:
+        """Return the trash that may give way, except that whose eviction would not reduce the shortage."""
         now = self.clock()
         if not self.engine.content_set.trash_bytes or self.engine.clocks.trusted_dates(now) is None:
             return []
@@ -296,10 +277,18 @@ class Trash:
             return []  # the shortage is in the laptop's own space, which the trash does not take
         if self.engine.is_freeing_paused:  # the trash would go without freeing any room
             return []
-        return await self.namespace_db.read(lambda txn: eviction.find_victims(txn.table, now.unix_ms, path))
+        victims = await self.namespace_db.read(lambda txn: eviction.find_victims(txn.table, now.unix_ms, path))
+        if not shortage.fitting_copies:
+            return victims
+        return [victim for victim in victims if self._copies_of(victim) > shortage.fitting_copies]
 
-    def _freed_by(self, victims: Sequence[eviction.Victim]) -> np.ndarray[tuple[int], np.dtype[np.int64]]:
-        return self.engine.table.freed_by([each.root for each in victims], planned_host_count(self.engine))
+    def _copies_of(self, victim: eviction.Victim) -> int:
+        source = self.engine.content_set.get(victim.root)
+        return source.copies if source else 0
+
+    def _freed_by(self, victims: Sequence[eviction.Victim], shortage: Shortage) -> npt.NDArray[np.int64]:
+        roots = [each.root for each in victims]
+        return self.engine.table.freed_by(roots, shortage.machine_count, shortage.fitting_copies)
 
     async def _make_room_for_repair(self) -> None:
         """Evict trash if replicas have lacked space for two rounds in a row. Nodes that do this at the same time choose
@@ -309,28 +298,14 @@ class Trash:
         """
         engine = self.engine
         plan, copies = engine.active_plan, engine.copies()
-        rooms, demand = (fillable_rooms(plan.view.nodes), plan.demand) if plan else ([], Demand())
-        lacking_bytes = unplaceable_bytes(rooms, demand)
-        lacks_room = (
-            bool(lacking_bytes and copies.unplaced_bytes) and not copies.disagreeing and engine.table.is_planned
-        )
+        shortage = plan.shortage if plan else NO_SHORTAGE
+        lacks_room = bool(shortage and copies.unplaced_bytes) and not copies.disagreeing and engine.table.is_planned
         nodes = filter(None, map(engine.node, engine.live()))
         lacks_room &= not any(map(has_disk_problem, nodes))  # such a disk may be back in a minute
         is_lasting, self._was_short_of_room = lacks_room and self._was_short_of_room, lacks_room
         if is_lasting:
             self._was_short_of_room = False
-            block_bytes, copy_bytes = demand.wanted_bytes(1), demand.wanted_bytes(len(rooms))
-            await self.make_room(bytes_to_free(rooms, block_bytes, copy_bytes, lacking_bytes))
-
-
-def bytes_to_free(rooms: Sequence[int], block_bytes: int, copy_bytes: int, unplaced_bytes: int) -> int:
-    """Return how many bytes of replicas must be deleted so that the rest fit on hosts with these `rooms`.
-
-    `block_bytes` counts each block once, and `copy_bytes` counts all its replicas. The result can exceed `unplaced_bytes`:
-    if one disk is much larger than the others, space that is freed on that disk makes room for no further replica.
-    """
-    mean_copies = copy_bytes / block_bytes
-    return max(unplaced_bytes, copy_bytes - int(mean_copies * storable_bytes(rooms, mean_copies)))
+            await self.make_room(shortage.replica_bytes, shortage=shortage)
 
 
 def planned_host_count(engine: PoolView) -> int:

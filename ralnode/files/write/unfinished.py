@@ -17,6 +17,7 @@ import numpy as np
 
 from ralnode.api import NotFoundError
 from ralnode.api._folders import is_within
+from ralnode.api._room import Shortage
 from ralnode.api.quantities import format_size
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.destination import Destinations
@@ -158,9 +159,9 @@ class IdleUpload(NamedTuple):
     """The size of its blocks in spilled parts, which the pool replicates like files."""
     copies: int
 
-    def pool_bytes(self, machine_count: int, *, with_staged: bool = True) -> int:
-        """Return the space that all replicas of these blocks take, or would take."""
-        return (self.spilled_bytes + self.staged_bytes * with_staged) * min(self.copies, machine_count)
+    def relief_bytes(self, shortage: Shortage, *, with_staged: bool = True) -> int:
+        """Return by how much the end of this upload reduces the replicas of a shortage."""
+        return shortage.relief_bytes(self.spilled_bytes + self.staged_bytes * with_staged, self.copies)
 
 
 @dataclass(eq=False, repr=False)
@@ -192,7 +193,8 @@ class UploadEvictor:
         counted = {
             key for name, spill in self.spiller.spills.items() if name not in idle_spills for key in spill.new_sizes
         }
-        return [found for upload in idle if (found := self._candidate(upload, counted)).pool_bytes(1)]
+        found = [self._candidate(upload, counted) for upload in idle]
+        return [each for each in found if each.staged_bytes or each.spilled_bytes]
 
     def _candidate(self, upload: Upload, counted: set[int]) -> IdleUpload:
         """Work out how much an upload would free. Skip the blocks in `counted`, and add the upload's own blocks to that

@@ -29,6 +29,7 @@ from ralnode.files.write.copy_check import CopyCheck
 from ralnode.files.write.destination import Destination, Destinations
 from ralnode.files.write.file_dags import single_leaf_dag
 from ralnode.files.write.group_commit import GroupCommit, NeedsTransactionError
+from ralnode.files.write.room_account import Claim, RoomAccount
 from ralnode.files.write.sizes import WriteSize
 from ralnode.files.write.sound_copies import SoundCopies
 from ralnode.files.write.spill import Spiller
@@ -82,13 +83,14 @@ class WritePath:
         self.spiller = Spiller(storage, index, engine, namespace_db, self.committer)
         self.uploads = UnfinishedUploads()
         upload_evictor = UploadEvictor(self.uploads, destinations, self.spiller, engine, log_event)
-        self.admission = Admission(storage, engine, self.spiller, trash, self.committer, upload_evictor)
+        self.room = RoomAccount(engine)
+        self.admission = Admission(storage, engine, self.room, self.spiller, trash, self.committer, upload_evictor)
         acks = ReplicaAcks(self.copies, engine.version_vector)
         self.sound_copies = SoundCopies(engine, finder, index, pusher)
         self.sync = SyncCommitter(
             acks, namespace_db, self.copies, self.committer, self.spiller, self.admission, pusher, self.sound_copies
         )
-        self.group_commit = GroupCommit(storage, guard, namespace_db, destinations, pusher)
+        self.group_commit = GroupCommit(storage, guard, namespace_db, destinations, pusher, self.room)
         self.open: dict[str, WriteTransaction] = {}
         """The open transactions, by id."""
         self._waiting_since = time.monotonic()
@@ -127,7 +129,8 @@ class WritePath:
 
     async def fits_unmeasured(self, destination: Destination, size: WriteSize) -> bool:
         """Tell whether `admit` would take a write by its upper bound, so that its source need not be hashed first."""
-        fits_policy = await self.admission.fits_policy(destination, size.content_bytes)
+        claim = Claim(destination.policy, needs_own_room=not size.is_linked)
+        fits_policy = await self.admission.fits_policy(destination, claim, size.content_bytes)
         return fits_policy and (size.is_linked or await self.admission.fits_here(size.stored_bytes))
 
     async def write_block(
@@ -231,7 +234,7 @@ class WritePath:
         """
         while True:
             await asyncio.sleep(_MAINTENANCE_SECONDS)
-            self.admission.note_offers()
+            self.room.recent_offers()  # this records them
             for transaction in [each for each in self.open.values() if each.expires_at < time.monotonic()]:
                 await transaction.abort()
             await self.uploads.expire()

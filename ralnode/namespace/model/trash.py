@@ -22,29 +22,15 @@ TRASH_ONLY: Final = f"({_TRASH_CONTENTS}) r WHERE NOT {HAS_PRESENT_CONTENT}"
 """The FROM clause that yields the `root` and `size` of each content that only deleted files and old versions have."""
 
 
-def largest_trash(table: Table, limit: int) -> list[Root]:
-    """Return the largest of the contents that only deleted files and old versions have."""
-    return [root for (root,) in table.db.execute(f"SELECT root FROM {TRASH_ONLY} ORDER BY size DESC LIMIT ?", (limit,))]
-
-
 def trash_ended_by(table: Table, path: str, time_ms: int) -> Iterator[Row]:
     """Yield the rows at and below a path that ended by a time, and whose content no live row has."""
     where, values = within(path)
     return table.rows(f"{ENDED} AND r.ended <= :time AND {where} AND NOT {HAS_PRESENT_CONTENT}", time=time_ms, **values)
 
 
-def trash_advice(trash_bytes: int, folder: str = "", *, unfreed_bytes: int = 0) -> str:
-    """Return the sentence for a refusal that says how large the trash is and how to empty it, or "" without trash.
-
-    `unfreed_bytes` of the trash would not be freed, being sparse regions or blocks that other files share. They are
-    mentioned if they exceed a tenth.
-    """
+def trash_advice(trash_bytes: int, folder: str) -> str:
+    """Return the sentence for a refusal that says how large a folder's trash is and how to empty it, or "" without any."""
     command = f"ralnode rm --trash {path_argument(folder)}" if folder else "ralnode rm --trash"
-    if trash_bytes and 10 * unfreed_bytes > trash_bytes:
-        return (
-            f"The trash holds {format_size(trash_bytes)}, but `{command}` would free only "
-            f"{format_size(max(0, trash_bytes - unfreed_bytes))}, since equal blocks are stored once. "
-        )
     return f"The trash holds {format_size(trash_bytes)}; `{command}` frees it. " if trash_bytes else ""
 
 

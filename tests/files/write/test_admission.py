@@ -65,7 +65,7 @@ async def test_copies_that_the_pool_cannot_honour_are_refused(tmp_path, monkeypa
         with pytest.raises(StorageFullError, match="for 2 copies"):
             await large.api.add(Content("a", 22 * MB, copies=2), noise(22))
         await large.api.add(Content("a", 22 * MB), noise(22))  # by default, room for a first copy is enough
-        assert large.writes.admission.unplaced_bytes()
+        assert large.writes.room.overfill()
 
 
 async def test_sync_publishes_nothing_that_was_not_copied_and_covers_copies_and_moves(tmp_path, monkeypatch):

@@ -375,7 +375,7 @@ async def test_parts_that_fill_the_pool_are_refused_and_a_restart_frees_their_ro
     home = Home(tmp_path / "home")
     async with home.node("ann", "50 MiB") as ann:
         async with home.node("bob", "50 MiB") as bob, asyncio.timeout(LIMIT_SECONDS):
-            await until(lambda: know_each_other(ann, bob) and bob.writes.admission.shortfall_bytes(0, 0) == 0)
+            await until(lambda: know_each_other(ann, bob) and bob.writes.room.has_peers())
             with pytest.raises(StorageFullError):
                 for number in range(11):
                     await bob.api.tree.stage(_film(5 * MIB, number))
@@ -392,9 +392,7 @@ async def test_parts_that_have_come_go_to_other_machines_when_room_is_needed(tmp
         home.node("ann", "300 MB") as ann,
         home.node("bob", "300 MB") as bob,
     ):
-        await until(
-            lambda: know_each_other(small, ann, bob) and small.writes.admission.shortfall_bytes(60 * MIB, 2) == 0
-        )
+        await until(lambda: know_each_other(small, ann, bob) and small.writes.room.balance().free_bytes(2) >= 60 * MIB)
         parts = [await small.api.tree.stage(_film(2 * MIB, number)) for number in range(14)]
         parts += await asyncio.gather(*(small.api.tree.stage(_film(2 * MIB, number)) for number in range(14, 26)))
         await small.api.tree.put("film", parts)

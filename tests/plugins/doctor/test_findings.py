@@ -4,12 +4,10 @@ from dataclasses import replace
 
 import pytest
 from judged_pool import ANN, BOB, ME, NODES, Pool
-from page_status import entry, node, status
+from page_status import node, status
 
-from ralnode.api import Health, Instant, Liveness
+from ralnode.api import Instant, Liveness
 from ralnode.api.problems import DISK_GONE, LEFT_OUT, Problem
-from ralnode.engine.health.findings import find_shortages
-from ralnode.engine.health.headline import HeadlineInputs
 from ralnode.engine.health.replica_reports import ReplicaSummary
 from ralnode_doctor import problems
 from ralnode_doctor.finding import Target
@@ -17,6 +15,7 @@ from ralnode_ui_web.repairs import repairs
 
 GB = 10**9
 SHORT = ReplicaSummary(unplaced_bytes=5_000_000)
+SMALL = {each: {"room_bytes": 4_000_000 + 2**20} for each in NODES}
 MIRROR = {each: {"planner": "mirror/1"} for each in NODES}
 OTHER = {**MIRROR, BOB: {"planner": "random/1"}}
 
@@ -38,8 +37,8 @@ def from_doctor(now):
 @pytest.mark.parametrize(
     ("inputs", "cause", "remedy"),
     [
-        ({"copies": SHORT}, "no room for 5.0 MB", "`ralnode rm --now`"),
-        ({"copies": SHORT, "records": {BOB: {"activity": "disk full"}}}, "bob's disk is full", "Make room there"),
+        ({"copies": SHORT, "records": SMALL}, "holds 4.0 MB too much", "`ralnode rm --now PATH`"),
+        ({"copies": SHORT, "records": {BOB: {"activity": "disk full"}}}, "no room for 5.0 MB", "Make room on the disk of bob"),
         ({"copies": SHORT, "records": MIRROR, "is_planner_at_fault": True}, "`mirror` leaves", "`ralnode plan use`"),
         ({"copies": replace(SHORT, is_crowded=True)}, "disks of one machine", "`PlanNode.host`"),
         ({"off": [ANN, BOB]}, "until ann or bob is back", "`ralnode get FOLDER`"),
@@ -72,14 +71,18 @@ def test_the_page_and_doctor_give_the_same_remedy_for_the_problem_of_an_offline_
 
 def test_more_capacity_is_advised_only_where_it_helps():
     def finding(**changes):
-        has_all = node("attic", copy_bytes=300 * GB)
-        small = node("cellar", capacity_bytes=200 * GB, used_bytes=200 * GB, copy_bytes=200 * GB)
-        entries = [entry(1, size_bytes=300 * GB, health=Health.NO_ROOM)]
-        inputs = HeadlineInputs(Health.NO_ROOM, entries, unplaced_bytes=100 * GB)
-        (found,) = find_shortages(inputs, [has_all, replace(small, **changes)])
+        disk = {"disk_total_bytes": 100 * GB, "disk_free_bytes": 50 * GB}
+        small = {**disk, "capacity_bytes": 16_000_000, "used_bytes": 12_000_000, "room_bytes": 8_000_000}
+        pair = [ME, BOB]
+        (found,) = judged(copies=SHORT, known=pair, holders=pair, records={BOB: small | changes}).findings
         return found
 
-    assert finding().remedy.endswith("The disk of cellar has room: raise its capacity to at least 315 GB.")
-    assert repairs(replace(status(0), findings=(finding(),)))[0].link == "/machines/12D3KooWcellar"
-    assert finding(disk_free_bytes=105 * GB).remedy.endswith("at least 305 GB."), "the margin never exceeds the disk"
-    assert finding(disk_free_bytes=GB).node_id == finding(problems=(Problem(DISK_GONE),)).node_id == ""
+    assert finding().remedy.startswith("Raise the capacity of bob: `ralnode capacity 25.0MB --node bob`.")
+    assert repairs(replace(status(0), findings=(finding(),)))[0].link == "/machines/bob"
+    assert "capacity 22.0MB" in finding(disk_free_bytes=12_000_000).remedy, "the advice never exceeds the disk"
+    assert finding(disk_free_bytes=5_000_000).node_id == finding(problems=(Problem(DISK_GONE),)).node_id == ""
+
+
+def test_doctor_advises_no_fewer_copies_while_a_machine_is_off():
+    (text,) = from_doctor(Pool(kept=[(ME,)]).status(off=[BOB], known=[ME, BOB], holders=[ME]))
+    assert "switch on bob" in text and "--copies" not in text

@@ -5,8 +5,8 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
+from ralnode.api._room import RoomBalance
 from ralnode.api.measures import host_numbers, host_rooms
-from ralnode.engine.placement.space_offer import storable_bytes
 from ralnode.testing.planner_views import make_blocks, make_view
 from ralnode_planner_rendezvous import scheme
 from ralnode_planner_rendezvous.planner import RendezvousPlanner
@@ -35,7 +35,7 @@ def host_counts(view):
 )
 def test_every_copy_that_fits_is_on_another_machine(shares, hosts, fullness, copies):
     blocks = make_blocks(1, 3000, copies=copies, sizes=[1 << 20, 300_000])
-    fitting = storable_bytes(host_rooms(on_hosts(make_view(shares, blocks, 1.0), hosts).nodes), copies)
+    fitting = RoomBalance(host_rooms(on_hosts(make_view(shares, blocks, 1.0), hosts).nodes), {}).free_bytes(copies)
     view = on_hosts(make_view(shares, blocks, int(blocks.sizes.sum()) / fitting / fullness), hosts)
     counts = host_counts(view)
     assert counts.min() >= 1

@@ -301,9 +301,7 @@ async def test_an_upload_may_be_larger_than_the_machine_of_the_page(
     data = random.Random(9).randbytes(24_000_000)
     async with running(tmp_path, "desk", join_code(pair[0]), "20 MB") as desk:
         await until(
-            lambda: (
-                desk.status().storable_bytes > len(data) and not desk.writes.admission.shortfall_bytes(len(data), 2)
-            ),
+            lambda: desk.status().storable_bytes > len(data) and desk.writes.room.balance().free_bytes(2) >= len(data),
             LIMIT_SECONDS,
         )
         client = await page_of(desk)

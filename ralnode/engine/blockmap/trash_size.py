@@ -1,0 +1,47 @@
+"""Works out from the block table how much room deleted files take. Blocks that other files share do not count."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import Final
+
+import numpy as np
+
+from ralnode.api import Root
+from ralnode.api._room import BytesByCopies
+from ralnode.engine.blockmap.block_rows import Rows
+from ralnode.engine.blockmap.block_table import BlockTable
+from ralnode.engine.blockmap.content_set import ContentSet
+from ralnode.engine.blockmap.key_sets import distinct
+
+_SAMPLED_BLOCKS: Final = 32_768
+"""A pool with over twice as many blocks is sampled, so that the estimate holds up the event loop only briefly."""
+
+
+def estimate_trash(table: BlockTable, content_set: ContentSet) -> BytesByCopies:
+    """Estimate what emptying the whole trash would free. The result is only for advice, and nothing is erased by it."""
+    if not content_set.trash_bytes:
+        return {}
+    stride = max(1, len(table) // _SAMPLED_BLOCKS)
+    sampled_keys = np.concatenate([rows.keys[::stride] for rows in table.parts()])
+    sample, _ = table.lookup(distinct(sampled_keys))
+    sizes = _sizes_of(sample[table.only_of(sample, content_set.are_trash)])
+    # Shards round their part of the sample up, so the stride would overstate the result.
+    return {copies: size_bytes * len(table) // len(sample) for copies, size_bytes in sizes.items()}
+
+
+def measure_contents(table: BlockTable, roots: Sequence[Root]) -> BytesByCopies:
+    """Return exactly what dropping these contents would free. This scans all rows, unless there are no roots."""
+    if not roots:
+        return {}
+    numbers = table.roots.numbers_of(roots)
+    rows, _ = table.lookup(distinct(table.leaves(numbers).keys))
+    return _sizes_of(rows[table.only_of(rows, lambda users: np.isin(users, numbers))])
+
+
+def _sizes_of(rows: Rows) -> BytesByCopies:
+    sizes = Counter[int]()
+    for copies in np.unique(rows.copies).tolist():
+        sizes[copies] = rows[rows.copies == copies].size_bytes
+    return sizes

@@ -1,0 +1,94 @@
+"""Words the errors with which every entrance refuses a write for lack of room. `Admission` decides when to raise them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass
+
+from ralnode.api import StorageFullError
+from ralnode.api._room import BytesByCopies
+from ralnode.api.policy import QuotaError
+from ralnode.api.quantities import format_size
+from ralnode.engine.blockmap.trash_size import estimate_trash
+from ralnode.engine.health.room_remedies import RemedyFinder, advise_on_trash
+from ralnode.engine.pool_view import PoolView
+from ralnode.files.write.destination import Destination
+from ralnode.files.write.room_account import RoomAccount
+from ralnode.files.write.stalls import describe_stall, offline_advice
+from ralnode.files.write.unfinished import UploadEvictor
+
+
+@dataclass(frozen=True, slots=True)
+class RefusedWrite:
+    """The facts about a write that does not fit."""
+
+    destination: Destination
+    missing_bytes: int
+    """The size of the files that a user would have to delete."""
+    uncommitted: BytesByCopies
+    """The room that this write and the other open ones need beside the pool's files."""
+    is_disk_full: bool
+    can_link: bool = False
+    is_upper_bound: bool = False
+    fits_pool: bool = False
+    """Whether the pool has the room, but this node cannot pass enough blocks on."""
+
+
+@dataclass(frozen=True, eq=False, repr=False)
+class Refusals:
+    """Builds the refusals of one node, with the remedies that would help."""
+
+    engine: PoolView
+    room: RoomAccount
+    upload_evictor: UploadEvictor
+
+    def for_lack_of_room(self, write: RefusedWrite) -> StorageFullError:
+        no_room = f"there is no room for {write.destination.path or 'this upload'}"
+        if self.engine.is_away():
+            return StorageFullError(
+                f"{no_room} on this laptop, which is away from its pool. "
+                "Nothing was stored. Connect it, or give it more space for waiting files (ralnode capacity)"
+            )
+        if write.fits_pool and not write.is_disk_full:
+            return StorageFullError(f"{no_room}: {describe_stall(self.engine)}")
+        missing = f"{'up to ' if write.is_upper_bound else ''}{format_size(write.missing_bytes)} are missing"
+        copies = self.room.balance().capped(write.destination.policy.copies)
+        if copies > 1:
+            missing += f" for {copies} copies of it"
+        advice = self._advise(write)
+        if write.can_link and not self.room.has_peers():
+            advice += " `ralnode add --link` shares it from where it is."
+        return StorageFullError(f"{no_room}: {missing}. Nothing was stored. {advice.removesuffix('.')}")
+
+    def for_uncertain_quota(self, path: str, folder: str, most_charged_bytes: int) -> QuotaError:
+        """Return the error for a write that would evict something, although a folder's quota may still refuse it."""
+        return QuotaError(
+            f"there is no room for {path} unless old trash or idle uploads go. They were kept, because "
+            f"with up to {format_size(most_charged_bytes)} it may exceed the quota of {folder}. Nothing was stored. "
+            f"{self.upload_evictor.advice()}{self._trash_advice()}You can also raise that quota (ralnode set --quota)"
+        )
+
+    def _advise(self, write: RefusedWrite) -> str:
+        engine = self.engine
+        uploads = self.upload_evictor.advice()
+        content = Counter(self.room.content()) + Counter(write.uncommitted)
+        offers = self.room.recent_offers().by_node
+        if offers and not write.is_disk_full:
+            trash = estimate_trash(engine.table, engine.content_set)
+            if remedies := RemedyFinder(engine.storing_members(), offers, content, trash).find():
+                return uploads + " ".join(each.sentence for each in remedies)
+
+        # This node's own store is the limit.
+        disk = ""
+        remedy = f"raise the capacity of {engine.me.name} (ralnode capacity)"
+        if write.is_disk_full:
+            disk = f"The disk of {engine.me.name} is full, apart from what `[node] disk_floor` keeps free. "
+            remedy = "make room on that disk"
+        return (
+            f"{disk}{offline_advice(engine)}{uploads}{self._trash_advice()}"
+            f"You can {remedy}, or delete other files for good (ralnode rm --now)."
+        )
+
+    def _trash_advice(self) -> str:
+        trash = estimate_trash(self.engine.table, self.engine.content_set)
+        return f"{advise_on_trash(trash).sentence} " if trash else ""

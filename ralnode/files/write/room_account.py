@@ -1,0 +1,232 @@
+"""`RoomAccount` answers at once whether the pool has room for a write. `Admission` does the waiting and evicting.
+
+A write fits if the machines in the plan have room for all its copies. Unless a user has asked for those copies, it may
+also rely on this machine alone, and the status then reports the missing copies. That is allowed in two cases:
+
+- This machine is larger than the others can match, and has room left.
+- The pool lacks a machine, a disk or room already, and this node's replicas stay within its own offer.
+
+Equal machines therefore end full, with every file on both. The formulas are in api/_room.py.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from ralnode.api import NodeId, NodeInfo
+from ralnode.api._room import NO_SHORTAGE, BytesByCopies, RoomBalance, Shortage, bytes_by_copies, writable_bytes
+from ralnode.api.policy import Policy
+from ralnode.engine.cluster.hosts import Machines
+from ralnode.engine.placement.pool_offers import Offers, balance_of, is_restricted
+from ralnode.engine.pool_view import PoolView
+from ralnode.files.write.spill import Spill
+
+DIP_SECONDS: Final = 30.0
+"""The longest that an offer dips between the deletion of blocks and the return of their space."""
+
+
+@dataclass(eq=False, slots=True)
+class Claim:
+    """The room in the pool that one write of this node has been granted, and that the block table does not show yet."""
+
+    policy: Policy
+    spill: Spill | None = None
+    needs_own_room: bool = True
+    """Whether this machine's offer limits the write. It does not limit linked files, which stay where they are."""
+    is_committing: bool = False
+    """Whether the claim is about to end. The block table may then count its blocks too."""
+    granted_bytes: int = 0
+    """The granted size, including all that the write has spilled."""
+
+    @property
+    def spilled_bytes(self) -> int:
+        return self.spill.spilled_bytes if self.spill else 0
+
+    @property
+    def open_bytes(self) -> int:
+        """The granted size without the spilled parts, which the block table shows."""
+        return max(0, self.granted_bytes - self.spilled_bytes)
+
+
+class PlannedOffers(NamedTuple):
+    """The offers of the nodes in the active plan."""
+
+    machines: Machines
+    by_node: Offers
+    own_bytes: int
+    """This node's offer before any temporary restriction."""
+
+
+class RoomAccount:
+    """The claims of one node's writes, and the recent offers against which they are judged."""
+
+    def __init__(self, engine: PoolView) -> None:
+        self._engine = engine
+        self._claims: set[Claim] = set()
+        self._peaks: dict[tuple[NodeId | None, int], list[tuple[int, float]]] = {}
+        """The recent offers in falling order, each with its expiry time, by node and capacity. None is this node before
+        restrictions.
+        """
+        self._judged_plan: object = None
+        self._is_overcommitted = False
+
+    # --- the pool ---------------------------------------------------------------------------------------------------
+
+    def has_peers(self) -> bool:
+        """Tell whether the plan has another node that this one can hand blocks to."""
+        plan = self._engine.active_plan
+        return plan is not None and len(plan.view.nodes) > self._engine.own_copy_count and not self._engine.is_away()
+
+    def lacks_member(self) -> bool:
+        """Tell whether a storing member of the pool is missing from the plan."""
+        planned = {info.id for info in self._planned()}
+        return any(info.id not in planned for info in self._engine.storing_members())
+
+    def _planned(self) -> list[NodeInfo]:
+        plan = self._engine.active_plan
+        return list(filter(None, map(self._engine.node, plan.holders))) if plan else []
+
+    def current_offers(self) -> PlannedOffers:
+        planned = self._planned()
+        by_node = {info.id: info.room_bytes for info in planned}
+        return PlannedOffers(Machines(planned), by_node, self._engine.unrestricted_offer_bytes)
+
+    def recent_offers(self) -> PlannedOffers:
+        """Record the current offers, and return the most that each node has offered within `DIP_SECONDS`.
+
+        A dip must neither refuse a write nor evict trash. A new capacity counts at once.
+        """
+        now = time.monotonic()
+        earlier = self._peaks
+        self._peaks = {}
+
+        def note(node: NodeId | None, capacity_bytes: int, offer_bytes: int) -> int:
+            key = (node, capacity_bytes)
+            higher = [(size, expiry) for size, expiry in earlier.get(key, ()) if size > offer_bytes and expiry > now]
+            self._peaks[key] = [*higher, (offer_bytes, now + DIP_SECONDS)]
+            highest_bytes, _ = self._peaks[key][0]
+            return highest_bytes
+
+        planned = self._planned()
+        by_node = {info.id: note(info.id, info.capacity_bytes, info.room_bytes) for info in planned}
+        own_bytes = note(None, self._engine.usage.capacity_bytes, self._engine.unrestricted_offer_bytes)
+        return PlannedOffers(Machines(planned), by_node, own_bytes)
+
+    def content(self) -> BytesByCopies:
+        """Return the size of the committed files and of the spilled parts."""
+        return bytes_by_copies(self._engine.table.demand)
+
+    def balance(self) -> RoomBalance:
+        """Compare the recent offers with `content`."""
+        offers = self.recent_offers()
+        return balance_of(offers.machines, offers.by_node, self.content())
+
+    def committed_shortage(self) -> Shortage:
+        """Return by how much the committed files exceed the room that writes may fill."""
+        if self.has_peers():
+            return self.balance().shortage()
+        if self._engine.active_plan is None or self._engine.me.laptop:
+            return NO_SHORTAGE
+        return self._own_balance(self.recent_offers()).shortage()
+
+    def overfill(self) -> Shortage:
+        """Return by how much the committed files exceed the whole offers, so that some copies have no place."""
+        if not self.has_peers():
+            return NO_SHORTAGE
+        offers = self.recent_offers()
+        return RoomBalance(offers.machines.rooms(offers.by_node), self.content()).shortage()
+
+    def is_overcommitted(self) -> bool:
+        """Tell whether the pool was overfilled when the active plan was new. This is cheap enough for every push."""
+        plan = self._engine.active_plan
+        if plan is not self._judged_plan:
+            self._judged_plan = plan
+            self._is_overcommitted = bool(self.overfill())
+        return self._is_overcommitted
+
+    # --- one write --------------------------------------------------------------------------------------------------
+
+    def needs_all_copies(self, policy: Policy) -> bool:
+        """Tell whether a write is refused unless all its copies fit: under `sync`, or if a user has set `copies`.
+
+        A raised priority lifts the latter while a storing member is missing from the plan, since the copy can follow
+        when that member returns.
+        """
+        if policy.sync:
+            return True
+        return "copies" in policy.set_at and (policy.priority <= 0 or not self.lacks_member())
+
+    def possible_shortage(self, claim: Claim, size_bytes: int) -> Shortage:
+        """Return what a write of this size lacks by the current offers and all other claims. Without a shortage, the
+        write is sure to fit.
+        """
+        return self._shortage(claim, size_bytes, self.current_offers(), self.claimed(claim))
+
+    def certain_shortage(self, claim: Claim, size_bytes: int) -> Shortage:
+        """Return what the write still lacks if the offers have only dipped, and the committing writes are counted
+        already. Only this shortage may refuse a write.
+        """
+        return self._shortage(claim, size_bytes, self.recent_offers(), self.claimed(claim, with_committing=False))
+
+    def _shortage(self, claim: Claim, size_bytes: int, offers: PlannedOffers, claimed: BytesByCopies) -> Shortage:
+        if not size_bytes or self._engine.active_plan is None:
+            return NO_SHORTAGE
+        is_exempt = bool(self._engine.me.laptop) or not claim.needs_own_room
+        if not self.has_peers():
+            return NO_SHORTAGE if is_exempt else self._own_balance(offers).plus(claimed).shortage_for(size_bytes, 1)
+
+        copies = claim.policy.copies
+        content = Counter(self.content()) + Counter(claimed)
+        shortage = balance_of(offers.machines, offers.by_node, content).shortage_for(size_bytes, copies)
+        if not shortage or self.needs_all_copies(claim.policy):
+            return shortage
+        if is_exempt or self._fits_oversized_machine(content + Counter({copies: size_bytes}), copies):
+            return NO_SHORTAGE
+        fits_own_offer = size_bytes <= self._own_balance(offers).plus(claimed).free_bytes(1)
+        return NO_SHORTAGE if fits_own_offer and self._is_degraded() else shortage
+
+    def _own_balance(self, offers: PlannedOffers) -> RoomBalance:
+        """Compare this node's offer with the replicas that it holds."""
+        return RoomBalance([writable_bytes(offers.own_bytes)], {1: self._engine.table.figures().copy_bytes})
+
+    def _fits_oversized_machine(self, content: BytesByCopies, copies: int) -> bool:
+        """Tell whether this machine is larger than the others can match, and has room left beside this content."""
+        machines, offers, _ = self.recent_offers()
+        own_machine = machines.of(self._engine.me.id)
+        room_bytes = sum(writable_bytes(size) for node, size in offers.items() if machines.of(node) == own_machine)
+        balance = balance_of(machines, offers, content)
+        return balance.is_oversized(room_bytes, copies) and balance.has_unused_room(room_bytes)
+
+    def _is_degraded(self) -> bool:
+        """Tell whether the pool lacks a machine, a disk or room even without a further write."""
+        return self.lacks_member() or any(map(is_restricted, self._planned())) or bool(self.overfill())
+
+    # --- claims -----------------------------------------------------------------------------------------------------
+
+    def claimed(self, other_than: Claim, *, with_committing: bool = True) -> BytesByCopies:
+        """Return the room that the other writes have been granted."""
+        sizes = Counter[int]()
+        for claim in self._claims:
+            if claim is not other_than and (with_committing or not claim.is_committing):
+                sizes[claim.policy.copies] += claim.open_bytes
+        return sizes
+
+    def grant(self, claim: Claim, size_bytes: int) -> None:
+        """Count this size against other writes until `release`, in place of the claim's earlier size."""
+        claim.granted_bytes = claim.spilled_bytes + size_bytes
+        self._claims.add(claim)
+
+    def try_grant(self, claim: Claim, size_bytes: int) -> bool:
+        """Grant this size if it is sure to fit, and return whether it was granted."""
+        if self.possible_shortage(claim, size_bytes):
+            return False
+        self.grant(claim, size_bytes)
+        return True
+
+    def release(self, claim: Claim) -> None:
+        """End a claim. Idempotent."""
+        claim.granted_bytes = 0
+        self._claims.discard(claim)

@@ -1,0 +1,148 @@
+"""Real nodes that are filled until they refuse, and then freed and enlarged by the advice that they print."""
+
+import asyncio
+import os
+import re
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+
+import pytest
+from home_nodes import Home, know_each_other, whole
+from waits import until
+
+from ralnode.api import Content, Health, StorageFullError
+from ralnode.api.quantities import parse_size
+
+pytestmark = pytest.mark.slow
+MB = 1_000_000
+
+
+@pytest.fixture(autouse=True)
+def short_waits(monkeypatch):
+    monkeypatch.setattr("ralnode.files.write.room_account.DIP_SECONDS", 2)
+    monkeypatch.setattr("ralnode.engine.health.pool_status._CERTAIN_SECONDS", 1)
+
+
+@asynccontextmanager
+async def machines(path, **capacities):
+    home = Home(path)
+    async with AsyncExitStack() as stack:
+        nodes = []
+        for name, megabytes in capacities.items():
+            nodes.append(await stack.enter_async_context(home.node(name, f"{megabytes} MB", **{"node.host": name})))
+        await until(lambda: know_each_other(*nodes))
+        await until(lambda: all(len(node.engine.active_plan.holders) == len(nodes) for node in nodes))
+        yield nodes
+
+
+async def noise(size_bytes):
+    for start in range(0, size_bytes, MB):
+        yield os.urandom(min(MB, size_bytes - start))
+
+
+async def put(node, path, size_bytes):
+    await node.tree.put(path, [await node.tree.stage(noise(size_bytes), path=path, size_bytes=size_bytes)])
+
+
+async def fill(node, folder, sizes):
+    """Upload files of each size from four clients at once until they are refused, and return the accepted bytes."""
+    accepted = []
+
+    async def client(size_bytes):
+        with suppress(StorageFullError):
+            while True:
+                await put(node, f"{folder}/{os.urandom(6).hex()}", size_bytes)
+                accepted.append(size_bytes)
+
+    for size_bytes in sizes:
+        await asyncio.gather(*(client(size_bytes) for _ in range(4)))
+    return sum(accepted)
+
+
+async def reaches(health, *nodes):
+    await until(lambda: all(node.status().health is health for node in nodes))
+
+
+@pytest.mark.parametrize("capacities", [{"a": 40, "b": 40}, {"a": 41, "b": 40}, {"a": 40, "b": 40, "c": 40}], ids=str)
+async def test_equal_machines_that_are_filled_end_full_with_all_copies(tmp_path, capacities):
+    async with machines(tmp_path, **capacities) as nodes:
+        accepted_bytes = await fill(nodes[0], "films", [3 * MB, 300_000])
+        await reaches(Health.FULL, *nodes)
+        assert sum(node.engine.table.figures().copy_bytes for node in nodes) >= 2 * accepted_bytes > 50 * MB
+        for node in nodes:
+            assert node.status().storable_bytes == (await node.tree.room()).free_bytes == 0
+        with pytest.raises(StorageFullError):
+            await put(nodes[1], "more", 2 * MB)
+
+
+async def test_chosen_copies_fit_or_are_refused_whatever_their_size_or_priority(tmp_path):
+    async with machines(tmp_path, large=80, small=25) as (large, small):
+        await large.policies.set("tax", {"copies": 2}, makes_folder=True)
+        await large.policies.set("scratch", {"copies": 1}, makes_folder=True)
+        accepted_bytes = await fill(large, "tax", [400_000])
+        await large.policies.set("tax", {"priority": 10})
+        with pytest.raises(StorageFullError, match="capacity of small"):
+            await put(large, "tax/urgent", 2 * MB)
+        await reaches(Health.FULL, large, small)
+        assert small.engine.table.figures().copy_bytes == accepted_bytes
+        assert (await large.tree.path_rooms.in_pool("tax")).free_bytes == 0
+        assert (await large.tree.path_rooms.in_pool("scratch")).free_bytes > 50 * MB
+
+
+async def test_trash_is_neither_evicted_nor_advised_where_it_frees_the_wrong_machine(tmp_path, monkeypatch):
+    monkeypatch.setattr("ralnode.namespace.retention.eviction.STALE_MS", 0)
+    async with machines(tmp_path, large=90, small=25) as (large, _):
+        await large.policies.set("scratch", {"copies": 1}, makes_folder=True)
+        await put(large, "scratch/old", 25 * MB)
+        await large.tree.delete("scratch/old")
+        await until(lambda: large.writes.trash.reclaimable_bytes())
+        with pytest.raises(StorageFullError) as refusal:
+            await large.api.add(Content("tax", 20 * MB, copies=2), noise(20 * MB))
+        assert "trash" not in str(refusal.value)
+        await put(large, "film", 20 * MB)
+        assert large.engine.content_set.trash_bytes == 25 * MB
+
+
+async def test_three_unequal_machines_are_filled_freed_and_enlarged_by_their_advice(tmp_path):
+    async with machines(tmp_path, large=120, middle=40, small=30) as nodes:
+        large = nodes[0]
+        await put(large, "photos/a", 30 * MB)
+        await reaches(Health.HEALTHY, *nodes)
+        assert not large.status().findings
+        await put(large, "photos/b", large.status().storable_bytes)
+        await until(lambda: large.status().health in (Health.HEALTHY, Health.FULL) and large.engine.copies().is_whole)
+        assert [each.kind for each in large.status().findings] == ["almost full"]
+
+        await put(large, "films/a", 20 * MB)  # the large machine stores it, and reports the missing copies
+        await large.tree.move("photos/b", "photos/c")
+        await large.tree.delete("photos/a")
+        await reaches(Health.NO_ROOM, large)
+        (finding,) = large.status().findings
+        assert 15 * MB < parse_size(re.search(r"holds (.*) too much", finding.found)[1]) <= 21 * MB
+        assert finding.remedy.startswith("The trash holds 30.0 MB") and "large" not in finding.remedy
+        await large.api.command("empty_trash", {})
+        await reaches(Health.HEALTHY, *nodes)
+
+        with pytest.raises(StorageFullError) as refusal:
+            await large.api.add(Content("tax", 25 * MB, copies=2), noise(25 * MB))
+        useless = await large.api.command("capacity", {"capacity_bytes": 200 * MB})
+        assert useless["pool_gain_bytes"] == 0 and "gains nothing" in useless["pool_gain_text"]
+        for node, gain in ((large, "gains nothing"), (nodes[2], "gains about")):
+            preview = await node.api.command("preview", {"action": "disk", "capacity_bytes": 50 * MB})
+            assert gain in preview["lines"][0]
+        (size,) = re.findall(r"`ralnode capacity (\S+) --node small`", str(refusal.value))
+        raised = await nodes[2].api.command("capacity", {"capacity_bytes": parse_size(size)})
+        assert abs(raised["pool_gain_bytes"] - (parse_size(size) - 30 * MB)) < 3 * MB
+        await until(lambda: large.status().storable_bytes > 25 * MB)
+        await large.api.add(Content("tax", 25 * MB, copies=2), noise(25 * MB))
+        await reaches(Health.HEALTHY, *nodes)
+        assert len(await whole(nodes[2], "tax")) == 25 * MB
+
+
+async def test_one_machine_states_its_free_room_and_takes_that_much(tmp_path):
+    async with machines(tmp_path, solo=40) as (solo,):
+        free_bytes = solo.status().storable_bytes
+        assert free_bytes > 25 * MB
+        await put(solo, "film", free_bytes)
+        with pytest.raises(StorageFullError) as refusal:
+            await put(solo, "more", 3 * MB)
+        assert "a machine" not in str(refusal.value), "a second machine would take second copies, and add no room"
