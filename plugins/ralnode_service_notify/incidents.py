@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
 from ralnode.api._missed_changes import describe_missed_changes
+from ralnode.api._room import ALMOST_FULL, ROOMY_PERCENT
 from ralnode.api._status_text import causes
 from ralnode.api.problems import (
     DISK_KINDS,
@@ -26,7 +27,7 @@ from ralnode.api.problems import (
     UNSTORED_CHANGE_KINDS,
 )
 from ralnode.api.safety import is_safe
-from ralnode_service_notify.model import Message, NotifyOptions
+from ralnode_service_notify.model import ALMOST_FULL_KEY, Message, NotifyOptions
 
 LIVE: Final = (Liveness.ALIVE, Liveness.SUSPECT)
 _COPIES: Final = "copies"
@@ -127,6 +128,8 @@ class Incidents:
         """Tell whether a cause is there, or it is not known yet: after a restart, counts and scans take a while."""
         if key == _UNREADABLE and self._status.stored_health is Health.CHECKING:
             return True
+        if key == ALMOST_FULL_KEY:  # a restarted node lacks the finding between the two thresholds
+            return self._status.used_percent is None or self._status.used_percent >= ROOMY_PERCENT
         if _LOSSES in key and any(each.startswith(key.partition(_LOSSES)[0] + _LOSSES) for each in self._causes):
             return True
         silent = (node for node in self._status.nodes if _cannot_report(node))
@@ -188,6 +191,8 @@ def _causes(before: ClusterStatus, status: ClusterStatus) -> Iterator[tuple[str,
                 counted = _COUNTED_KINDS.get(problem.kind)
                 suffix = f"{counted}{problem.count}" if counted else _key(problem.kind)
                 yield _problem_key(node) + suffix, cause
+    if any(finding.kind == ALMOST_FULL for finding in status.findings):
+        yield ALMOST_FULL_KEY, Cause("the pool is almost full")
     health = status.stored_health
     if health is Health.UNAVAILABLE:
         yield _UNREADABLE, Cause("some files cannot be opened", bool(announced) and announced == offline)

@@ -3,7 +3,8 @@
 | key | value |
 |---|---|
 | `target.ID`, `heartbeat.ID` | the URL |
-| `reported.ID.CAUSE` | the text of a cause that was reported to this target, and whose end was not |
+| `told.ID.CAUSE` | the text of a cause that was reported to this target, and whose end was not |
+| `warned.ID.almost-full` | the same, where 0.5.0 does not look: it would announce a cause that it does not know as resolved |
 | `claim.ID` | the node that is about to send to this target, and a nonce |
 | `failure.ID` | the reason why the last delivery failed |
 """
@@ -14,7 +15,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 from ralnode.api import NodeApi, RalnodeError, UsageError
-from ralnode_service_notify.model import SERVICE
+from ralnode_service_notify.model import ALMOST_FULL_KEY, SERVICE
 from ralnode_service_notify.targets import Target, parse
 
 
@@ -44,7 +45,10 @@ class Ledger:
                     self.unreadable[target_id] = prefix
 
     def reported(self, target_id: str) -> dict[str, str]:
-        return self._below(f"told.{target_id}")
+        causes = self._below(f"told.{target_id}")
+        if text := self._values.get(_setting_of(target_id, ALMOST_FULL_KEY)):
+            causes[ALMOST_FULL_KEY] = text
+        return causes
 
     def claim(self, target_id: str) -> str:
         return self._values.get(f"claim.{target_id}", "")
@@ -70,7 +74,7 @@ class Ledger:
 
     async def record(self, target_id: str, reported: Mapping[str, str | None], failure: str | None) -> None:
         """Record the outcome of a delivery in the pool, or else in memory until `flush` succeeds."""
-        changes = {f"told.{target_id}.{cause}": text for cause, text in reported.items()}
+        changes = {_setting_of(target_id, cause): text for cause, text in reported.items()}
         changes[f"failure.{target_id}"] = failure
         if target_id in self.targets:  # it may have been removed meanwhile
             self._unsaved |= changes
@@ -96,3 +100,9 @@ class Ledger:
     def _below(self, prefix: str) -> dict[str, str]:
         start = f"{prefix}."
         return {key.removeprefix(start): value for key, value in self._values.items() if key.startswith(start)}
+
+
+def _setting_of(target_id: str, cause: str) -> str:
+    """Return the key of the setting which records that a cause was reported to a target."""
+    prefix = "warned" if cause == ALMOST_FULL_KEY else "told"
+    return f"{prefix}.{target_id}.{cause}"
