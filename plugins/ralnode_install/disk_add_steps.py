@@ -136,6 +136,7 @@ def _plan_new(disks: list[Disk], pool: _Pool, folder: Path, request: Request, pl
     if not (folder / BOOT_FILE).exists():  # a node that has run knows its capacity
         own["node", "capacity_bytes"] = size = _capacity(main, folder, request)
         what += f", capacity {format_size(size)}"
+        plan.notes += _describe_gain(main, size)
     text = disk_settings.configuration(read_settings(main.config), own)
     disk = Disk(layout, config, replace(main.options, name=node, data_dir=folder, announce=()))
     verb = "take over the" if found else "create a"
@@ -144,6 +145,14 @@ def _plan_new(disks: list[Disk], pool: _Pool, folder: Path, request: Request, pl
         Step(what, lambda: write_config(layout, config, text.encode())),
     ]
     return disk
+
+
+def _describe_gain(main: Disk, capacity_bytes: int) -> list[str]:
+    """Ask the main node how much the pool gains by a disk with this capacity."""
+    try:
+        return list(main.client.command("preview", {"action": "disk", "capacity_bytes": capacity_bytes})["lines"])
+    except UsageError:
+        return ["the main node still runs an earlier release, which cannot tell how much the pool gains"]
 
 
 def _location(pool: _Pool) -> dict[Key, str]:
