@@ -109,6 +109,7 @@ class StatusBuilder:
             advice.append(f"Upgrade ralnode on {listed(names, 'and')}: an outdated machine counts as offline.")
         advice += self._planner_advice()
         advice += _almost_full_advice(status)
+        status = self._replicator.copy_census.unmark(status, inputs.unlisted)
         return with_remarks(status, advice)
 
     def note_changeover(self, now: Instant) -> None:

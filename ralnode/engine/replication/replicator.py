@@ -1,6 +1,6 @@
 """`Replicator` makes this node's store match the plan: it fetches missing replicas and releases surplus ones.
 
-It drives `FetchScheduler`, `InteriorScheduler`, `ReplicaReleaser` and the block census, and routes their have requests.
+It drives `FetchScheduler`, `InteriorScheduler`, `ReplicaReleaser` and both censuses, and routes their have requests.
 It records in the block table what the store reports, and updates the space offer from the store's usage. The engine
 calls `schedule` at the end of each turn.
 """
@@ -16,6 +16,7 @@ from ralnode.engine import events as ev
 from ralnode.engine.blockmap.block_rows import ABSENT, CACHED, COPY
 from ralnode.engine.blockmap.key_sets import distinct
 from ralnode.engine.events import Effect
+from ralnode.engine.health.copy_census import CopyCensus
 from ralnode.engine.health.headline import listed
 from ralnode.engine.placement.space_offer import Intake
 from ralnode.engine.replication import have
@@ -40,6 +41,7 @@ class Replicator:
         self._next_request_number = 1
         self._nowhere_count = 0
         self._evictions = EvictionPoll(self._state.table)
+        self.copy_census = CopyCensus(state)
 
     def schedule(self, now: Instant) -> list[Effect]:
         """Start the fetches, releases and have requests that are possible now. Do nothing unless `is_due` is set or
@@ -79,6 +81,10 @@ class Replicator:
         if effects:
             state.record_schedule.record_soon(now)
         return effects
+
+    def count_copies(self, now: Instant) -> list[Effect]:
+        """Advance the copy census, which does not depend on `is_due`."""
+        return self._send_have_requests(self.copy_census.schedule(now.seconds))
 
     @property
     def _may_release_at(self) -> float:
@@ -138,6 +144,7 @@ class Replicator:
             return
         self._sender_of(request).answered(peer.id, request, answer)
         self._state.losses.census.answered(request, answer, now.seconds)
+        self.copy_census.answered(request, answer, now.seconds)
         self.have_ended(event.have_request, now)
         if answer.is_behind and self._state.burst.is_active(now.seconds):
             self._state.releaser.ask_again(peer, request, now.seconds)
@@ -147,6 +154,7 @@ class Replicator:
         if peer is not None and peer.id is not None and request is not None:
             self._sender_of(request).unanswered(peer.id, request)
             self._state.losses.census.answered(request, None, now.seconds)
+            self.copy_census.answered(request, None, now.seconds)
         self.is_due = True
 
     def _sender_of(self, request: have.HaveRequest) -> FetchScheduler | ReplicaReleaser:
@@ -199,7 +207,8 @@ class Replicator:
         """Mark these blocks as absent, and list again the contents that have lost an interior node."""
         self._state.losses.blocks_gone(event.keys, now)
         self._state.table.set_held(event.keys, ABSENT)
-        self._state.changes |= Change.AVAILABILITY
+        self.copy_census.forget()
+        self._state.changes |= Change.AVAILABILITY | Change.FIGURES
         self._state.indexer.ask(self._state.table.files_with_interior(event.keys))
 
     def blocks_recovered(self, event: ev.BlocksRecovered, now: Instant) -> None:

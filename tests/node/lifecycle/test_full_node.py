@@ -74,3 +74,22 @@ async def test_a_node_whose_disk_another_program_has_filled_frees_an_erased_file
             await until(lambda: len(b.engine.content_set) == 2)
             await a.api.command("rm", {"path": "film", "now": True})
             await until(lambda: b.storage.usage().block_count < 5)
+
+
+async def test_both_machines_mark_only_the_file_that_overfilled_the_pool(tmp_path, monkeypatch):
+    monkeypatch.setattr("ralnode.engine.health.pool_status._CERTAIN_SECONDS", 0.5)
+    expected = {"films": Health.NO_ROOM, "photos": Health.HEALTHY}
+
+    def marks(node):
+        return {entry.name: entry.health for entry in node.status().entries}
+
+    home = Home(tmp_path)
+    async with home.node("large", "200 MB") as large:
+        async with home.node("small", "20 MB") as small:
+            await add(large, tmp_path / "photos", 8 * MIB)
+            await until(lambda: len(small.engine.content_set) == 1 and is_whole(large, small))
+            await add(large, tmp_path / "films", 30 * MIB)
+            await until(lambda: marks(large) == marks(small) == expected)
+        async with home.node("small", "20 MB") as small:
+            await until(lambda: marks(large) == marks(small) == expected)
+            assert large.status().health is small.status().health is Health.NO_ROOM
