@@ -15,6 +15,7 @@ from typing import Any
 from waits import LIMIT_SECONDS, watching
 
 from ralnode.api import Source
+from ralnode.api.problems import NAMES_BEHIND
 from ralnode.control.commands.mutations import join_code
 from ralnode.core.config.effective import load as load_config
 from ralnode.core.plugins.finder import Where
@@ -101,3 +102,8 @@ def states(node: Node, source: Source) -> set[int]:
 
 def know_each_other(*nodes: Node) -> bool:
     return all(len(node.engine.live()) == len(nodes) and node.engine.active_plan for node in nodes)
+
+
+def faults_of(node: Node) -> list[str]:
+    """Return the kinds of a node's own problems, apart from the catching up that any meeting with a peer may bring."""
+    return [problem.kind for problem in node.problems.current() if problem.kind != NAMES_BEHIND]

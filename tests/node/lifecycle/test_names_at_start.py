@@ -9,7 +9,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from home_nodes import Home, add, know_each_other, whole
+from home_nodes import Home, add, faults_of, know_each_other, whole
 from status_words import words_of
 from waits import LIMIT_SECONDS, until
 
@@ -46,8 +46,9 @@ def may_check(monkeypatch: pytest.MonkeyPatch) -> Iterator[threading.Event]:
 
 async def test_an_unchecked_table_is_read_but_sends_no_delta_and_frees_no_block(home: Home, may_check) -> None:
     async with home.node("a") as a, home.node("b", **{"node.known_peers": f"127.0.0.1:{a.transport.port}"}) as b:
+        await until(a.engine.live_others)
+        assert a.engine.content_set.is_lost and not faults_of(a)
         assert await whole(a, "album/one") == b"one"
-        assert a.engine.content_set.is_lost and not a.problems.current()
         news = asyncio.create_task(a.namespace_db.delta_for({}))
         await until(lambda: know_each_other(a, b) and b.namespace_sync.is_busy)
         assert b.status().health is Health.CHECKING

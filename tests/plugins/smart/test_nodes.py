@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from home_nodes import Home
+from home_nodes import Home, faults_of
 from page_nodes import page_of
 from smart_machine import PROGRAM, ata, nvme
 from status_words import words_of
@@ -39,7 +39,7 @@ async def test_another_machine_shows_the_warning_with_its_remedy_and_can_dismiss
         )
         status = attic.status()
         assert status.health is Health.AT_RISK and REMEDY in words_of(status)
-        assert not attic.problems.current(), "the report is about another data folder"
+        assert not faults_of(attic), "the report is about another data folder"
 
         client = await page_of(attic)
         for path in ("/files", "/machines", f"/machines/{nas.status().me}"):
