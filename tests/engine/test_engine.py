@@ -183,6 +183,29 @@ def test_after_a_start_the_blocks_of_all_files_are_counted_and_copies_of_none_lo
     assert let_go.keys.tolist() == [77, 78]
 
 
+def test_a_scan_that_came_too_early_is_repeated_within_seconds_of_the_names_agreeing() -> None:
+    driven = DrivenEngine(FILM)
+    driven.send_event(ev.BlocksListed((listed(),)))
+    meet_ann(driven)
+    body = encode_sync(SyncBody(run=1, names=b"m" * 16))
+    driven.send_event(ev.SyncRequested(1, ANN.id, Address("10.0.0.2", 5), body))
+    strays = ev.CopiesListed(np.array([77], np.uint64))
+    driven.send_event(strays)
+    assert not driven.of(ev.ListCopies, driven.wait(10)), "another scan would be in vain too"
+    driven.send_event(strays)
+    driven.send_event(driven.names(vector_digest=b"m" * 16))
+    assert len(driven.of(ev.ListCopies, driven.wait(6))) == 1
+    assert driven.of(ev.ReleaseBlocks, driven.send_event(strays))
+
+
+def test_the_first_scan_of_a_huge_store_begins_while_a_write_still_waits(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("ralnode.engine.blockmap.content_index._FIRST_SCAN_SECONDS_PER_BLOCK", 60.0)
+    driven = DrivenEngine(FILM)
+    driven.send_event(ev.BlocksListed((listed(),)))
+    effects = driven.send_event(ev.HeldListed(77, 77, np.array([77], np.uint64), np.array([COPY], np.uint8)))
+    assert driven.of(ev.ListCopies, effects)
+
+
 def test_a_start_offers_no_more_room_than_there_was_before() -> None:
     """Else every start would move blocks here and back."""
     driven = DrivenEngine(another("book", interior_bytes=10**8))

@@ -14,6 +14,7 @@ import numpy as np
 
 from ralnode.api import Activity, Instant
 from ralnode.engine import events as ev
+from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.blockmap.block_table import UNUSED_KEYS_MAX
 from ralnode.engine.blockmap.dag_indexer import ASKED_FILES_MAX
 from ralnode.engine.blockmap.key_sets import distinct
@@ -27,7 +28,12 @@ _GATHER_SECONDS: Final = 0.1
 _SWEEP_SECONDS: Final = 0.001
 _TIDY_SECONDS: Final = 2.0
 """The block table is tidied when it has not changed for this long."""
-_RETRY_SECONDS: Final = 60.0
+_SCAN_SECONDS: Final = 86_400.0
+"""The interval of the scan for replicas that belong to no content."""
+_RETRY_SECONDS: Final = 5.0
+"""The least time before unused replicas that could not be released are looked for again. A write may be waiting for their
+room, and gives up after 30 to 45 seconds.
+"""
 _FREEING_PAUSED: Final = (
     "the room of deleted files is not freed yet: their blocks may belong to a version in the trash whose list of blocks is on "
     "no machine that is online. Start the machines that are off, forget those that are gone (ralnode forget), or empty the "
@@ -35,7 +41,7 @@ _FREEING_PAUSED: Final = (
 )
 _FIRST_SCAN_SECONDS_PER_BLOCK: Final = 60e-6
 """The delay of the first scan for unused replicas after a start that has just read the whole store: a minute for every
-million blocks.
+million blocks. It does not apply if that start has seen unused replicas.
 """
 
 
@@ -50,6 +56,8 @@ class ContentIndex:
         """Whether the log already says that freeing is paused; see `is_freeing_paused`."""
         self.orphan_scan_at = float("inf")
         """The monotonic time of the next scan for replicas that belong to no content."""
+        self._has_seen_orphans = False
+        """Whether such replicas were seen but not released. The next scan then waits until it can release them."""
         self.checked_version = 0
         """The version of a large block table at which all contents were listed after the start. Plans for earlier
         versions prove nothing.
@@ -62,7 +70,12 @@ class ContentIndex:
 
     @property
     def wake_at(self) -> float:
-        return self.sweep_at if self._list_at is None else min(self.sweep_at, self._list_at)
+        times = [self.sweep_at]
+        if self._list_at is not None:
+            times.append(self._list_at)
+        if self._has_seen_orphans and self._may_scan():
+            times.append(self.orphan_scan_at)
+        return min(times)
 
     def request_listings(self, now: Instant) -> list[ev.ListBlocks]:
         """Request the block lists of waiting contents. During a burst, wait for `_list_at` or a full request."""
@@ -165,7 +178,12 @@ class ContentIndex:
 
     def held_listed(self, event: ev.HeldListed, now: Instant) -> None:
         self._state.indexer.take_held(event)
-        self.orphan_scan_at = now.seconds + _FIRST_SCAN_SECONDS_PER_BLOCK * len(self._state.table)
+        if not self._has_seen_orphans:
+            replicas = event.keys[event.held == COPY]
+            self._has_seen_orphans = bool(len(self._state.table.unused_among(replicas)))
+        self.orphan_scan_at = now.seconds
+        if not self._has_seen_orphans:
+            self.orphan_scan_at += _FIRST_SCAN_SECONDS_PER_BLOCK * len(self._state.table)
 
     def blocks_listed(self, event: ev.BlocksListed, now: Instant) -> None:
         state = self._state
@@ -190,25 +208,41 @@ class ContentIndex:
             self._state.table.queue_unused(unused, is_erased=False)
             self._has_dropped = True
 
-    def copies_listed(self, event: ev.CopiesListed, now: Instant) -> list[Effect]:
-        """Release those of the listed replicas that belong to no content. Interrupted work leaves such replicas behind.
+    def scan_if_due(self, now: Instant) -> list[Effect]:
+        """Begin the scan for replicas that belong to no content, if its time has come."""
+        if now.seconds < self.orphan_scan_at or not self._may_scan():
+            return []
+        self.orphan_scan_at = now.seconds + _SCAN_SECONDS
+        self._has_seen_orphans = False
+        return [ev.ListCopies()]
 
-        Release nothing while the namespace may be incomplete, since peers may still know the contents. The same holds
-        while interior nodes are missing, even those of trash: a replica that seems unused may be the last one of such a
-        version.
-        """
-        state = self._state
-        others = state.membership.live_others()
-        is_whole = (
-            len(state.content_set)
-            and not state.content_set.is_lost
-            and (not others or any(state.content_set.has_digest(state.peer_digests.get(node)) for node in others))
-        )
-        if state.indexer.is_busy or state.interiors.count or not is_whole:
+    def _may_scan(self) -> bool:
+        if self._state.indexer.is_checking or self._state.interiors.count:
+            return False
+        return not self._has_seen_orphans or self._may_release_orphans()
+
+    def copies_listed(self, event: ev.CopiesListed, now: Instant) -> list[Effect]:
+        """Release those of the listed replicas that belong to no content. Interrupted work leaves such replicas behind."""
+        unused = self._state.table.unused_among(event.keys)
+        if not len(unused):
+            return []
+        if not self._may_release_orphans():
+            self._has_seen_orphans = True
             self.orphan_scan_at = now.seconds + _RETRY_SECONDS
             return []
-        unused = state.table.unused_among(event.keys)
-        return [state.releaser.release_unused(unused)] if len(unused) else []
+        return [self._state.releaser.release_unused(unused)]
+
+    def _may_release_orphans(self) -> bool:
+        """Tell whether a replica that seems unused certainly belongs to no content.
+
+        That is uncertain while the namespace may be incomplete, since peers may still know the contents. The same holds
+        while interior nodes are missing, even those of trash: the replica may be the last one of such a version.
+        """
+        state = self._state
+        if not self.is_listed() or not len(state.content_set) or state.content_set.is_lost:
+            return False
+        others = state.membership.live_others()
+        return not others or any(state.content_set.has_digest(state.peer_digests.get(node)) for node in others)
 
     def note_checked(self, *, was_checking: bool) -> None:
         """Note the end of the check after a start, if it was running before this event and is over now."""

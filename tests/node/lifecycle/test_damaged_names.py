@@ -27,7 +27,7 @@ COUNT = 100
 @pytest.fixture
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Home:
     monkeypatch.setattr(engine, "_SETTLING_SECONDS", 0.5)
-    monkeypatch.setattr(engine, "_ORPHAN_SCAN_SECONDS", 0.3)  # for copies that no file has
+    monkeypatch.setattr("ralnode.engine.blockmap.content_index._SCAN_SECONDS", 0.3)  # for copies that no file has
     monkeypatch.setattr("ralnode.engine.blockmap.content_index._RETRY_SECONDS", 0.3)
     monkeypatch.setattr(integrity_guard, "_CHECK_SECONDS", 0.3)
     monkeypatch.setattr(integrity_guard, "_RETRY_SECONDS", 0.3)

@@ -32,8 +32,8 @@ def home(tmp_path, monkeypatch):
         monkeypatch.setattr(module, "PART_CONTENTS_MAX", 7)
     monkeypatch.setattr(list_cache, "FRAME_FILES", 10)
     monkeypatch.setattr(list_cache, "RANGE_BLOCKS", 50)
-    for name in ("_SETTLING_SECONDS", "_ORPHAN_SCAN_SECONDS"):
-        monkeypatch.setattr(engine, name, 0.3)
+    monkeypatch.setattr(engine, "_SETTLING_SECONDS", 0.3)
+    monkeypatch.setattr("ralnode.engine.blockmap.content_index._SCAN_SECONDS", 0.3)
     monkeypatch.setattr("ralnode.engine.blockmap.content_index._RETRY_SECONDS", 0.3)
     return Home(tmp_path / "home")
 

@@ -49,7 +49,7 @@ def overwrite(folder: Path) -> None:
 @pytest.fixture
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Home:
     monkeypatch.setattr(engine, "_SETTLING_SECONDS", 0.5)
-    monkeypatch.setattr(engine, "_ORPHAN_SCAN_SECONDS", 0.3)  # for copies that no file has
+    monkeypatch.setattr("ralnode.engine.blockmap.content_index._SCAN_SECONDS", 0.3)  # for copies that no file has
     monkeypatch.setattr("ralnode.engine.blockmap.content_index._RETRY_SECONDS", 0.3)
     return Home(tmp_path / "home")
 
