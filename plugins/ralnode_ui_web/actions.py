@@ -199,7 +199,9 @@ class Actions:
         """Delete the trash and all old versions for good; with `path`, only there."""
         path = _path(form) if form.texts("path") else ""
         where = f" of {path}" if path else ""
-        line = f"All deleted files and all earlier versions{where} are deleted from all machines, at once. This cannot be undone."
+        line = (
+            f"All deleted files and all earlier versions{where} are deleted from all machines. This cannot be undone."
+        )
         return Change(
             "empty", f"Empty the trash{where}?", "Empty the trash", lambda tree: tree.empty_trash(path), {},
             (("path", path),) if path else (), lines=(line,),
@@ -443,7 +445,7 @@ class ActionViews(Views):
         answer, text = await Actions(node_of(request)).perform(change, request.state.who.name)
         notes = answer["notes"] if change.action == "move" else ()
         untold = (note for note in notes if name_hash(note) not in form.text("told"))
-        request.state.who.flash(" ".join([sentence(text), *untold]))
+        request.state.who.flash(" ".join([sentence(text), *untold, *answer.get("remains", ())]))
         return go_to(address("files", answer["new"]) if change.action == "move" else form.text("back", "/files"))
 
     async def json(self, request: Request) -> Response:

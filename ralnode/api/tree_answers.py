@@ -153,6 +153,8 @@ class RemovedAnswer:
     """The number of former names that were freed before their expiry."""
     name_bytes: int = 0
     """The room that these names took, as a quota counts it."""
+    remains: tuple[str, ...] = ()
+    """After an erase, the sentences that say what may still be on the machines' disks."""
 
 
 @dataclass(frozen=True, slots=True)

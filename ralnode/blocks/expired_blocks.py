@@ -8,24 +8,26 @@ these hold:
 - Every other member has had the same names as this node at some time since the expiry. That member then knew of the expiry,
   and this node knew of every file that the member had made.
 
+Emptying the whole trash ends the wait early, on the evidence that ralnode/erasure/ collects.
+
 Only blocks that this node saw expire are in the journal (expiry_journal.py). All other cache stays until room is short.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
 
 from ralnode.api import Instant, Keys, NodeId, StorageError, StorageFullError
 from ralnode.blocks.expiry_journal import NO_KEY, UNDATED, ExpiryDate, ExpiryJournal, Head, Stretch
 from ralnode.core.limits import DELETE_BLOCKS_MAX
-from ralnode.engine.blockmap.key_sets import distinct, within
+from ralnode.engine.blockmap.key_sets import Flags, distinct, within
 from ralnode.engine.events import ReleaseReason
 from ralnode.engine.pool_view import PoolView
 
@@ -35,6 +37,13 @@ _CHECK_SECONDS: Final = 60.0
 """The interval of the check while the journal has keys. The check uses the disk only when it finds something new."""
 _PASS_KEYS: Final = 1 << 19
 """The most keys that are held in memory and compared with the rest of the journal in one pass."""
+
+
+class JournalMark(NamedTuple):
+    """The journal's end and its `miss_count` at one moment of this run."""
+
+    end: int
+    miss_count: int
 
 
 @dataclass(eq=False, repr=False)
@@ -82,7 +91,7 @@ class ExpiredBlocks:
     async def check(self) -> None:
         """Note the progress of all waits, and delete the blocks whose wait is over."""
         await self.note_progress()
-        while self._knows_blocks_in_use():
+        while self.knows_blocks_in_use():
             start = self.journal.head.start
             end = min(self._due_end(), start + _PASS_KEYS)
             if end <= start or not await self._delete_between(start, end):
@@ -91,6 +100,42 @@ class ExpiredBlocks:
     async def note_progress(self) -> None:
         """Save the dates that have become reliable, and which members have merged the expiries."""
         await self.journal.update(self._with_progress)
+
+    async def mark(self) -> JournalMark | None:
+        """Return a mark for the blocks that have expired so far, or None if the journal is empty."""
+        await self.journal.load()
+        head = self.journal.head
+        return JournalMark(head.end, self.journal.miss_count) if head.stretches else None
+
+    async def delete_marked(self, mark: JournalMark, are_being_written: Callable[[Keys], Flags]) -> bool:
+        """Delete the unused blocks before a mark without their wait. The caller must know that no member needs them.
+
+        Return False if open writes have kept some, which then stay in the journal. Raise OutdatedError if the contents
+        change meanwhile, and StorageError if the store fails.
+        """
+        await self.journal.load()  # waits for a change of the journal that has begun
+        revision = self.journal.revision
+        if mark.miss_count != self.journal.miss_count:
+            raise StorageError("the list of expired blocks could not be saved")
+        is_complete = True
+
+        def choose(keys: Keys) -> Keys:
+            return self._unused_among(revision, keys[~are_being_written(keys)])
+
+        def note_survivors(keys: Keys) -> Keys:
+            nonlocal is_complete
+            if len(self.engine.table.unused_among(keys)):
+                is_complete = False
+            return keys[:0]
+
+        for start in range(self.journal.head.start, mark.end, _PASS_KEYS):
+            end = min(mark.end, start + _PASS_KEYS)
+            async for keys, position in self._due_portions(start, end):
+                await self.delete_cached(keys, choose)
+                await self.delete_cached(keys, note_survivors)  # the store spares staged blocks without saying so
+                if is_complete:
+                    await self.journal.drop_before(position)
+        return is_complete
 
     # --- the wait ---------------------------------------------------------------------------------------------------
 
@@ -136,7 +181,7 @@ class ExpiredBlocks:
 
     # --- the deletion -----------------------------------------------------------------------------------------------
 
-    def _knows_blocks_in_use(self) -> bool:
+    def knows_blocks_in_use(self) -> bool:
         """Tell whether the block table has every block of every content, and the journal every block that has expired."""
         engine = self.engine
         is_whole = not (engine.content_set.is_lost or engine.content_set.is_partial)
@@ -148,6 +193,16 @@ class ExpiredBlocks:
         Return False if the contents changed in such a way that the rest must wait for the next check.
         """
         revision = self.journal.revision
+        async for keys, position in self._due_portions(start, end):
+            try:
+                await self.delete_cached(keys, partial(self._unused_among, revision))
+            except OutdatedError:
+                return False
+            await self.journal.drop_before(position)
+        return True
+
+    async def _due_portions(self, start: int, end: int) -> AsyncIterator[tuple[Keys, int]]:
+        """Yield this part of the journal in portions, each with its end. Leave out the keys that have expired again since."""
         keys = await self.journal.keys_between(start, end)
         candidates = distinct(keys[keys != NO_KEY])
         is_due = np.ones(len(candidates), bool)
@@ -157,22 +212,16 @@ class ExpiredBlocks:
         due = candidates[is_due]
         for offset in range(0, len(keys), DELETE_BLOCKS_MAX):
             portion = keys[offset : offset + DELETE_BLOCKS_MAX]
-            due_in_portion = distinct(portion[within(portion, due)])
-            try:
-                await self.delete_cached(due_in_portion, partial(self._unused_among, revision))
-            except _OutdatedError:
-                return False
-            await self.journal.drop_before(start + offset + len(portion))
-        return True
+            yield distinct(portion[within(portion, due)]), start + offset + len(portion)
 
     def _unused_among(self, revision: int, keys: Keys) -> Keys:
-        """Return the keys that no content uses. Raise `_OutdatedError` if that is unknown, or the journal has changed."""
-        if revision != self.journal.revision or not self._knows_blocks_in_use():
-            raise _OutdatedError
+        """Return the keys that no content uses. Raise `OutdatedError` if that is unknown, or the journal has changed."""
+        if revision != self.journal.revision or not self.knows_blocks_in_use():
+            raise OutdatedError
         return self.engine.table.unused_among(keys)
 
 
-class _OutdatedError(Exception):
+class OutdatedError(Exception):
     """The contents have changed since the blocks to delete were chosen."""
 
 

@@ -115,6 +115,8 @@ class ExpiryJournal:
         """The head as it was last saved. It is empty until `load`, or any change, has read it."""
         self.revision = 0
         """A counter that grows whenever keys are about to be appended or withdrawn."""
+        self.miss_count = 0
+        """How often keys could not be appended or withdrawn in this run."""
         self._storage = storage
         self._log = log
         self._lock = asyncio.Lock()
@@ -139,6 +141,7 @@ class ExpiryJournal:
                 await self._drop_before(self.head.end - keys_max)
             except StorageError:
                 self._has_missed_keys = True
+                self.miss_count += 1
                 raise
 
     async def withdraw(self, keys: Keys) -> None:
@@ -157,6 +160,7 @@ class ExpiryJournal:
                     position += len(listed)
             except StorageError:
                 self._has_missed_keys = True
+                self.miss_count += 1
                 raise
 
     async def update(self, change: Callable[[Head], Head]) -> None:

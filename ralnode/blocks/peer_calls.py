@@ -2,7 +2,7 @@
 
 A call is one short request with one short answer, which the transport may carry over a lasting connection. Calls only
 make things faster. Wherever `can_call` is false or a call fails, the caller uses the ordinary requests instead, so older
-releases and transports without calls need nothing new.
+releases and transports without calls need nothing new. Without calls, an erasure leaves expired blocks to their usual wait.
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ class Method(IntEnum):
     STORE_BLOCKS = 3
     MERGE_NAMES = 4
     CHECK_BLOCKS = 5
+    ERASE_EXPIRED = 6
 
 
 class PeerCalls:

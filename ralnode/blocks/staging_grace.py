@@ -43,6 +43,8 @@ class StagingGrace:
     def __init__(self, store: Storage) -> None:
         self._store = store if isinstance(store, SparesStagedBlocks) else None
         self._reclaim_count = 0
+        self.is_over = False
+        """Whether the mounts have had their time to reconnect."""
         if self._store is not None:
             self._store.begin_grace()
 
@@ -62,10 +64,11 @@ class StagingGrace:
 
     async def run(self) -> None:
         """End the grace when its time has passed. Start this once mounts can connect."""
-        if self._store is None:
-            return
         await asyncio.sleep(GRACE_SECONDS)
         while self._reclaim_count:  # noqa: ASYNC110 - this happens once in a run
             await asyncio.sleep(_POLL_SECONDS)
+        self.is_over = True
+        if self._store is None:
+            return
         with suppress(StorageError):  # the status names a failing disk, and the next write evicts again
             await self._store.end_grace()

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Protocol, runtime_checkable
 if TYPE_CHECKING:
     from starlette.routing import Route
 
-    from ralnode.api import BlockKey, ClusterStatus, Gateway, Metric, NodeApi, NodeCommand, Storage
+    from ralnode.api import BlockKey, ClusterStatus, Gateway, Metric, NodeApi, NodeCommand, Root, Storage
     from ralnode.api.problems import Problem
     from ralnode.blocks.dag_index import DagIndex
     from ralnode.blocks.staging_grace import StagingGrace
@@ -123,6 +123,10 @@ class NodeExtension:
 
     def problems(self) -> Iterable[Problem]:
         """Return problems for this node's record. The node asks every second and for every status, so do no IO."""
+        return ()
+
+    async def open_contents(self) -> Iterable[Root]:
+        """Return the contents that programs have open, as of a moment after this call. Raise UnavailableError in doubt."""
         return ()
 
     def metrics(self) -> Iterable[Metric]:

@@ -13,7 +13,7 @@ from contextlib import suppress
 from functools import cache
 from typing import Final
 
-from ralnode.api import NodeCommand, RalnodeError, UnavailableError
+from ralnode.api import NodeCommand, RalnodeError, Root, UnavailableError
 from ralnode.api.problems import SCANNING, WATCH_FAILED, Problem
 from ralnode.core.plugins.finder import OWN_DISTRIBUTION
 from ralnode.core.supervision.background import plugin_errors
@@ -117,6 +117,13 @@ class Extensions:
         yield from self._missing.values()
         if self.awaits_watchers:
             yield Problem(SCANNING, is_transient=True)
+
+    async def open_contents(self) -> set[Root]:
+        """Return the contents that programs have open through any extension. Raise UnavailableError in doubt."""
+        roots: set[Root] = set()
+        for extension in self:
+            roots.update(await extension.open_contents())
+        return roots
 
     async def check_watch(self, node: NodeAccess) -> None:
         """Report a problem if a folder is configured or saved for watching. It lasts while `awaits_watchers` is set, or

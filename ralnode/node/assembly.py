@@ -70,6 +70,8 @@ from ralnode.engine.cluster.features import PATH_POLICY, SHORT_VECTORS, USERS
 from ralnode.engine.encoding.fields import INT_MAX
 from ralnode.engine.engine import Engine
 from ralnode.engine.version_vector import EMPTY_VECTOR
+from ralnode.erasure.coordinator import Coordinator
+from ralnode.erasure.participant import Participant
 from ralnode.files.ingest.departed_adds import DepartedAdds
 from ralnode.files.ingest.file_index import FileIndex
 from ralnode.files.ingest.ingest import Ingest
@@ -415,7 +417,10 @@ def open_files(node: Node, stack: AsyncExitStack) -> None:
     node.ingest = Ingest(node.writes, previous_adds)
     node.staging = StagingArea(node.writes, node.namespace.reader, node.namespace.check_write)
     browser = Browser(node.namespace, node.policies, engine, node.finder, node.status)
-    node.tree = NodeTree(node.namespace, node.staging, node.writes, browser, node.policies, clock, small_blocks)
+    erasures = _open_erasures(node)
+    node.tree = NodeTree(
+        node.namespace, node.staging, node.writes, browser, node.policies, clock, erasures.finish_erase, small_blocks
+    )
     node.users = Users(engine, node.namespace, node.tree, node.admin.require_feature)
     for reader in (small_blocks, node.tree.small_files):
         if reader is not None:
@@ -427,6 +432,17 @@ def open_files(node: Node, stack: AsyncExitStack) -> None:
     stack.callback(node.ingest.close)
     stack.callback(node.staging.close)
     _on_close(stack, "the verification", node.verify_job.close, limits.TASKS_STOP_SECONDS)
+
+
+def _open_erasures(node: Node) -> Coordinator:
+    """Build both ends of the erasures that follow when the whole trash is emptied."""
+    participant = Participant(
+        engine=node.engine, namespace_db=node.namespace_db, sync=node.namespace_sync, expired_blocks=node.expired_blocks,
+        staging_grace=node.staging_grace, open_contents=node.extensions.open_contents,
+        are_being_written=node.writes.committer.uncommitted.are_needed, tasks=node.tasks, log=node.log,
+    )  # fmt: skip
+    node.peer_calls.handlers[Method.ERASE_EXPIRED] = participant.answer_call
+    return Coordinator(node.engine, node.peer_calls, participant)
 
 
 def _open_pushes(node: Node, stack: AsyncExitStack) -> None:

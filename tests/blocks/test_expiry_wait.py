@@ -212,3 +212,26 @@ async def test_the_journal_stays_small_however_long_a_member_is_away(three, monk
     assert len(three.blocks.journal.head.stretches) == 64
     assert len(three.documents) == 4
     assert await three.run(31 * DAY_MS, b, c) == set(range(1001, 2001))
+
+
+def none_is_written(keys):
+    return np.zeros(len(keys), bool)
+
+
+async def test_a_mark_covers_no_block_that_is_in_use_or_has_expired_since(alone):
+    await alone.expire(1, 2, 3)
+    mark = await alone.blocks.mark()
+    await alone.expire(2, 4)
+    alone.used = [3]
+    await alone.blocks.delete_marked(mark, none_is_written)
+    assert alone.deleted == {1}
+
+
+async def test_a_mark_is_void_once_a_later_expiry_could_not_be_saved(alone):
+    await alone.expire(1)
+    mark = await alone.blocks.mark()
+    alone.errors = [StorageError("the disk has failed")]
+    await alone.expire(1)
+    with pytest.raises(StorageError):
+        await alone.blocks.delete_marked(mark, none_is_written)
+    assert not alone.deleted

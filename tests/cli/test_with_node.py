@@ -127,7 +127,8 @@ def test_only_what_cannot_be_undone_asks_first(here: Cli) -> None:
     assert "kept" in here.ok("ls", "--deleted").out
     assert "kept is back" in here.ok("undelete", "kept").out
     assert here.ok("cat", "kept").out == "kept"
-    assert "for good" in here.ok("rm", "--now", "--yes", "kept").out
+    erased = here.ok("rm", "--now", "--yes", "kept").out
+    assert "for good" in erased and "may remain as cache" in erased
     assert "kept" not in here.ok("ls", "--deleted").out
     assert here("undelete", "kept").code == 77
 

@@ -1,20 +1,25 @@
-"""Real nodes delete the blocks of expired files after 30 confirmed days, unless a member may still need them."""
+"""Real nodes delete the blocks of expired files after 30 confirmed days, or when the whole trash is emptied, unless a
+member may still need them.
+"""
 
 import random
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 from home_nodes import Home, add, know_each_other, whole
+from page_nodes import page_of
 from waits import until
 
-from ralnode.api import Held
+from ralnode.api import Block, Held, PeerError, UnavailableError
 from ralnode.api._wall_clock import wall_ms
-from ralnode.blocks import expired_blocks
+from ralnode.blocks import expired_blocks, staging_grace
 from ralnode.control.commands.mutations import join_code
 from ralnode.core.clock import clock
 from ralnode.dag.cid import short_keys
 from ralnode.engine.events import CopiesListed
 from ralnode.identity.join_code import JoinCode
+from ralnode.internal.extension import NodeExtension
 from ralnode.namespace.model.rows import DAY_MS
 from ralnode.node.join_command import store
 from ralnode.testing.store_under_test import make_block
@@ -73,7 +78,7 @@ async def has_expired(node, key):
 
 
 async def held_after_check(node, key):
-    await until(node.expired_blocks._knows_blocks_in_use)
+    await until(node.expired_blocks.knows_blocks_in_use)
     await node.expired_blocks.check()
     return (await node.storage.held([key]))[0]
 
@@ -183,7 +188,7 @@ async def test_a_block_whose_latest_content_is_merely_unknown_stays(tmp_path, ca
         await add_file(nas, tmp_path, "other")
         orphan, lost = await add_file(nas, tmp_path, "orphan"), await add_file(nas, tmp_path, "lost")
         await expire([nas], "orphan", orphan)
-        await until(nas.expired_blocks._knows_blocks_in_use)
+        await until(nas.expired_blocks.knows_blocks_in_use)
         await nas.storage.keep([orphan])  # as if a file that this node no longer knows had used it again
         nas.core_loop.turn([CopiesListed(await nas.storage.copies())])
         await wait_until_held([nas], orphan, Held.CACHED)
@@ -207,3 +212,129 @@ async def test_a_block_whose_latest_content_is_merely_unknown_stays(tmp_path, ca
         await nas.admin.confirm_time()
         assert [await held_after_check(nas, key) for key in (orphan, lost)] == [Held.CACHED] * 2
         assert not nas.expired_blocks.journal.head.stretches
+
+
+@pytest.fixture
+def no_grace(monkeypatch):
+    monkeypatch.setattr(staging_grace, "GRACE_SECONDS", 0)
+
+
+async def empty_trash(node, **params):
+    """Empty the trash, and return the text that says what remains."""
+    answer = await node.api.command("empty_trash", params)
+    return " ".join(answer["remains"])
+
+
+async def test_every_entrance_that_empties_the_whole_trash_deletes_expired_blocks_everywhere(tmp_path, no_grace):
+    home, unknown = Home(tmp_path), make_block(1)
+    async with machine(home, "nas") as nas, machine(home, "attic") as attic:
+        nodes = nas, attic
+        await agree(*nodes)
+        await nas.storage.put([unknown])
+        await nas.storage.release([unknown.key])
+        page = await page_of(attic)
+        entrances = {
+            "command": lambda: nas.api.command("empty_trash", {}),
+            "tree": lambda: nas.api.tree.empty_trash(""),
+            "page": lambda: page.post("/actions/empty", {"confirmed": "yes"}),
+        }
+        keys = {name: await add_file(nas, tmp_path, name) for name in ("again", *entrances)}
+        for key in keys.values():
+            await wait_until_held(nodes, key, Held.COPY)
+        await expire(nodes, "again", keys["again"])
+        await add_file(nas, tmp_path, "again")
+        for name, empty in entrances.items():
+            await expire(nodes, name, keys[name])
+            await nas.api.tree.empty_trash("log")
+            assert await nas.storage.held([keys[name]]) == [Held.CACHED]
+            await empty()
+            assert [await node.storage.held([keys[name]]) for node in nodes] == [[Held.NO]] * 2, name
+        assert "Other cache stays" in (await page.get("/files")).text
+        assert await nas.storage.held([keys["again"], unknown.key]) == [Held.COPY, Held.CACHED]
+
+
+async def test_emptying_the_trash_spares_a_file_that_an_absent_or_unmerged_laptop_names(
+    tmp_path, no_grace, monkeypatch
+):
+    async def refuse(*_):
+        raise PeerError("no names today")
+
+    home = Home(tmp_path)
+    async with machine(home, "nas") as nas:
+        store(tmp_path / "laptop", JoinCode.decode(home.code), as_laptop=True)
+        async with machine(home, "laptop") as laptop:
+            await until(lambda: "laptops" in laptop.engine.active_features)
+            wanted, unwanted = await add_file(nas, tmp_path, "wanted"), await add_file(nas, tmp_path, "unwanted")
+            await agree(nas, laptop)
+    async with machine(home, "laptop") as laptop:
+        await laptop.api.tree.move("log/wanted", "saved")
+    home.code = ""
+    async with machine(home, "nas") as nas:
+        await expire([nas], "wanted", wanted)
+        await expire([nas], "unwanted", unwanted)
+        assert "laptop is offline" in await empty_trash(nas)
+
+        store(tmp_path / "laptop", JoinCode.decode(join_code(nas)), as_laptop=True)
+        home.code = join_code(nas)
+        fetch = nas.namespace_sync._fetch
+        monkeypatch.setattr(nas.namespace_sync, "_fetch", refuse)
+        async with machine(home, "laptop") as laptop:
+            await until(lambda: nas.engine.live_others() and nas.peer_calls.can_call(laptop.engine.me.id))
+            assert "nas could not merge" in " ".join((await nas.tree.empty_trash("")).remains)
+            assert await nas.storage.held([wanted, unwanted]) == [Held.CACHED] * 2
+
+            monkeypatch.setattr(nas.namespace_sync, "_fetch", fetch)
+            await agree(nas, laptop)
+            assert "again" not in await empty_trash(laptop)
+            assert await nas.storage.held([unwanted]) == [Held.NO]
+            assert await whole(laptop, "saved") == random.Random("wanted").randbytes(100_000)
+
+
+async def test_an_expired_block_that_an_open_write_uses_stays_until_the_trash_is_emptied_again(tmp_path, no_grace):
+    async with machine(Home(tmp_path), "nas") as nas:
+        keys = {name: await add_file(nas, tmp_path, name) for name in ("written", "staged", "unused")}
+        for name, key in keys.items():
+            await expire([nas], name, key)
+        uncommitted = nas.writes.committer.uncommitted
+        uncommitted.add(short_keys([keys["written"]]))
+        await nas.storage.put([Block(keys["staged"], (tmp_path / "staged").read_bytes())], staged=True)
+        assert "nas has an unfinished write" in await empty_trash(nas)
+        assert await nas.storage.held(list(keys.values())) == [Held.CACHED, Held.CACHED, Held.NO]
+        uncommitted.remove(short_keys([keys["written"]]))
+        assert "nas has an unfinished write" in await empty_trash(nas)
+        await nas.storage.release([keys["staged"]])
+        assert "again" not in await empty_trash(nas)
+        assert await nas.storage.held(list(keys.values())) == [Held.NO] * 3
+
+
+async def test_expired_blocks_stay_until_mounts_have_had_time_to_reconnect(tmp_path, monkeypatch):
+    monkeypatch.setattr(staging_grace, "GRACE_SECONDS", 600)
+    async with machine(Home(tmp_path), "nas") as nas:
+        key = await add_file(nas, tmp_path, "old")
+        assert "again" not in await empty_trash(nas)
+        await expire([nas], "old", key)
+        assert "nas has just started" in await empty_trash(nas)
+        assert await nas.storage.held([key]) == [Held.CACHED]
+
+
+async def test_no_machine_deletes_expired_blocks_while_another_may_have_them_open(tmp_path, no_grace):
+    home = Home(tmp_path)
+    async with machine(home, "nas") as nas, machine(home, "attic") as attic:
+        await agree(nas, attic)
+        old, late = await add_file(nas, tmp_path, "old"), await add_file(nas, tmp_path, "late")
+        await wait_until_held([attic], old, Held.COPY)
+        await wait_until_held([attic], late, Held.COPY)
+        await expire([nas, attic], "old", old)
+        mounts = attic.extensions.loaded["other mounts"] = NodeExtension(attic)
+        mounts.open_contents = AsyncMock(side_effect=[[old], UnavailableError("silent")])
+        assert "attic has a deleted or replaced file open" in await empty_trash(nas)
+        assert "attic has a mount that does not say" in await empty_trash(nas)
+        assert await nas.storage.held([old]) == await attic.storage.held([old]) == [Held.CACHED]
+
+        async def expire_during_the_check():
+            await expire([nas, attic], "late", late)
+            return []
+
+        mounts.open_contents = expire_during_the_check
+        await empty_trash(nas)
+        assert await nas.storage.held([old, late]) == [Held.NO, Held.CACHED]

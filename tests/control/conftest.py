@@ -379,7 +379,15 @@ class ControlNode:
             storage=self.storage, index=self.dag, engine=self.engine, namespace_db=self.namespace_db, finder=self.finder,
             guard=self.gc_guard, trash=NoTrash(), destinations=Destinations(self.namespace_db, 2, self.policies.prepare),
         )  # fmt: skip
-        self.tree = NodeTree(self.namespace, AsyncMock(), self.writes, browser, self.policies, lambda: self.now)
+        self.tree = NodeTree(
+            self.namespace,
+            AsyncMock(),
+            self.writes,
+            browser,
+            self.policies,
+            lambda: self.now,
+            AsyncMock(return_value=()),
+        )
         self.users = Users(self.engine, self.namespace, self.tree, AsyncMock())
         self.history = HistoryRecorder(self.storage, self.engine, self.engine.events, lambda: self.now, self.log_event)
         self.ingest = Ingest(self.writes)

@@ -15,7 +15,7 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse
 from starlette.routing import Route
 
-from ralnode.api import NodeCommand
+from ralnode.api import NodeCommand, Root
 from ralnode.api.problems import Problem
 from ralnode.engine.cluster.features import LARGE_FACTS
 from ralnode.internal.extension import NodeAccess, NodeExtension
@@ -77,6 +77,9 @@ class MountExtension(NodeExtension):
 
     def problems(self) -> Iterable[Problem]:
         return [*self.unstored.problems(), *self._units.problems]
+
+    async def open_contents(self) -> Iterable[Root]:
+        return await self._server.open_files.wait_for_reports() if self._server is not None else ()
 
     def routes(self) -> Iterable[Route]:
         return [Route(SOCKET_ROUTE, self._listen, methods=["POST"])]

@@ -32,6 +32,7 @@ from ralnode_command_mount.frames import Frame, FrameProtocol
 from ralnode_command_mount.node.changes import Changes
 from ralnode_command_mount.node.drafts import Drafts
 from ralnode_command_mount.node.notices import NoticeStream
+from ralnode_command_mount.node.open_files import OpenFiles
 from ralnode_command_mount.node.pins import Pins
 from ralnode_command_mount.node.queries import Queries
 from ralnode_command_mount.node.renames import RenameFollower
@@ -59,6 +60,7 @@ class MountServer:
         self.node = node
         self.unstored = unstored or UnstoredFiles(node)
         self.connections: set[MountConnection] = set()
+        self.open_files = OpenFiles()
         self._streams: list[NoticeStream] = []
         self._path = path
         self._listener: asyncio.Server | None = None
@@ -115,7 +117,7 @@ class MountConnection(FrameProtocol):
             messages.Reserve: self._drafts.reserve,
             messages.Borrow: self._drafts.borrow,
             messages.Flush: lambda _: server.node.namespace.flush(),
-            messages.Pin: self._pins.replace,
+            messages.Pin: self._pin,
             messages.Make: changes.make,
             messages.SetAttributes: changes.set_attributes,
             messages.TouchFolder: changes.touch_folder,
@@ -144,6 +146,7 @@ class MountConnection(FrameProtocol):
 
     async def _clean_up(self, *, keeps_leaves: bool) -> None:
         await asyncio.gather(*self._tasks, return_exceptions=True)
+        self._server.open_files.note_disconnected(self)
         if self._mount_number is not None:
             self._server.unstored.note_disconnected(self._mount_number)
         await self._drafts.close(keeps_leaves=keeps_leaves)
@@ -193,6 +196,7 @@ class MountConnection(FrameProtocol):
         self._hello = replace(request, folder=folder, features=features)
         self._drafts.features = self._queries.features = features
         self._changes.defers_attributes = messages.DEFERRED_ATTRIBUTES in features
+        self._server.open_files.note_connected(self)
         return messages.Welcome(folder, features).to_wire()
 
     async def _run(self, request: Any, data: memoryview) -> Any:
@@ -256,6 +260,10 @@ class MountConnection(FrameProtocol):
                 with suppress(RalnodeError):  # the status shows the loss although the list could not be saved
                     await self._server.unstored.take_report(messages.Report(0, (lost,)))
             raise
+
+    async def _pin(self, request: messages.Pin) -> None:
+        self._server.open_files.note_report(self, request.roots)
+        await self._pins.replace(request)
 
     async def _take_report(self, report: messages.Report, folder: str) -> None:
         if self._mount_number is None:

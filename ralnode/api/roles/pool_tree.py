@@ -110,7 +110,10 @@ class PoolTree(VersionedTree, Protocol):
         ...
 
     async def empty_trash(self, path: str) -> RemovedAnswer:
-        """Erase the deleted files and old versions at and below a path. "" is the whole pool."""
+        """Erase the deleted files and old versions at and below a path.
+
+        "" is the whole pool. That also deletes the cached blocks of expired versions, which may take half a minute.
+        """
         ...
 
     async def policy(self, path: str) -> PolicyAnswer:

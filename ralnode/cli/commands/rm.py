@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from collections.abc import Callable
+from functools import partial
+from typing import Annotated, Final
 
 import typer
 from rich.text import Text
@@ -21,6 +23,10 @@ from ralnode.cli.text import argument, clean, count
 from ralnode.control.protocol.answers import ChangePreview
 from ralnode.control.protocol.uploads import UploadsAnswer
 
+_REMAINS_ON_OLDER_NODE: Final = (
+    "That node runs an older ralnode, so versions that had left the trash earlier and other cache remain."
+)
+
 
 def command(
     ctx: typer.Context,
@@ -30,7 +36,8 @@ def command(
         typer.Argument(metavar="NAME[/PATH]…", help="Files and folders to remove.", show_default=False),
     ] = None,
     now: Annotated[
-        bool, typer.Option("--now", help="Delete them for good, with all versions, and free the disks at once.")
+        bool,
+        typer.Option("--now", help="Delete them for good, with the versions in the trash, and free the disks at once."),
     ] = False,
     trash: Annotated[
         bool,
@@ -45,6 +52,9 @@ def command(
 ) -> None:
     """You can bring them back with `ralnode undelete`, for as long as was set with `ralnode set --keep`. Without that it is
     30 days, or at least a week if room runs out. Original files that you added with --link or sources_dir are not touched.
+
+    Versions that have left the trash stay on the disks as cache for a time. --trash without a path deletes them too, if every
+    machine is online and no mount has one open. --now and --trash both say what remains.
 
     \b
     Examples:
@@ -73,8 +83,9 @@ def command(
         ]
         names = ", ".join(clean(each.target) for each in lines[:5]) + (", …" if len(lines) > 5 else "")
         confirm(f"delete {names} with all versions from all machines", " This cannot be undone", yes=yes)
-    for path in paths:
-        ask_and_show(ctx, RemovedAnswer, "rm", {"path": path, "now": now}, _format)
+    for number, path in enumerate(paths, 1):
+        format_answer = partial(_with_remains, _format) if now and number == len(paths) else _format
+        ask_and_show(ctx, RemovedAnswer, "rm", {"path": path, "now": now}, format_answer)
 
 
 def _empty_trash(ctx: typer.Context, paths: list[str], *, yes: bool) -> None:
@@ -89,8 +100,10 @@ def _empty_trash(ctx: typer.Context, paths: list[str], *, yes: bool) -> None:
         places.append(f"{clean(path)} ({format_size(size_bytes)})")
     where = f" of {', '.join(places)}" if places else ""
     confirm(f"delete all removed files and old versions{where} from all machines", " This cannot be undone", yes=yes)
-    for params in [{"path": path} for path in paths] or [{}]:
-        show(ctx, client.ask(RemovedAnswer, "empty_trash", params), _format_emptied)
+    requests = [{"path": path} for path in paths] or [{}]
+    for number, params in enumerate(requests, 1):
+        format_answer = partial(_with_remains, _format_emptied) if number == len(requests) else _format_emptied
+        show(ctx, client.ask(RemovedAnswer, "empty_trash", params), format_answer)
 
 
 def _end_uploads(ctx: typer.Context, paths: list[str], *, yes: bool) -> None:
@@ -100,6 +113,11 @@ def _end_uploads(ctx: typer.Context, paths: list[str], *, yes: bool) -> None:
     confirm(f"end all unfinished uploads{where}", " Their programs will have to begin again", yes=yes)
     for path in paths or [""]:
         show(ctx, node_client(ctx).ask(UploadsAnswer, "uploads", {"path": path, "end": True}), _format_ended)
+
+
+def _with_remains(format_answer: Callable[[RemovedAnswer], Text], done: RemovedAnswer) -> Text:
+    remains = done.remains or (_REMAINS_ON_OLDER_NODE,)
+    return Text("\n").join([format_answer(done), *map(plain, remains)])
 
 
 def _format_ended(done: UploadsAnswer) -> Text:

@@ -7,10 +7,10 @@ trash is in files/write/trash.py.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Final
+from typing import Final, TypeAlias
 
 from ralnode.api import Instant, NotFoundError, OccupiedError, RefusedError, UsageError
 from ralnode.api.paths import path_argument
@@ -29,6 +29,8 @@ from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.former_names import former_bytes
 from ralnode.namespace.write.restore import Restored, restore_as_of, restore_deleted
 
+FinishErase: TypeAlias = Callable[[str], Awaitable[tuple[str, ...]]]
+"""Ends an erase at a path, and says what remains; see `Coordinator.finish_erase` in ralnode/erasure/."""
 _EXAMPLE_PATHS_MAX: Final = 5
 """The number of example paths that the answer of a restore gives for each of its counts."""
 _TAKEN: Final = "{} {} not restored, since a file is where a folder was, or the reverse"
@@ -37,7 +39,8 @@ _TAKEN: Final = "{} {} not restored, since a file is where a folder was, or the 
 class History:
     """Implements `history`, `trash`, `remove`, `restore` and `empty_trash` of `PoolTree`."""
 
-    def __init__(self, namespace: NamespaceAccess, now: Callable[[], Instant]) -> None:
+    def __init__(self, namespace: NamespaceAccess, now: Callable[[], Instant], finish_erase: FinishErase) -> None:
+        self._finish_erase = finish_erase
         self._namespace = namespace
         self._now = now
         self._listed: tuple[tuple[int, str, int, str], TrashAnswer] | None = None
@@ -105,7 +108,8 @@ class History:
 
         removed_ms = await self._namespace.remove(work)
         freed = await self._namespace.former_names.free(path, removed_ms) if for_good else (0, 0)
-        return RemovedAnswer(path, *found, for_good, kept, *freed)
+        remains = await self._finish_erase(path) if for_good else ()
+        return RemovedAnswer(path, *found, for_good, kept, *freed, remains)
 
     async def restore(self, path: str, *, trash_later: bool = False) -> BroughtBackAnswer:
         path, time_ms = await self._split_time(path)
@@ -176,7 +180,8 @@ class History:
             raise await self._namespace.reader.not_found_error(path)
         answer, emptied_ms = await self._namespace.remove(work)
         name_count, name_bytes = await self._namespace.former_names.free(path, emptied_ms)
-        return replace(answer, name_count=name_count, name_bytes=name_bytes)
+        remains = await self._finish_erase(path)
+        return replace(answer, name_count=name_count, name_bytes=name_bytes, remains=remains)
 
 
 def _restore_answer(

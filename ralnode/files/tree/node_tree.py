@@ -41,7 +41,7 @@ from ralnode.files.ingest.staging import StagingArea
 from ralnode.files.tree.access import NamespaceAccess, check_not_hidden
 from ralnode.files.tree.browser import Browser
 from ralnode.files.tree.fact_updates import FactUpdate
-from ralnode.files.tree.history import History
+from ralnode.files.tree.history import FinishErase, History
 from ralnode.files.tree.item_cache import ItemCache
 from ralnode.files.tree.item_rows import (
     check_condition,
@@ -87,6 +87,7 @@ class NodeTree:
         browser: Browser,
         policies: PathPolicies,
         now: Callable[[], Instant],
+        finish_erase: FinishErase,
         small_blocks: SmallBlocks | None = None,
     ) -> None:
         self._namespace = namespace
@@ -100,7 +101,7 @@ class NodeTree:
         self.commit_staged = staging.put
         self.was_discarded = staging.was_discarded
         self.forget = staging.forget
-        history = History(namespace, now)
+        history = History(namespace, now, finish_erase)
         self._versions = FileVersions(namespace, writes)
         self.timeline = self._versions.timeline
         self.latest_two = self._versions.latest_two

@@ -193,12 +193,12 @@ class NamespaceSync:
             reason = str(error) or type(error).__name__
         await self._inbox.put(NamesPulled(peer.id, reason))
 
-    async def pull(self, peer: Peer) -> bool:
+    async def pull(self, peer: Peer, *, needs_all_rows: bool = False) -> bool:
         """Merge a peer's delta, and then all its rows if the digests differ. Raises RalnodeError, OSError and
         TimeoutError.
 
         Return False if the comparison must be repeated: the version vectors still differ, or all rows were pulled too
-        recently.
+        recently. With `needs_all_rows`, they are pulled even then.
         """
         assert peer.id is not None
         self._pull_count += 1
@@ -206,7 +206,7 @@ class NamespaceSync:
             async with self._pull_locks[peer.id]:
                 agrees = await self._merge_delta(peer)
                 if agrees is False:
-                    if time.monotonic() < self._full_pull_at.get(peer.id, 0.0):
+                    if not needs_all_rows and time.monotonic() < self._full_pull_at.get(peer.id, 0.0):
                         return False
                     agrees = await self._merge_from(peer, EMPTY_VECTOR)
                     self._full_pull_at[peer.id] = time.monotonic() + _FULL_PULL_SECONDS
