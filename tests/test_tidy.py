@@ -142,7 +142,7 @@ def test_a_small_helper_is_written_once(owner: str) -> None:
 
 RELEASED_PACKAGES = ("api", "cliapi", "dag", "testing")
 PRIVATE_IMPORTS = tomllib.loads((ROOT / "tests/private_imports.toml").read_text())
-PRIVATE_IMPORT_COUNT = 337
+PRIVATE_IMPORT_COUNT = 332
 """The length of that list. Lower it with the list, and never raise it."""
 
 

@@ -9,6 +9,7 @@ exactly if every constraint holds.
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -126,7 +127,13 @@ class RoomBalance:
 
     def minus(self, content: BytesByCopies) -> RoomBalance:
         """Return the balance without some of its content."""
-        return RoomBalance(self.rooms, Counter(self.content) - Counter(content))
+        return RoomBalance(self.rooms, self._with_capped_copies(self.content) - self._with_capped_copies(content))
+
+    def _with_capped_copies(self, content: BytesByCopies) -> Counter[int]:
+        sizes = Counter[int]()
+        for copies, size_bytes in content.items():
+            sizes[self.capped(copies)] += size_bytes
+        return sizes
 
     @property
     def content_bytes(self) -> int:
@@ -141,19 +148,21 @@ class RoomBalance:
 
     def shortage(self, copies: int = COPIES_MAX) -> Shortage:
         """Return the worst shortage that affects files with this number of copies, or by default any file."""
+        # Further copies of other files may have no place whatever happens. They take no room from these files.
+        hopeless_bytes = max([0, *(each.lacking_bytes for each in self._constraints[copies:])])
         worst = NO_SHORTAGE
         for k, each in enumerate(self._constraints[:copies]):
-            if each.lacking_bytes <= 0:
+            lacking_bytes = each.lacking_bytes - hopeless_bytes
+            if lacking_bytes <= 0:
                 continue
-            fitting_bytes = each.content_bytes * each.room_bytes // each.replica_bytes
-            excess_bytes = each.content_bytes - fitting_bytes
+            excess_bytes = math.ceil(each.content_bytes * lacking_bytes / each.replica_bytes)
             if excess_bytes >= worst.excess_bytes:
-                worst = Shortage(excess_bytes, each.lacking_bytes, k, len(self.rooms))
+                worst = Shortage(excess_bytes, lacking_bytes, k, len(self.rooms))
         return worst
 
     def shortage_for(self, size_bytes: int, copies: int) -> Shortage:
-        """Return what a write lacks. It lacks nothing if it fits the free room, even while other files lack copies."""
-        if size_bytes <= self.free_bytes(copies):
+        """Return what a write lacks, which is nothing exactly if it fits `free_bytes`."""
+        if not size_bytes:
             return NO_SHORTAGE
         return self.plus({copies: size_bytes}).shortage(copies)
 

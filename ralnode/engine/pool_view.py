@@ -79,10 +79,9 @@ class PoolView:
         """The latest measurement of this node's store."""
         return self._state.usage
 
-    @property
-    def unrestricted_offer_bytes(self) -> int:
-        """This node's space offer before any temporary restriction."""
-        return self._state.space_offer.unrestricted_bytes
+    def unrestricted_offer_bytes(self, usage: Usage) -> int:
+        """Return this node's space offer before any temporary restriction, for the latest usage of its store."""
+        return self._state.space_offer.unrestricted_bytes(usage, self.content_set.interior_bytes)
 
     def storing_members(self) -> list[NodeInfo]:
         """Return the members to which plans may give a share, online or not."""

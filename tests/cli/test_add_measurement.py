@@ -52,7 +52,7 @@ def test_a_changed_image_is_stored_and_a_new_one_is_refused_with_the_exact_short
     image.write_bytes(os.urandom(16 * MIB))
     refusal = run("add", image, code=74)
     assert "are missing" in refusal and "up to" not in refusal
-    assert "would free only 1.0 MB" in refusal, "the old version shares all its other blocks with the new one"
+    assert "trash holds 1.0 MB that" in refusal, "the old version shares all its other blocks with the new one"
     assert "old versions take up to 16.8 MB" in run("du")
     assert "freed" not in run("rm", "--trash", "--yes")
 

@@ -335,7 +335,7 @@ async def test_what_does_not_fit_is_refused_before_anything_is_stored(
     (tmp_path / "f").write_bytes(bytes(2_000_000))
     await node.storage.set_capacity(1_000_000)
     before = node.storage.usage()
-    with pytest.raises(StorageFullError, match="aise a capacity"):
+    with pytest.raises(StorageFullError, match="aise the capacity"):
         await upload(client, tmp_path / "f")
     assert node.storage.usage() == before
 
@@ -554,7 +554,7 @@ async def test_a_car_that_does_not_fit_is_refused_before_anything_is_stored(
     client: NodeClient, node: ControlNode
 ) -> None:
     before = node.storage.usage()
-    with pytest.raises(StorageFullError, match="aise a capacity"):
+    with pytest.raises(StorageFullError, match="aise the capacity"):
         await import_car(client, file_of(b"x").car(), content_bytes=10**9, new_bytes=10**9)
     assert node.storage.usage() == before
 

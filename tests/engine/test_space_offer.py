@@ -102,3 +102,9 @@ def test_a_refusal_lowers_an_offer_that_was_held_and_then_withdraws_it() -> None
 def test_copies_are_unplaceable_only_if_no_planner_could_place_them(rooms, size_by_copies, expected_bytes) -> None:
     demand = Demand(1, {(copies, 0): size_bytes for copies, size_bytes in size_by_copies.items()})
     assert RoomBalance(rooms, bytes_by_copies(demand)).unplaced_bytes == expected_bytes
+
+
+def test_third_copies_that_have_no_place_take_no_room_from_files_with_two() -> None:
+    balance = RoomBalance([1000, 1000, 100], {3: 150, 2: 840})
+    assert balance.free_bytes(2) == 10 and not balance.plus({2: 10}).shortage(2)
+    assert balance.shortage_for(11, 2).excess_bytes == 1

@@ -315,7 +315,7 @@ def test_a_disk_filled_by_others_says_so_and_takes_its_copies_once_there_is_room
         status = node.engine.status(node.now)
         assert [shown.activity for shown in status.nodes] == ["online", "disk full"]
         if node.name == "n0" or left_bytes:  # without room for its metadata n1 knows nothing of the film
-            assert "n1's disk is full of other data" in words_of(status)
+            assert "Make room on the disk of n1" in words_of(status)
         assert status.storable_bytes <= left_bytes
     c["n1"].disk.foreign_bytes = 0
     c.settle()

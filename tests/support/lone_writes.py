@@ -2,7 +2,7 @@
 
 from types import SimpleNamespace
 
-from ralnode.api import NodeInfo, Usage
+from ralnode.api import NodeInfo
 from ralnode.blocks.gc_guard import GcGuard
 from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.blockmap.content_set import ContentSet
@@ -13,6 +13,9 @@ from ralnode.files.write.write_path import WritePath
 class NoTrash:
     async def reclaimable_bytes(self, _path="", _shortage=None):
         return 0
+
+    async def reclaimable_content(self, _path):
+        return {}
 
 
 class NoSettings:
@@ -49,8 +52,7 @@ def lone_writes(storage, index, names=None):
         is_listed=lambda: False,
         left_out=lambda _now: [],
         nodes=list,
-        usage=Usage(0, 0),
-        unrestricted_offer_bytes=0,
+        unrestricted_offer_bytes=lambda usage: usage.room_bytes,
         me=NodeInfo(bytes(32), "lone", 0),
         is_away=lambda: False,
     )

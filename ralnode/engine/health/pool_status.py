@@ -482,6 +482,7 @@ def _overall(entries: Sequence[EntryStatus], *, is_full: bool) -> Health:
 def _room_inputs(inputs: HealthInputs) -> RoomInputs:
     members = []
     online = []
+    switched_off = []
     for node in inputs.nodes:
         info = node.info
         if not info.takes_copies or has_left(info, node.liveness):
@@ -489,10 +490,12 @@ def _room_inputs(inputs: HealthInputs) -> RoomInputs:
         if info.id == inputs.me:  # the record follows these figures in coarse steps
             info = replace(info, used_bytes=inputs.usage.used_bytes, disk_free_bytes=inputs.usage.disk_free_bytes)
         members.append(info)
-        if node.liveness in LIVE and not node.is_cut_off:
+        if node.liveness not in LIVE:
+            switched_off.append(info)
+        elif not node.is_cut_off:
             online.append(info)
     are_files_known = not (inputs.checking or inputs.unlisted or inputs.names_from)
-    return RoomInputs(members, online, inputs.default_copies, are_files_known, inputs.node_text)
+    return RoomInputs(members, online, switched_off, inputs.default_copies, are_files_known, inputs.node_text)
 
 
 def _seconds_left(missing_bytes: int, nodes: Sequence[NodeStatus], bytes_per_second: float) -> float | None:

@@ -95,7 +95,7 @@ class RemedyFinder:
         return [(info, offers[info.id]) for info in self._present() if offers.get(info.id, 0) > self.offers[info.id]]
 
     def _least_offer(self, node: NodeId, offers: Offers, excess_bytes_max: int) -> int:
-        """Return how far one of these raised offers can be taken back without a larger excess."""
+        """Return this node's lowest offer that keeps the excess within the limit, while the other `offers` stay."""
 
         def is_enough(offer_bytes: int) -> bool:
             return self.balance({**offers, node: offer_bytes}).shortage().excess_bytes <= excess_bytes_max
@@ -212,13 +212,13 @@ def _with_margins(capacity_bytes: int) -> int:
 def _highest_capacity(info: NodeInfo) -> int:
     """Return the highest capacity that `ralnode capacity` is sure to accept for a node, to two significant digits."""
     capacity_bytes = info.used_bytes - info.cache_bytes + int(info.disk_free_bytes * _TRUSTED_FREE_PART)
-    return capacity_bytes - capacity_bytes % _second_digit(capacity_bytes)
+    return capacity_bytes - capacity_bytes % _rounding_unit(capacity_bytes)
 
 
 def _rounded_up(size_bytes: int) -> int:
     """Round up to two significant digits, which `format_size` shows exactly."""
-    return size_bytes + -size_bytes % _second_digit(size_bytes)
+    return size_bytes + -size_bytes % _rounding_unit(size_bytes)
 
 
-def _second_digit(size_bytes: int) -> int:
+def _rounding_unit(size_bytes: int) -> int:
     return int(10 ** max(0, len(str(size_bytes)) - 2))

@@ -41,6 +41,8 @@ class RoomInputs:
     """All storing members, online or not."""
     online: Sequence[NodeInfo]
     """The members that can take copies now."""
+    switched_off: Sequence[NodeInfo]
+    """The other members, except those that run but cannot be reached."""
     default_copies: int
     are_files_known: bool
     """Whether this node knows the blocks of all files. Until then it underestimates their size."""
@@ -80,7 +82,8 @@ class RoomAssessor:
 
         copies = lasting.capped(inputs.default_copies)
         online = balance_of(Machines(inputs.members), _present_offers(inputs), content)
-        unlisted_bytes = sum(info.upload_bytes for info in inputs.online)
+        spilled_bytes = sum(part.size_bytes for part in self._content_set.parts())
+        unlisted_bytes = max(0, sum(info.upload_bytes for info in inputs.online) - spilled_bytes)
         if not inputs.are_files_known:
             reported_bytes = sum(info.copy_bytes for info in inputs.online)
             known_bytes = self._table.demand.wanted_bytes(len(online.rooms))
@@ -110,11 +113,12 @@ class RoomAssessor:
     def describe_no_room(self, inputs: RoomInputs, reported_bytes: int) -> PoolFinding:
         """Return the finding for a pool whose nodes report `reported_bytes` of replicas without a place."""
         content = bytes_by_copies(self._table.demand)
-        finder = RemedyFinder(inputs.members, _present_offers(inputs), content, self._trash_size(), fillable_bytes)
+        members = [*inputs.online, *inputs.switched_off]
+        finder = RemedyFinder(members, _present_offers(inputs), content, self._trash_size(), fillable_bytes)
         if shortage := finder.balance().shortage():
             found = f"There is no room for all copies: the pool holds {format_size(shortage.excess_bytes)} too much."
             return _finding(inputs, Health.NO_ROOM.value, found, finder.find())
-        # The offers would do, so some node takes less than it offers.
+        # The offers are large enough, so some node takes less than it offers.
         found = f"There is no room for {format_size(reported_bytes)} of further copies."
         remedies = list(advise_on_disks([info for info in inputs.online if is_limited_by_disk(info)]))
         waiting = Remedy("The machines offer enough, so see `ralnode log` if this lasts.")

@@ -9,7 +9,7 @@ from ralnode.api import NodeId, NodeInfo
 from ralnode.api._room import BytesByCopies, RoomBalance, writable_bytes
 from ralnode.engine.cluster.hosts import Machines
 from ralnode.engine.health.replica_reports import has_disk_problem
-from ralnode.engine.placement.space_offer import offer_of_capacity
+from ralnode.engine.placement.space_offer import offer_of_capacity, within_disk
 
 Offers: TypeAlias = Mapping[NodeId, int]
 """The space offer of each node that counts, in bytes."""
@@ -32,7 +32,7 @@ def lasting_offers(members: Collection[NodeInfo]) -> Offers:
     """Return what storing members offer while all of them are online and their disks work."""
     offers = {}
     for info in members:
-        offers[info.id] = offer_of_capacity(info.capacity_bytes) if is_restricted(info) else info.room_bytes
+        offers[info.id] = info.room_bytes or within_disk(offer_of_capacity(info.capacity_bytes), info)
     return offers
 
 

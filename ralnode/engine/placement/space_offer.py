@@ -78,10 +78,13 @@ class SpaceOffer:
         self._last_unrestricted_offer: tuple[int, int] | None = None
         """The last capacity and offer, unless a failure, a refusal or a full disk restricted that offer."""
 
-    @property
-    def unrestricted_bytes(self) -> int:
-        """The offer as it would be without a failure of the disk or a refusal of the store."""
-        return quantised(self._unlimited_bytes)
+    def unrestricted_bytes(self, usage: Usage, interior_bytes: int) -> int:
+        """Return what a store with this usage would offer without a failure, a refusal or a disk that has just filled."""
+        room_bytes = _offer(usage.room_bytes, interior_bytes)
+        if usage.disk_total_bytes:
+            lasting_bytes = max(_offer_on_disk(usage, interior_bytes), self._unlimited_bytes)
+            room_bytes = min(room_bytes, lasting_bytes)
+        return quantised(room_bytes)
 
     @property
     def is_closed(self) -> bool:
@@ -94,8 +97,7 @@ class SpaceOffer:
         """
         room = full_bytes = _offer(usage.room_bytes, interior_bytes)
         if usage.disk_total_bytes:
-            overhead_bytes = usage.capacity_bytes - usage.room_bytes
-            on_disk = _offer(usage.used_bytes + usage.disk_free_bytes - overhead_bytes, interior_bytes)
+            on_disk = _offer_on_disk(usage, interior_bytes)
             room = min(room, on_disk if self._counts(on_disk, now.seconds) else self._unlimited_bytes)
         self._unlimited_bytes = room
         if has_failed(usage):
@@ -187,6 +189,11 @@ def within_disk(offer_bytes: int, disk: Usage | NodeInfo) -> int:
     if not disk.disk_total_bytes:
         return offer_bytes
     return min(offer_bytes, _offer(disk.used_bytes + disk.disk_free_bytes, 0))
+
+
+def _offer_on_disk(usage: Usage, interior_bytes: int) -> int:
+    overhead_bytes = usage.capacity_bytes - usage.room_bytes
+    return _offer(usage.used_bytes + usage.disk_free_bytes - overhead_bytes, interior_bytes)
 
 
 def _offer(room_bytes: int, interior_bytes: int) -> int:

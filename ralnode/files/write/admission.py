@@ -47,7 +47,7 @@ from ralnode.files.write.stalls import (
     peers_backlog_bytes,
 )
 from ralnode.files.write.trash import Trash, planned_host_count
-from ralnode.files.write.unfinished import UploadEvictor
+from ralnode.files.write.unfinished import IdleUpload, UploadEvictor
 
 _INDEX_BYTES: Final = 256
 """The space that is reserved for each block's entry in the store's index."""
@@ -214,21 +214,22 @@ class Admission:
     async def check_copies(self, request: SpaceRequest, new_bytes: int) -> None:
         """Raise StorageFullError if the pool lacks the room for this much new content, and none can be made.
 
-        The write waits while its shortage is only possible, and while the pool may grow.
+        The write waits while a dip of an offer or another commit may explain its shortage, and while the pool may grow.
         """
         claim = request.claim
+        if await self.can_fit_copies(request, new_bytes):
+            return
+        await self._expire_trash()
+        await self.storage.measure()  # the namespace's file may have shrunk a moment ago
         deadline = time.monotonic() + _GROWTH_SECONDS
-        while not await self.can_fit_copies(request, new_bytes):
-            shortage = self.room.certain_shortage(claim, new_bytes)
-            is_refusable = bool(shortage) and not await self._can_free(shortage, request.destination.path)
-            is_overdue = time.monotonic() > deadline
-            if is_refusable and (is_overdue or not self._may_grow()):
-                if await self._expire_trash():
-                    continue
-                uncommitted = Counter(self.room.claimed(claim)) + Counter({claim.policy.copies: new_bytes})
-                raise self._refusal(request, shortage.excess_bytes, uncommitted)
-            if is_overdue:
+        while True:
+            evictable = await self._evictable_content(request.destination.path)
+            if not self.room.possible_shortage(claim, new_bytes, evictable):
                 return
+            is_final = self.room.certain_shortage(claim, new_bytes, evictable) and not self._may_grow()
+            if is_final or time.monotonic() > deadline:
+                uncommitted = Counter(self.room.claimed(claim)) + Counter({claim.policy.copies: new_bytes})
+                raise self._refusal(request, self.room.possible_shortage(claim, new_bytes).excess_bytes, uncommitted)
             await asyncio.sleep(ROOM_SECONDS)
 
     async def claim_room(self, request: SpaceRequest, new_bytes: int) -> None:
@@ -238,12 +239,10 @@ class Admission:
 
     async def can_fit_copies(self, request: SpaceRequest, new_bytes: int) -> bool:
         """Tell whether the pool is sure to have the room for this much new content, or to be able to free it."""
-        shortage = self.room.possible_shortage(request.claim, new_bytes)
-        if not shortage:
+        if not self.room.possible_shortage(request.claim, new_bytes):
             return True
-        freeable_bytes = await self._freeable_bytes(shortage, request.destination.path)
-        # Other writes may have claimed room while the trash was read.
-        return self.room.possible_shortage(request.claim, new_bytes).replica_bytes <= freeable_bytes
+        evictable = await self._evictable_content(request.destination.path)
+        return not self.room.possible_shortage(request.claim, new_bytes, evictable)
 
     async def fits_policy(self, destination: Destination, claim: Claim, size_bytes: int) -> bool:
         """Tell whether a destination's quotas and the pool's room allow this much content, even if all of it is new."""
@@ -309,7 +308,7 @@ class Admission:
             freeable_bytes = sum(each.staged_bytes for each in await self.upload_evictor.candidates(destination.path))
             if shortage is None:
                 freeable_bytes += await self.trash.reclaimable_bytes(destination.path)
-            elif not shortage or await self._can_free(shortage, destination.path, with_staged=True):
+            elif not shortage or await self._can_evict_for_spill(request, size_bytes):
                 await self.spiller.activate(request.spill)
                 return
             if freeable_bytes and await self._would_fit_here(size_bytes, freeable_bytes):
@@ -611,19 +610,32 @@ class Admission:
         if not new_bytes or not self.room.has_peers():
             return
         shortage = self.room.balance().plus({destination.policy.copies: new_bytes}).shortage()
-        if shortage and await self._freeable_bytes(shortage, destination.path):
+        if shortage and await self._evictable_content(destination.path):
             await self._check_may_evict(destination, most_charged_bytes)
 
-    async def make_room_for_copies(self, path: str) -> None:
-        """End idle uploads and evict old trash, if that gives every replica of the committed files a place."""
+    async def make_room_for_copies(self, path: str, copies: int) -> None:
+        """End idle uploads and evict old trash, if that gives all committed files with this many copies their room."""
         if not (self.engine.content_set.trash_bytes or self.spiller.has_blocks()):
             return
-        shortage = self.room.committed_shortage()
-        if not shortage or not await self._can_free(shortage, path):
+        balance = self.room.limiting_balance()
+        if balance is None or not balance.shortage(copies):
             return
         await self._expire_trash()
-        idle = await self.upload_evictor.candidates(path)
-        shortage = self.room.committed_shortage()
+        relieved: set[int] = set()  # files with different numbers of copies can break several constraints
+        while True:
+            idle = await self.upload_evictor.candidates(path)
+            evictable = await self._evictable_content(path)
+            balance = self.room.limiting_balance()
+            if balance is None or balance.minus(evictable).shortage(copies):
+                return
+            shortage = balance.shortage(copies)
+            if not shortage or shortage.fitting_copies in relieved:
+                return
+            relieved.add(shortage.fitting_copies)
+            await self._relieve(shortage, idle, path)
+
+    async def _relieve(self, shortage: Shortage, idle: Sequence[IdleUpload], path: str) -> None:
+        """End as many idle uploads, and then evict as much old trash, as a shortage of committed files requires."""
         sizes = [each.relief_bytes(shortage, with_staged=False) for each in idle]
         await self.upload_evictor.end(idle, sizes, shortage.replica_bytes, path)
         if shortage.replica_bytes > sum(sizes):
@@ -664,7 +676,7 @@ class Admission:
             can_fit = True
         else:  # the room must come from the whole pool, where sizes count replicas
             idle_sizes = [upload.relief_bytes(shortage) for upload in idle_uploads]
-            can_fit = shortage.replica_bytes <= sum(idle_sizes) + trash_bytes
+            can_fit = await self._can_evict_for_spill(request, demand_bytes)
             later_bytes = shortage.relief_bytes(demand_bytes - step_bytes, spill.copies)
             to_free_bytes = max(0, shortage.replica_bytes - later_bytes)
         can_evict = any(idle_sizes) or trash_bytes
@@ -690,21 +702,26 @@ class Admission:
 
     async def _would_commit_refuse(self, request: SpaceRequest, new_bytes: int) -> bool:
         """Tell whether `check_copies` would refuse a write, although this node's store could take its blocks."""
-        shortage = self.room.certain_shortage(request.claim, new_bytes)
-        is_granted = request.claim.open_bytes > 0
-        return bool(shortage) and not is_granted and not await self._can_free(shortage, request.destination.path)
+        if request.claim.open_bytes:  # the pool's room is granted already
+            return False
+        evictable = await self._evictable_content(request.destination.path)
+        return bool(self.room.certain_shortage(request.claim, new_bytes, evictable))
 
-    async def _can_free(self, shortage: Shortage, path: str, *, with_staged: bool = False) -> bool:
-        """Tell whether evicting idle uploads and old trash would end a shortage."""
-        return shortage.replica_bytes <= await self._freeable_bytes(shortage, path, with_staged=with_staged)
+    async def _can_evict_for_spill(self, request: SpaceRequest, rest_bytes: int) -> bool:
+        """Tell whether evicting idle uploads and old trash would end the `_spill_shortage` of a write."""
+        evictable = await self._evictable_content(request.destination.path, with_staged=True)
+        balance = self.room.balance().plus(self._uncommitted(request.spill, rest_bytes))
+        return not balance.minus(evictable).shortage(request.spill.copies)
 
-    async def _freeable_bytes(self, shortage: Shortage, path: str, *, with_staged: bool = False) -> int:
-        """Return by how much evicting all idle uploads and old trash would reduce the replicas of a shortage.
-        `with_staged` says that the shortage includes the blocks that uploads have not spilled.
+    async def _evictable_content(self, path: str, *, with_staged: bool = False) -> Counter[int]:
+        """Return the size of the old trash and the idle uploads that may give way to a write, by their copies.
+        `with_staged` includes the blocks that the uploads have not spilled.
         """
         idle = await self.upload_evictor.candidates(path)
-        upload_bytes = sum(each.relief_bytes(shortage, with_staged=with_staged) for each in idle)
-        return upload_bytes + await self.trash.reclaimable_bytes(path, shortage)
+        sizes = Counter(await self.trash.reclaimable_content(path))
+        for upload in idle:
+            sizes += Counter({upload.copies: upload.spilled_bytes + upload.staged_bytes * with_staged})
+        return sizes
 
     async def _expire_trash(self) -> bool:
         """Delete the trash that has expired, and return whether there was any."""

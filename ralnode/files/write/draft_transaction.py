@@ -58,11 +58,18 @@ class DraftTransaction(WriteTransaction):
 
     async def reserve(self, size_bytes: int, ahead_bytes: int, *, may_wait: bool) -> int | None:
         """Hold room for bytes that will be put later, as `ReservedRoom.reserve` describes."""
+        earlier_bytes = self._claim.granted_bytes
         new_bytes = self._spill.new_bytes + size_bytes
         if new_bytes > self._claim.open_bytes:
             await self._writes.admission.claim_room(self._request, new_bytes)
         ahead_bytes = await self._claim_ahead(new_bytes, ahead_bytes)
-        return await self.reserved_room.reserve(size_bytes, ahead_bytes, may_wait=may_wait)
+        reserved_bytes = None
+        try:
+            reserved_bytes = await self.reserved_room.reserve(size_bytes, ahead_bytes, may_wait=may_wait)
+        finally:
+            if reserved_bytes is None:
+                self._claim.granted_bytes = earlier_bytes
+        return reserved_bytes
 
     async def _claim_ahead(self, new_bytes: int, ahead_bytes: int) -> int:
         """Claim up to `ahead_bytes` of the pool's room beyond `new_bytes`, and return how much was claimed.
@@ -196,8 +203,11 @@ class RetryableDraftTransaction(DraftTransaction):
         self._writes.admission.resume(self._request)
 
     async def _check_room_for_copies(self, dags: Dags) -> None:
-        """Repeat the check only under `sync`, since `reserve` made it before the bytes were acknowledged."""
-        if self.destination.policy.sync:
+        """Repeat the check only if `sync` may be unable to make the copies. `reserve` made it before the bytes were
+        acknowledged, so they may use the margin for writes.
+        """
+        policy = self.destination.policy
+        if policy.sync and self._writes.room.overfill({policy.copies: await self._unpooled_bytes(dags)}):
             await super()._check_room_for_copies(dags)
 
     async def _after_failed_commit(self) -> None:

@@ -16,7 +16,7 @@ from collections import Counter
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from ralnode.api import NodeId, NodeInfo
+from ralnode.api import NodeId, NodeInfo, Storage
 from ralnode.api._room import NO_SHORTAGE, BytesByCopies, RoomBalance, Shortage, bytes_by_copies, writable_bytes
 from ralnode.api.policy import Policy
 from ralnode.engine.cluster.hosts import Machines
@@ -24,6 +24,7 @@ from ralnode.engine.placement.pool_offers import Offers, balance_of, is_restrict
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.spill import Spill
 
+NOTHING: Final[BytesByCopies] = {}
 DIP_SECONDS: Final = 30.0
 """The longest that an offer dips between the deletion of blocks and the return of their space."""
 
@@ -63,7 +64,8 @@ class PlannedOffers(NamedTuple):
 class RoomAccount:
     """The claims of one node's writes, and the recent offers against which they are judged."""
 
-    def __init__(self, engine: PoolView) -> None:
+    def __init__(self, engine: PoolView, storage: Storage) -> None:
+        self._storage = storage
         self._engine = engine
         self._claims: set[Claim] = set()
         self._peaks: dict[tuple[NodeId | None, int], list[tuple[int, float]]] = {}
@@ -92,7 +94,7 @@ class RoomAccount:
     def current_offers(self) -> PlannedOffers:
         planned = self._planned()
         by_node = {info.id: info.room_bytes for info in planned}
-        return PlannedOffers(Machines(planned), by_node, self._engine.unrestricted_offer_bytes)
+        return PlannedOffers(Machines(planned), by_node, self._engine.unrestricted_offer_bytes(self._storage.usage()))
 
     def recent_offers(self) -> PlannedOffers:
         """Record the current offers, and return the most that each node has offered within `DIP_SECONDS`.
@@ -112,7 +114,8 @@ class RoomAccount:
 
         planned = self._planned()
         by_node = {info.id: note(info.id, info.capacity_bytes, info.room_bytes) for info in planned}
-        own_bytes = note(None, self._engine.usage.capacity_bytes, self._engine.unrestricted_offer_bytes)
+        usage = self._storage.usage()
+        own_bytes = note(None, usage.capacity_bytes, self._engine.unrestricted_offer_bytes(usage))
         return PlannedOffers(Machines(planned), by_node, own_bytes)
 
     def content(self) -> BytesByCopies:
@@ -124,20 +127,20 @@ class RoomAccount:
         offers = self.recent_offers()
         return balance_of(offers.machines, offers.by_node, self.content())
 
-    def committed_shortage(self) -> Shortage:
-        """Return by how much the committed files exceed the room that writes may fill."""
+    def limiting_balance(self) -> RoomBalance | None:
+        """Return the balance that eviction should restore after a commit: the pool's, or without peers this node's."""
         if self.has_peers():
-            return self.balance().shortage()
+            return self.balance()
         if self._engine.active_plan is None or self._engine.me.laptop:
-            return NO_SHORTAGE
-        return self._own_balance(self.recent_offers()).shortage()
+            return None
+        return self._own_balance(self.recent_offers())
 
-    def overfill(self) -> Shortage:
-        """Return by how much the committed files exceed the whole offers, so that some copies have no place."""
+    def overfill(self, added: BytesByCopies = NOTHING) -> Shortage:
+        """Return by how much `content` and the `added` content exceed the whole offers, without the margin for writes."""
         if not self.has_peers():
             return NO_SHORTAGE
         offers = self.recent_offers()
-        return RoomBalance(offers.machines.rooms(offers.by_node), self.content()).shortage()
+        return RoomBalance(offers.machines.rooms(offers.by_node), self.content()).plus(added).shortage()
 
     def is_overcommitted(self) -> bool:
         """Tell whether the pool was overfilled when the active plan was new. This is cheap enough for every push."""
@@ -152,35 +155,38 @@ class RoomAccount:
     def needs_all_copies(self, policy: Policy) -> bool:
         """Tell whether a write is refused unless all its copies fit: under `sync`, or if a user has set `copies`.
 
-        A raised priority lifts the latter while a storing member is missing from the plan, since the copy can follow
+        A priority above 0 waives `copies` while a storing member is missing from the plan, since the copy can follow
         when that member returns.
         """
         if policy.sync:
             return True
         return "copies" in policy.set_at and (policy.priority <= 0 or not self.lacks_member())
 
-    def possible_shortage(self, claim: Claim, size_bytes: int) -> Shortage:
-        """Return what a write of this size lacks by the current offers and all other claims. Without a shortage, the
-        write is sure to fit.
+    def possible_shortage(self, claim: Claim, size_bytes: int, evicted: BytesByCopies = NOTHING) -> Shortage:
+        """Return what a write of this size lacks by the current offers and all other claims, once the `evicted` content
+        has gone. Without a shortage, the write is sure to fit.
         """
-        return self._shortage(claim, size_bytes, self.current_offers(), self.claimed(claim))
+        return self._shortage(claim, size_bytes, self.current_offers(), self.claimed(claim), evicted)
 
-    def certain_shortage(self, claim: Claim, size_bytes: int) -> Shortage:
-        """Return what the write still lacks if the offers have only dipped, and the committing writes are counted
-        already. Only this shortage may refuse a write.
-        """
-        return self._shortage(claim, size_bytes, self.recent_offers(), self.claimed(claim, with_committing=False))
+    def certain_shortage(self, claim: Claim, size_bytes: int, evicted: BytesByCopies = NOTHING) -> Shortage:
+        """Return what the write lacks even with the highest recent offers, and without the claims of committing writes."""
+        claimed = self.claimed(claim, with_committing=False)
+        return self._shortage(claim, size_bytes, self.recent_offers(), claimed, evicted)
 
-    def _shortage(self, claim: Claim, size_bytes: int, offers: PlannedOffers, claimed: BytesByCopies) -> Shortage:
+    def _shortage(
+        self, claim: Claim, size_bytes: int, offers: PlannedOffers, claimed: BytesByCopies, evicted: BytesByCopies
+    ) -> Shortage:
         if not size_bytes or self._engine.active_plan is None:
             return NO_SHORTAGE
         is_exempt = bool(self._engine.me.laptop) or not claim.needs_own_room
         if not self.has_peers():
-            return NO_SHORTAGE if is_exempt else self._own_balance(offers).plus(claimed).shortage_for(size_bytes, 1)
+            own_balance = self._own_balance(offers).plus(claimed).minus(evicted)
+            return NO_SHORTAGE if is_exempt else own_balance.shortage_for(size_bytes, 1)
 
         copies = claim.policy.copies
         content = Counter(self.content()) + Counter(claimed)
-        shortage = balance_of(offers.machines, offers.by_node, content).shortage_for(size_bytes, copies)
+        balance = balance_of(offers.machines, offers.by_node, content - Counter(evicted))
+        shortage = balance.shortage_for(size_bytes, copies)
         if not shortage or self.needs_all_copies(claim.policy):
             return shortage
         if is_exempt or self._fits_oversized_machine(content + Counter({copies: size_bytes}), copies):

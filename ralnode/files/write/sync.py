@@ -257,7 +257,7 @@ class SyncCommitter:
         try:
             roots = {content.root for content in wanted}
             await self.committer.commit(path, [each for each in dags if each[0] in roots], hide)
-            await self.admission.make_room_for_copies(path)
+            await self.admission.make_room_for_copies(path, most)
             if not await self._is_confirmed(wanted, write_began_at, partial(self.check_machines, path, most)):
                 raise UnavailableError(
                     f"the copies of {path} were not made in time. Nothing was changed. See: ralnode status"

@@ -406,7 +406,7 @@ class WriteTransaction:
             raise
         self.close()
         with suppress(RalnodeError):  # the write is done, and repair will ask for the room again
-            await self._writes.admission.make_room_for_copies(self.destination.path)
+            await self._writes.admission.make_room_for_copies(self.destination.path, self.destination.policy.copies)
 
     async def _after_failed_commit(self) -> None:
         await self.abort()

@@ -16,9 +16,10 @@ import numpy as np
 import numpy.typing as npt
 
 from ralnode.api import Instant, Liveness, RalnodeError, Root
-from ralnode.api._room import NO_SHORTAGE, Shortage
+from ralnode.api._room import NO_SHORTAGE, BytesByCopies, Shortage
 from ralnode.api.measures import host_rooms
 from ralnode.core.limits import ROOM_SECONDS
+from ralnode.engine.blockmap.trash_size import measure_contents
 from ralnode.engine.health.replica_reports import has_disk_problem
 from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.model import folder_quotas
@@ -230,6 +231,11 @@ class Trash:
     async def reclaimable_bytes(self, path: str = "", shortage: Shortage = NO_SHORTAGE) -> int:
         """Return the most that `make_room` could free now for a write to this path."""
         return int(self._freed_by(await self._victims(path, shortage), shortage).sum())
+
+    async def reclaimable_content(self, path: str) -> BytesByCopies:
+        """Return the content that may give way to a write to this path."""
+        victims = await self._victims(path, NO_SHORTAGE)
+        return measure_contents(self.engine.table, [victim.root for victim in victims])
 
     async def make_room(self, size_bytes: int, path: str = "", shortage: Shortage = NO_SHORTAGE) -> bool:
         """Evict the oldest trash, enough to free `size_bytes` for a write to `path`. Return False, and evict nothing,

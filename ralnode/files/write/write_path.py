@@ -83,7 +83,7 @@ class WritePath:
         self.spiller = Spiller(storage, index, engine, namespace_db, self.committer)
         self.uploads = UnfinishedUploads()
         upload_evictor = UploadEvictor(self.uploads, destinations, self.spiller, engine, log_event)
-        self.room = RoomAccount(engine)
+        self.room = RoomAccount(engine, storage)
         self.admission = Admission(storage, engine, self.room, self.spiller, trash, self.committer, upload_evictor)
         acks = ReplicaAcks(self.copies, engine.version_vector)
         self.sound_copies = SoundCopies(engine, finder, index, pusher)

@@ -31,7 +31,7 @@ async def put(node, path, megabytes, /, **options):
 
 
 async def test_a_lone_node_evicts_trash_only_for_content_that_has_come_and_will_fit(tmp_path):
-    async with Home(tmp_path).node("solo", "30 MB") as node:
+    async with Home(tmp_path).node("solo", "34 MB") as node:
         for name in "ab":
             await put(node, name, 10)
             await node.tree.delete(name)
@@ -183,7 +183,7 @@ async def test_an_image_whose_blocks_are_mostly_on_peers_can_be_updated(tmp_path
 
 
 async def test_a_measured_add_takes_only_the_trash_that_its_new_blocks_need(tmp_path):
-    async with Home(tmp_path).node("solo", "36 MB") as node:
+    async with Home(tmp_path).node("solo", "40 MB") as node:
         await add(node, image := tmp_path / "image", 15 * MB)
         for name in "abc":
             await put(node, name, 4)

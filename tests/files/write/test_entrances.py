@@ -53,7 +53,7 @@ class SharedPool:
         flags = {"node.copies": "3", "use.gateway": "s3,webdav", "node.page_port": str(ports["page"])}
         (folder / "ralnode.toml").write_text(GATEWAY_PORTS.format(**ports))
         async with AsyncExitStack() as stack:
-            small = await stack.enter_async_context(home.node("small", "20 MB", **flags))
+            small = await stack.enter_async_context(home.node("small", "22 MB", **flags))
             self.nodes = [
                 small,
                 *[await stack.enter_async_context(home.node(name, "60 MB")) for name in ("ann", "bob")],
@@ -199,7 +199,7 @@ def test_an_overwrite_keeps_the_owner_and_the_attributes_of_other_entrances(case
 @pytest.mark.release_cases(spare=4)
 def test_a_file_may_be_larger_than_the_node(case):
     case.set(copies=2)
-    data = case.write(21 * MB)
+    data = case.write(23 * MB)
     assert case.await_copies()["copies"] >= 2
     case.pool.until(lambda node: not node.engine.content_set.parts())
     assert case.pool.doors.read(case.path) == data
@@ -221,7 +221,9 @@ def test_a_full_pool_refuses_and_keeps_trash_that_would_not_help(case, trash_is_
     monkeypatch.setattr("entrances._PART_BYTES", 21 * MB)
     case.set(copies=3)
     case.make_trash(MB)
-    with pytest.raises(StorageFullError, match=r"no room for .* 3 copies.*trash holds 1.0 MB; `ralnode rm --trash`"):
+    with pytest.raises(
+        StorageFullError, match=r"no room for .* 3 copies.*trash holds 1.0 MB that `ralnode rm --trash`"
+    ):
         case.write(22 * MB)
     if case.entrance == "mount":  # it stores what fits, and the trash does help that part
         assert 0 < case.pool.run(case.node.tree.stat(case.path)).size_bytes < 22 * MB

@@ -59,7 +59,7 @@ async def test_an_update_that_exceeds_its_quota_takes_no_trash(tmp_path, options
 
 
 async def test_an_update_that_exceeds_its_quota_ends_no_idle_upload(tmp_path):
-    async with Home(tmp_path).node("solo", "40 MB") as node:
+    async with Home(tmp_path).node("solo", "44 MB") as node:
         await set_quota(node, "a", 30)
         await put(node, "a/image", image := noise(16))
         idle = await stage(node, "a/idle", noise(10), is_part=True)

@@ -59,7 +59,7 @@ async def test_the_room_of_a_flood_without_a_quota_comes_back_at_once(tmp_path):
             await flood(node)
         await node.storage.measure()
         with pytest.raises(StorageFullError):
-            await add(node, tmp_path / "own", 11 * MB)
+            await add(node, tmp_path / "own", 8 * MB)
         await run(node, "rm", {"path": "backups", "now": True})
         await add(node, tmp_path / "own")
         assert (await node.tree.restore("other/file")).file_count == 1

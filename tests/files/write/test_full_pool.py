@@ -102,6 +102,18 @@ async def test_trash_is_neither_evicted_nor_advised_where_it_frees_the_wrong_mac
         assert large.engine.content_set.trash_bytes == 25 * MB
 
 
+async def test_a_write_that_both_machines_lack_the_room_for_costs_no_trash_that_frees_only_one(tmp_path, monkeypatch):
+    monkeypatch.setattr("ralnode.namespace.retention.eviction.STALE_MS", 0)
+    async with machines(tmp_path, large=60, small=20) as (large, _):
+        await large.policies.set("scratch", {"copies": 1}, makes_folder=True)
+        await put(large, "scratch/old", 42 * MB)
+        await large.tree.delete("scratch/old")
+        await until(large.writes.trash.reclaimable_bytes)
+        with pytest.raises(StorageFullError):
+            await large.api.add(Content("tax", 18 * MB, copies=2), noise(18 * MB))
+        assert large.engine.content_set.trash_bytes == 42 * MB
+
+
 async def test_three_unequal_machines_are_filled_freed_and_enlarged_by_their_advice(tmp_path):
     async with machines(tmp_path, large=120, middle=40, small=30) as nodes:
         large = nodes[0]

@@ -59,11 +59,13 @@ async def test_a_pool_forgets_departed_files_and_takes_all_that_it_then_offers(h
         await until(lambda: sum(path.stat().st_size for path in index_files) < MB / 10)
 
         room_bytes = min([(await node.storage.measure()).room_bytes for node in (a, b)])
-        await until(lambda: room_bytes - 5 * MB < a.status().storable_bytes < room_bytes)
+        await until(lambda: room_bytes - 7 * MB < a.status().storable_bytes < room_bytes)
         offered_bytes = a.status().storable_bytes
         assert offered_bytes > 10 * MB
         await add(a, tmp_path / "film", offered_bytes)
-        await until(lambda: b.status().health is Health.HEALTHY and b.engine.me.copy_bytes >= offered_bytes)
+        await until(
+            lambda: b.status().health in (Health.HEALTHY, Health.FULL) and b.engine.me.copy_bytes >= offered_bytes
+        )
         for node in (a, b):
             assert (await node.storage.measure()).used_bytes <= 30 * MB
 

@@ -38,7 +38,7 @@ async def test_a_file_is_read_from_a_node_that_has_no_room_for_it(lab: Lab, tmp_
 
         (tmp_path / "photos").mkdir()
         (tmp_path / "photos/a.txt").write_text("hello")
-        await add(small, tmp_path / "photos")
+        await add(small, tmp_path / "photos", copies=1)
         folder = cids.parse((await small.api.command("cid", {"path": "photos"}))["cid"])
         assert [link.name for link in pb.decode(await client.block(cids.to_key(folder))).links] == [b"a.txt"]
         assert set(await small.api.roots()) >= {source.root, folder}

@@ -5,7 +5,6 @@ from types import SimpleNamespace
 
 from judged_pool import ANN, BOB, ME, NODES, Pool
 
-from ralnode.api import Health
 from ralnode.api._room import writable_bytes
 from ralnode.api.safety import is_safe
 from ralnode_doctor import problems
@@ -42,10 +41,15 @@ def test_a_machine_that_is_off_for_the_night_neither_begins_nor_ends_it():
     assert has_warning(filled(Pool(), 90, **night))
 
 
+def test_a_disk_that_fills_up_does_not_end_it():
+    disk = {"room_bytes": 0, "used_bytes": 15_000_000, "disk_total_bytes": 10**9, "activity": "disk full"}
+    assert has_warning(Pool().status(known=[ME, BOB], holders=[ME, BOB], records={BOB: disk}))
+
+
 def test_the_page_and_doctor_show_the_finding_and_the_files_stay_safe():
     status = filled(Pool(), 90)
     (finding,) = status.findings
-    assert status.health is Health.HEALTHY and is_safe(status.health)
+    assert is_safe(status.health)
     assert [each.text for each in repairs(status)] == [f"{finding.found} {finding.remedy}"]
     assert [each.found for each in problems.check(Target(None, None, status))] == ["The pool is almost full (90 %)."]
     assert Headline(filled(Pool(), 50)).summary.endswith(" · 9.8 MB free")

@@ -304,8 +304,11 @@ def test_each_problem_is_named_with_its_remedy() -> None:
     found = titles(
         health=Health.UNAVAILABLE,
         entries=(lost,),
-        findings=(PoolFinding("data unavailable", "", ""), PoolFinding("planners differ", "", "")),
-        storable_bytes=0,
+        findings=(
+            PoolFinding("data unavailable", "", ""),
+            PoolFinding("planners differ", "", ""),
+            PoolFinding("almost full", "", ""),
+        ),
         nodes=(
             node("attic", problems=(Problem(READ_ONLY),), used_bytes=95 * GB, capacity_bytes=100 * GB),
             node("cellar", disk_free_bytes=10 * GB, version="0.2.0"),
@@ -319,8 +322,8 @@ def test_each_problem_is_named_with_its_remedy() -> None:
         "shed needs attention",
         "On attic, 1 disk refuses writes",
         "Machines use different planners",
-        "desk is offline",
         "Almost no free space",
+        "desk is offline",
         "cellar shares more space than its disk has",
         "1 error in the last hour",
         "Machines run different versions",
