@@ -9,8 +9,8 @@ from ralnode.erasure.protocol import Outcome
 
 _EXPIRED: Final = "Versions that had left the trash earlier may remain as cache."
 _OTHER_CACHE: Final = (
-    "Other cache stays until its room is needed, such as the remains of uploads, copies that were still under way, "
-    "and versions that expired under release 0.4.0 or earlier."
+    "Other cache stays until its room is needed. It includes the remains of uploads, copies that were still under way, "
+    "and versions that expired under release 0.4.0 or earlier, or could not be recorded."
 )
 _REASONS: Final = {
     Outcome.WORKING: "{} is still working. Wait a few minutes.",
@@ -21,7 +21,7 @@ _REASONS: Final = {
     Outcome.SILENT_MOUNT: "{} has a mount that does not say which files are open. Restart that mount.",
     Outcome.OPEN_FILE: "{} has a deleted or replaced file open in a mount or an SMB share. Close that file.",
     Outcome.OPEN_WRITE: "{} has an unfinished write that may use some of them. Let it finish.",
-    Outcome.OFFLINE: "{} is offline, and erases nothing until it returns. Start it.",
+    Outcome.OFFLINE: "{} is offline, so no machine can delete those versions yet. Start it.",
     Outcome.TOO_OLD: "{} runs an older ralnode, which cannot erase those versions. Upgrade it.",
     Outcome.NO_ANSWER: "{} did not answer. Check its connection.",
 }
@@ -43,7 +43,7 @@ def describe_after_path(obstacles: Sequence[Obstacle]) -> tuple[str, ...]:
 def describe_after_erasure(obstacles: Sequence[Obstacle]) -> tuple[str, ...]:
     """Say what remains after the whole trash was emptied."""
     if not obstacles:
-        return ("Every machine has also deleted the versions that it saw leave the trash earlier.", _OTHER_CACHE)
+        return ("Every machine has also deleted the versions that it had recorded as leaving the trash.", _OTHER_CACHE)
     return (_EXPIRED, *_reasons(obstacles), "Then empty the trash again.", _OTHER_CACHE)
 
 
