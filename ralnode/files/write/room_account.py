@@ -4,7 +4,7 @@ A write fits if the machines in the plan have room for all its copies. Unless a 
 also rely on this machine alone, and the status then reports the missing copies. That is allowed in two cases:
 
 - This machine is larger than the others can match, and has room left.
-- The pool lacks a machine, a disk or room already, and this node's replicas stay within its own offer.
+- The pool lacks a machine or a disk, and this node's replicas stay within its own offer.
 
 Equal machines therefore end full, with every file on both. The formulas are in api/_room.py.
 """
@@ -207,8 +207,11 @@ class RoomAccount:
         return balance.is_oversized(room_bytes, copies) and balance.has_unused_room(room_bytes)
 
     def _is_degraded(self) -> bool:
-        """Tell whether the pool lacks a machine, a disk or room even without a further write."""
-        return self.lacks_member() or any(map(is_restricted, self._planned())) or bool(self.overfill())
+        """Tell whether the pool lacks a machine or a disk.
+
+        A lack of room does not count. What this node has free may then be due to copies that are still under way.
+        """
+        return self.lacks_member() or any(map(is_restricted, self._planned()))
 
     # --- claims -----------------------------------------------------------------------------------------------------
 

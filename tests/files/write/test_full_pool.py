@@ -158,3 +158,11 @@ async def test_one_machine_states_its_free_room_and_takes_that_much(tmp_path):
         with pytest.raises(StorageFullError) as refusal:
             await put(solo, "more", 3 * MB)
         assert "a machine" not in str(refusal.value), "a second machine would take second copies, and add no room"
+
+
+async def test_an_overfull_pair_keeps_the_room_of_copies_that_are_still_under_way(tmp_path, monkeypatch):
+    async with machines(tmp_path, a=40, b=40) as (a, b):
+        # Writes on both machines have overfilled the pool, and their blocks have not arrived here yet.
+        monkeypatch.setattr(b.writes.room, "content", lambda: {2: a.engine.me.room_bytes + MB})
+        with pytest.raises(StorageFullError):
+            await put(b, "more", 200_000)
