@@ -356,9 +356,10 @@ class Inventory:
         if self.held is None:
             await self.inbox.put(events.CopiesListed(await retry_while_disk_fails(self.storage, self.storage.copies)))
             return
-        for first, last in key_ranges(self.storage.usage().block_count, RANGE_BLOCKS):
+        ranges = list(key_ranges(self.storage.usage().block_count, RANGE_BLOCKS))
+        for first, last in ranges:
             keys, held = await retry_while_disk_fails(self.storage, partial(self.held.held_between, first, last))
-            await self.inbox.put(events.CopiesListed(keys[held == COPY]))
+            await self.inbox.put(events.CopiesListed(keys[held == COPY], is_last=(first, last) == ranges[-1]))
 
 
 def _roots(sources: Iterable[Source]) -> tuple[Root, ...]:

@@ -200,6 +200,7 @@ class CopiesListed:
     """The store has listed replicas for `ListCopies`, in ascending order. The answer may take several events."""
 
     keys: Keys
+    is_last: bool = True
 
 
 @dataclass(frozen=True, slots=True)

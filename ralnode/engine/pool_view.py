@@ -118,6 +118,11 @@ class PoolView:
         return self._contents.is_freeing
 
     @property
+    def is_seeking_orphans(self) -> bool:
+        """Tell whether replicas that belong to no content may soon be found and freed."""
+        return self._contents.is_seeking_orphans
+
+    @property
     def is_freeing_paused(self) -> bool:
         """Tell whether freeing waits for an offline member that may hold missing interior nodes of the trash."""
         return self._contents.is_freeing_paused

@@ -58,6 +58,7 @@ class ContentIndex:
         """The monotonic time of the next scan for replicas that belong to no content."""
         self._has_seen_orphans = False
         """Whether such replicas were seen but not released. The next scan then waits until it can release them."""
+        self._is_scanning = False
         self.checked_version = 0
         """The version of a large block table at which all contents were listed after the start. Plans for earlier
         versions prove nothing.
@@ -97,6 +98,11 @@ class ContentIndex:
         """Tell whether blocks of files that have gone are still to be deleted, or to become cache."""
         is_due = self._has_dropped and not self._state.content_set.is_lost and not self.is_freeing_paused
         return is_due or bool(self._state.releaser.leaving_count)
+
+    @property
+    def is_seeking_orphans(self) -> bool:
+        """Tell whether the check after a start, or a scan, may soon find replicas that belong to no content."""
+        return self._state.indexer.is_checking or self._has_seen_orphans or self._is_scanning
 
     @property
     def is_freeing_paused(self) -> bool:
@@ -214,6 +220,7 @@ class ContentIndex:
             return []
         self.orphan_scan_at = now.seconds + _SCAN_SECONDS
         self._has_seen_orphans = False
+        self._is_scanning = True
         return [ev.ListCopies()]
 
     def _may_scan(self) -> bool:
@@ -223,6 +230,7 @@ class ContentIndex:
 
     def copies_listed(self, event: ev.CopiesListed, now: Instant) -> list[Effect]:
         """Release those of the listed replicas that belong to no content. Interrupted work leaves such replicas behind."""
+        self._is_scanning = not event.is_last
         unused = self._state.table.unused_among(event.keys)
         if not len(unused):
             return []

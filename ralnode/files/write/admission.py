@@ -137,6 +137,8 @@ class Admission:
         """
         self._unnamed = (0, 0.0)
         """A checksum of the replicas that belong to no file, and the time when it last changed."""
+        self._seeking_since: float | None = None
+        """When a write first waited for the engine's present search for such replicas."""
         self._refusals = Refusals(self.engine, self.room, self.upload_evictor)
 
     # --- the pool ---------------------------------------------------------------------------------------------------
@@ -730,12 +732,21 @@ class Admission:
             await self.trash.expire()
         return self.engine.content_set.trash_bytes < before
 
+    def _may_find_orphans(self) -> bool:
+        """Tell whether to wait for a search for unused replicas. A long search must leave time to evict trash."""
+        if not self.engine.is_seeking_orphans:
+            self._seeking_since = None
+            return False
+        if self._seeking_since is None:
+            self._seeking_since = time.monotonic()
+        return time.monotonic() < self._seeking_since + _FREEING_SECONDS
+
     async def _is_freeing(self) -> bool:
         """Tell whether recently deleted files still have replicas in the store, whose space will be free soon."""
         if self.storage.usage().block_count > _LISTED_COPIES_MAX:
-            return self.engine.is_freeing
+            return self._may_find_orphans() or self.engine.is_freeing
         if not self.engine.is_listed():
-            return False
+            return self._may_find_orphans()
         keys, now = self.engine.table.unused_among(await self.storage.copies()), time.monotonic()
         keys = keys[~self.committer.uncommitted.are_needed(keys)]  # a write must not wait for its own blocks to go
         # The store drops a block from its index before it returns the space, and the engine knows of that interval.

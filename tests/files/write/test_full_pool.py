@@ -4,6 +4,7 @@ import asyncio
 import os
 import re
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from pkgutil import resolve_name
 
 import pytest
 from home_nodes import Home, know_each_other, whole
@@ -11,6 +12,7 @@ from waits import until
 
 from ralnode.api import Content, Health, StorageFullError
 from ralnode.api.quantities import parse_size
+from ralnode.files.write.admission import Admission
 
 pytestmark = pytest.mark.slow
 MB = 1_000_000
@@ -166,3 +168,30 @@ async def test_an_overfull_pair_keeps_the_room_of_copies_that_are_still_under_wa
         monkeypatch.setattr(b.writes.room, "content", lambda: {2: a.engine.me.room_bytes + MB})
         with pytest.raises(StorageFullError):
             await put(b, "more", 200_000)
+
+
+@pytest.mark.parametrize("slow_step", ["dag_index.DagIndex.list_blocks", "inventory.Inventory._copies"])
+async def test_a_write_after_a_start_waits_for_unused_replicas_to_be_found(tmp_path, monkeypatch, slow_step):
+    async with machines(tmp_path, solo=40) as (solo,):
+        await put(solo, "kept", 2 * MB)
+        await put(solo, "erased", 25 * MB)
+        monkeypatch.setattr(solo.engine._contents, "free_unused_blocks", lambda _now: [])  # as if it were killed
+        await solo.namespace_db.remove(lambda batch: batch.erase("erased"))
+
+    step, is_freeing = resolve_name(f"ralnode.blocks.{slow_step}"), Admission._is_freeing
+    has_asked = asyncio.Event()
+
+    async def late_step(*arguments):
+        await has_asked.wait()
+        return await step(*arguments)
+
+    async def ask(self):
+        answer = await is_freeing(self)
+        has_asked.set()
+        return answer
+
+    monkeypatch.setattr(f"ralnode.blocks.{slow_step}", late_step)
+    monkeypatch.setattr(Admission, "_is_freeing", ask)
+    monkeypatch.setattr("ralnode.files.write.admission._LISTED_COPIES_MAX", 0)
+    async with Home(tmp_path).node("solo", "40 MB") as solo:
+        await put(solo, "film", 25 * MB)
