@@ -34,7 +34,7 @@ _MARGIN_BYTES_MIN: Final = 3 * MIB // 2
 _UNSTATED_PARTS: Final = 256
 _UNSTATED_BYTES_MAX: Final = 10**9
 _EQUAL_PARTS: Final = 50
-_EQUAL_BYTES_MIN: Final = 4 * MIB
+_EQUAL_BYTES_MIN: Final = 6 * MIB
 """Offers count as equal within 2 %, or within this size, by which the databases of two small stores can differ."""
 
 

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 from ralnode.api import NodeInfo, PlanNode, View
-from ralnode.api._room import fillable_bytes
+from ralnode.api._room import RoomBalance, fillable_bytes
 from ralnode.api.limits import MIB
 from ralnode.api.measures import host_rooms
 from ralnode.api.problems import READ_ONLY, Problem
@@ -18,6 +18,7 @@ from ralnode.engine.cluster.hosts import with_hosts
 from ralnode.engine.health.room_remedies import RemedyFinder
 from ralnode.engine.placement.pool_offers import lasting_balance
 from ralnode.engine.placement.space_offer import offer_of_capacity
+from ralnode.namespace.model.table import WAL_BYTES_KEPT
 from ralnode.testing.planner_views import grouped, joined, make_blocks
 from ralnode_planner_rendezvous.planner import RendezvousPlanner
 
@@ -167,3 +168,8 @@ def test_disks_of_eight_four_and_four_terabytes_fill_up_with_many_blocks(has_gro
     layout = Layout(disks, Counter({2: 6800 * 10**9}), 40 * MB, has_groups)
     assert layout.balance().stated_free_bytes(2) > TB
     assert layout.plus(2, layout.balance().free_bytes(2)).unplaced_bytes() == 0
+
+
+def test_a_restart_that_empties_the_wal_of_the_names_leaves_small_machines_equal():
+    restarted_bytes = 85 * MIB + WAL_BYTES_KEPT + MIB  # the store counts its room in whole blocks
+    assert not RoomBalance([restarted_bytes, 85 * MIB], {}).is_oversized(restarted_bytes, 2)
