@@ -15,11 +15,12 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse
 from starlette.routing import Route
 
-from ralnode.api import NodeCommand, Root
+from ralnode.api import NodeCommand, Root, UnavailableError
 from ralnode.api.problems import Problem
 from ralnode.engine.cluster.features import LARGE_FACTS
 from ralnode.internal.extension import NodeAccess, NodeExtension
 from ralnode_command_mount.control_messages import SOCKET_ROUTE, UnstoredAnswer
+from ralnode_command_mount.node.mount_processes import MountProcesses
 from ralnode_command_mount.node.smb_shares import SMB_SHARES
 from ralnode_command_mount.node.unit_monitor import UnitMonitor
 from ralnode_command_mount.node.unstored import UnstoredFiles
@@ -65,6 +66,7 @@ class MountExtension(NodeExtension):
     def __init__(self, node: NodeAccess) -> None:
         super().__init__(node)
         self.unstored = UnstoredFiles(node)
+        self._processes = MountProcesses(node.storage)
         self._server: MountServer | None = None
         self._lock = asyncio.Lock()
         self._units = UnitMonitor()
@@ -74,12 +76,17 @@ class MountExtension(NodeExtension):
 
     async def start(self, sources: Sequence[Path], *, no_sources: bool) -> None:
         await self.unstored.load()
+        await self._processes.load()
 
     def problems(self) -> Iterable[Problem]:
         return [*self.unstored.problems(), *self._units.problems]
 
     async def open_contents(self) -> Iterable[Root]:
-        return await self._server.open_files.wait_for_reports() if self._server is not None else ()
+        if self._server is not None:
+            return await self._server.open_files.wait_for_reports()
+        if self._processes.running():
+            raise UnavailableError("a mount has not connected since the node's start")
+        return ()
 
     def routes(self) -> Iterable[Route]:
         return [Route(SOCKET_ROUTE, self._listen, methods=["POST"])]
@@ -90,7 +97,8 @@ class MountExtension(NodeExtension):
 
         async with self._lock:
             if self._server is None:
-                server = MountServer(self.node, Path(request.scope["server"][0] + SOCKET_SUFFIX), self.unstored)
+                path = Path(request.scope["server"][0] + SOCKET_SUFFIX)
+                server = MountServer(self.node, path, self.unstored, self._processes)
                 await server.listen()
                 self._server = server
         return JSONResponse({"version": VERSION})

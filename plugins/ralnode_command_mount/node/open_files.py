@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from typing import Final
 
@@ -21,6 +21,7 @@ _POLL_SECONDS: Final = 0.1
 
 @dataclass(slots=True)
 class _Reports:
+    pid: int
     roots: Collection[Root] = ()
     latest_at: float = float("-inf")
     previous_at: float = float("-inf")
@@ -28,18 +29,19 @@ class _Reports:
 
 
 class OpenFiles:
-    """The latest report of each connected mount."""
+    """The latest report of each connected mount. `running_pids` lists the mounts that must report, connected or not."""
 
-    def __init__(self) -> None:
+    def __init__(self, running_pids: Callable[[], set[int]] = set) -> None:
+        self._running_pids = running_pids
         self._reports: dict[object, _Reports] = {}
         self._disconnected_at = float("-inf")
 
-    def note_connected(self, connection: object) -> None:
-        self._reports[connection] = _Reports()
+    def note_connected(self, connection: object, pid: int = 0) -> None:
+        self._reports[connection] = _Reports(pid)
 
     def note_report(self, connection: object, roots: Collection[Root]) -> None:
         previous = self._reports[connection]
-        self._reports[connection] = _Reports(roots, time.monotonic(), previous.latest_at)
+        self._reports[connection] = _Reports(previous.pid, roots, time.monotonic(), previous.latest_at)
 
     def note_disconnected(self, connection: object) -> None:
         if self._reports.pop(connection, None) is not None:
@@ -56,5 +58,7 @@ class OpenFiles:
 
     def _have_all_reported(self, since: float) -> bool:
         if time.monotonic() - self._disconnected_at < _RECONNECT_SECONDS:
+            return False
+        if self._running_pids() - {reports.pid for reports in self._reports.values()}:
             return False
         return all(reports.previous_at >= since for reports in self._reports.values())

@@ -31,6 +31,7 @@ from ralnode_command_mount import messages
 from ralnode_command_mount.frames import Frame, FrameProtocol
 from ralnode_command_mount.node.changes import Changes
 from ralnode_command_mount.node.drafts import Drafts
+from ralnode_command_mount.node.mount_processes import MountProcesses, peer_pid
 from ralnode_command_mount.node.notices import NoticeStream
 from ralnode_command_mount.node.open_files import OpenFiles
 from ralnode_command_mount.node.pins import Pins
@@ -56,11 +57,18 @@ _ERRNOS: Final = (
 class MountServer:
     """The listening socket for mounts, and their connections."""
 
-    def __init__(self, node: NodeAccess, path: Path, unstored: UnstoredFiles | None = None) -> None:
+    def __init__(
+        self,
+        node: NodeAccess,
+        path: Path,
+        unstored: UnstoredFiles | None = None,
+        processes: MountProcesses | None = None,
+    ) -> None:
         self.node = node
         self.unstored = unstored or UnstoredFiles(node)
         self.connections: set[MountConnection] = set()
-        self.open_files = OpenFiles()
+        self.processes = processes or MountProcesses(node.storage)
+        self.open_files = OpenFiles(self.processes.running)
         self._streams: list[NoticeStream] = []
         self._path = path
         self._listener: asyncio.Server | None = None
@@ -196,7 +204,9 @@ class MountConnection(FrameProtocol):
         self._hello = replace(request, folder=folder, features=features)
         self._drafts.features = self._queries.features = features
         self._changes.defers_attributes = messages.DEFERRED_ATTRIBUTES in features
-        self._server.open_files.note_connected(self)
+        pid = peer_pid(self.transport.get_extra_info("socket"))
+        self._server.open_files.note_connected(self, pid)
+        await self._server.processes.remember(pid)
         return messages.Welcome(folder, features).to_wire()
 
     async def _run(self, request: Any, data: memoryview) -> Any:

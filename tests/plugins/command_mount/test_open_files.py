@@ -5,12 +5,15 @@ import os
 import signal
 
 import pytest
+from home_nodes import Home
 from mount_clients import MIB, opened, versions, wait_for_content
 from mounts import needs_fuse
 from waits import wait_for
 
 from ralnode.api import UnavailableError
 from ralnode_command_mount.node import open_files
+from ralnode_command_mount.node.extension import MountExtension
+from ralnode_command_mount.node.mount_processes import MountProcesses
 
 
 @pytest.mark.parametrize("report_count", [0, 1, 2])
@@ -26,6 +29,26 @@ async def test_only_the_second_report_after_a_question_is_certainly_new(monkeypa
         files.note_disconnected("mount")  # it may be about to reconnect
     with pytest.raises(UnavailableError):
         await files.wait_for_reports()
+
+
+@pytest.mark.slow
+async def test_a_mount_that_has_not_reconnected_after_a_restart_counts_until_it_ends(tmp_path, monkeypatch):
+    monkeypatch.setattr(open_files, "_WAIT_SECONDS", 0.1)
+    frozen = await asyncio.create_subprocess_exec("cat", stdin=asyncio.subprocess.PIPE)
+    async with Home(tmp_path).node("a") as node:
+        processes = MountProcesses(node.storage)
+        await processes.remember(frozen.pid)
+    async with Home(tmp_path).node("a") as node:
+        (extension,) = (each for each in node.extensions if isinstance(each, MountExtension))
+        await extension.start((), no_sources=False)
+        questions = (extension.open_contents, open_files.OpenFiles(processes.running).wait_for_reports)
+        for ask in questions:
+            with pytest.raises(UnavailableError):
+                await ask()
+        frozen.kill()
+        await frozen.wait()
+        for ask in questions:
+            assert not await ask()
 
 
 @pytest.mark.release
