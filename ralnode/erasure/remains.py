@@ -18,7 +18,7 @@ _REASONS: Final = {
     Outcome.BUSY: "{} does not know yet which blocks are in use. Wait until the pool is healthy.",
     Outcome.UNMERGED: "{} could not merge every machine's list of files. Wait until the pool is healthy.",
     Outcome.JUST_STARTED: "{} has just started, and cannot tell yet which files are open. Wait a minute.",
-    Outcome.SILENT_MOUNT: "{} has a mount that does not say which files are open. Restart that mount.",
+    Outcome.SILENT_MOUNT: "{} has a mount that does not say which files are open. Wait until it answers.",
     Outcome.OPEN_FILE: "{} has a deleted or replaced file open in a mount or an SMB share. Close that file.",
     Outcome.OPEN_WRITE: "{} has an unfinished write that may use some of them. Let it finish.",
     Outcome.OFFLINE: "{} is offline, so no machine can delete those versions yet. Start it.",

@@ -283,10 +283,12 @@ class NamespaceStore:
         self.table.is_checked = True
         return self._changed(ChangeSummary())
 
-    def compact(self) -> None:
+    def compact(self, *, empties_wal: bool = False) -> None:
         """Shrink the file if enough of it is unused, and no commit waits for its flush. Raises sqlite3.Error."""
         if self.table.is_checked and not self.has_unflushed:
             self._compactor.run(self.table.db, self.table.folder)
+            if empties_wal:
+                self.table.trim_wal(kept_bytes=0)
             self.size_bytes = self.table.size_bytes()
 
     def accept_loss(self, now_ms: int) -> NamesChanged:

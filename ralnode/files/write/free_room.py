@@ -45,9 +45,9 @@ class FreeRoom:
         balance = balance.minus(measure_contents(engine.table, [victim.root for victim in victims]))
         free_bytes = balance.stated_free_bytes(policy.copies)
 
-        # Without an absent machine, the others may lack the room for second copies. A recorder must not delete its
+        # Without a machine or its disk, the others may lack the room for second copies. A recorder must not delete its
         # clips because of that.
-        if writes.room.lacks_member() and not writes.room.needs_all_copies(policy):
+        if writes.room.is_degraded() and not writes.room.needs_all_copies(policy):
             alone = RoomBalance([writable_bytes(offers.get(engine.me.id, 0))], balance.content)
             free_bytes = max(free_bytes, alone.stated_free_bytes(1))
         return Room(balance.content_bytes, free_bytes)

@@ -192,7 +192,7 @@ class RoomAccount:
         if is_exempt or self._fits_oversized_machine(content + Counter({copies: size_bytes}), copies):
             return NO_SHORTAGE
         fits_own_offer = size_bytes <= self._own_balance(offers).plus(claimed).free_bytes(1)
-        return NO_SHORTAGE if fits_own_offer and self._is_degraded() else shortage
+        return NO_SHORTAGE if fits_own_offer and self.is_degraded() else shortage
 
     def _own_balance(self, offers: PlannedOffers) -> RoomBalance:
         """Compare this node's offer with the replicas that it holds."""
@@ -206,7 +206,7 @@ class RoomAccount:
         balance = balance_of(machines, offers, content)
         return balance.is_oversized(room_bytes, copies) and balance.has_unused_room(room_bytes)
 
-    def _is_degraded(self) -> bool:
+    def is_degraded(self) -> bool:
         """Tell whether the pool lacks a machine or a disk.
 
         A lack of room does not count. What this node has free may then be due to copies that are still under way.

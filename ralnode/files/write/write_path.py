@@ -239,7 +239,8 @@ class WritePath:
                 await transaction.abort()
             await self.uploads.expire()
             with suppress(RalnodeError):  # after a disk error, the next round tries again
-                await self.namespace_db.compact()
+                # On a small node that is full, the WAL alone can take the room of some copies.
+                await self.namespace_db.compact(empties_wal=self.engine.copies().unplaced_bytes > 0)
             with suppress(RalnodeError):  # after a disk error, the daily scan frees these blocks
                 await self.committer.discard_postponed()
             paused_bytes = sum(

@@ -19,7 +19,7 @@ from ralnode.namespace.model.table import Table
 _STORE_BYTES: Final = 3_500_000
 """The capacity that an empty block store uses."""
 _FULL_PARTS: Final = 20
-"""A node counts as full when less than 1/20 of its capacity is free, as in the status."""
+"""A node counts as full when less than 1/20 of its capacity is free."""
 _RECOUNT_MS: Final = 3_600_000
 """The least time between two counts of blank deletions. A count reads the whole trash, so a client must not cause one
 per request.

@@ -251,13 +251,13 @@ class NamespaceDb:
         """Carry out a task of `TrashExpiry`."""
         await self._change_and_emit(partial(task, self.store))
 
-    async def compact(self) -> None:
+    async def compact(self, *, empties_wal: bool = False) -> None:
         """Shrink `names.db` if enough of it is unused and it is not damaged. Changes wait meanwhile."""
 
         async def run() -> None:
             async with self._lock:
                 if not self.is_damaged.is_set():
-                    await self._in_writer(self.store.compact)
+                    await self._in_writer(partial(self.store.compact, empties_wal=empties_wal))
 
         await self._shielded(run())
 

@@ -195,3 +195,24 @@ async def test_a_write_after_a_start_waits_for_unused_replicas_to_be_found(tmp_p
     monkeypatch.setattr("ralnode.files.write.admission._LISTED_COPIES_MAX", 0)
     async with Home(tmp_path).node("solo", "40 MB") as solo:
         await put(solo, "film", 25 * MB)
+
+
+async def test_a_small_full_pool_is_safe_again_after_renames_have_grown_its_log(tmp_path, monkeypatch):
+    monkeypatch.setattr("ralnode.files.write.write_path._MAINTENANCE_SECONDS", 2)
+    async with machines(tmp_path, a=30, b=30) as nodes:
+        await put(nodes[0], "0", nodes[0].status().storable_bytes - MB)
+        for number in range(150):
+            await nodes[0].tree.move(str(number), str(number + 1))
+        await nodes[0].storage.measure()
+        own_bytes = nodes[0].engine.table.figures().copy_bytes
+        await until(lambda: nodes[0].writes.room.current_offers().own_bytes >= own_bytes)
+        await until(lambda: all(node.status().health in (Health.HEALTHY, Health.FULL) for node in nodes))
+
+
+async def test_a_recorder_still_sees_room_while_the_other_machines_disk_has_failed(tmp_path, monkeypatch):
+    async with machines(tmp_path, a=40, b=40) as (a, b):
+        monkeypatch.setattr(b.engine._state.space_offer, "_within_intake", lambda *_: 0)
+        b.usage.changed()
+        await until(lambda: not a.writes.room.recent_offers().by_node[b.engine.me.id])
+        assert (await a.tree.room()).free_bytes > 20 * MB
+        await put(a, "clip", 20 * MB)
