@@ -47,11 +47,13 @@ def test_a_disk_that_fills_up_does_not_end_it():
 
 
 def test_the_page_and_doctor_show_the_finding_and_the_files_stay_safe():
-    status = filled(Pool(), 90)
+    pool = Pool()
+    filled(pool, 90)
+    status = filled(pool, 86)  # at 90 % this tiny pool has less than a block free, and counts as full
     (finding,) = status.findings
     assert is_safe(status.health)
     assert [each.text for each in repairs(status)] == [f"{finding.found} {finding.remedy}"]
-    assert [each.found for each in problems.check(Target(None, None, status))] == ["The pool is almost full (90 %)."]
+    assert [each.found for each in problems.check(Target(None, None, status))] == ["The pool is almost full (86 %)."]
     assert Headline(filled(Pool(), 50)).summary.endswith(" · 9.8 MB free")
 
 
