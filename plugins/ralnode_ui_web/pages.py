@@ -11,7 +11,7 @@ from typing import Final
 from ralnode.api import READERS_SENTENCES, Activity, ClusterStatus, Health, Liveness, PlanChange
 from ralnode.api._phrases import counted
 from ralnode.api._repair_outlook import announced_health
-from ralnode.api._status_text import causes, full_text, statements_in
+from ralnode.api._status_text import causes, full_text, without_findings
 from ralnode.api.policy_text import format_change, format_keep, format_quota_use
 from ralnode.api.quantities import format_size
 from ralnode_ui_web.copies import Copies
@@ -45,7 +45,7 @@ class Headline:
         self.sentence = status.sentence
         self.full_text = full_text(status)
         self.details = " ".join([status.details, *causes(status)]).strip()
-        self.unlisted_details = _without_findings(status)
+        self.unlisted_details = without_findings(status, status.details)
         """The details for the Machines tab, which lists causes and findings under "Needs attention"."""
         self.spoken = status.sentence.partition(":")[0].replace("`", "")
         """The sentence without changing figures, for screen readers."""
@@ -53,7 +53,8 @@ class Headline:
         self.help_subject = subject_of(status)
         self.css = css
         self.icon = _ICONS.get(health, css)
-        figures = [nodes, counted(files, "file", "files"), _free_room(status), *map(_progress, status.activities)]
+        self.free_room = _free_room(status)
+        figures = [nodes, counted(files, "file", "files"), self.free_room, *map(_progress, status.activities)]
         self.summary = " · ".join(filter(None, figures))
         """The number of machines and files, and the free room, for the line below."""
 
@@ -65,14 +66,6 @@ def _free_room(status: ClusterStatus) -> str:
     is_any_offline = any(node.liveness is Liveness.DEAD for node in status.storing_nodes)
     is_full = status.stored_health in (Health.FULL, Health.NO_ROOM)
     return "0 B free" if is_full or not (is_any_offline or status.is_away) else ""
-
-
-def _without_findings(status: ClusterStatus) -> str:
-    details = status.details
-    for finding in status.findings:
-        for statement in (finding.found, *statements_in(finding.remedy)):
-            details = details.replace(statement, "")
-    return details.strip()
 
 
 class Page:

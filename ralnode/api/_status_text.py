@@ -72,6 +72,14 @@ def with_faults(status: ClusterStatus, faults: Sequence[str]) -> ClusterStatus:
     return with_text(status, [*faults, *_statements_of(status)])
 
 
+def without_findings(status: ClusterStatus, text: str) -> str:
+    """Return the text without the statements of the status's findings, for places that list those separately."""
+    for finding in status.findings:
+        for statement in (finding.found, *statements_in(finding.remedy)):
+            text = text.replace(statement, "")
+    return text.strip()
+
+
 def _statements_of(status: ClusterStatus) -> list[str]:
     return [status.details] if status.sentence.endswith(_CUT) else [status.sentence, status.details]
 

@@ -48,3 +48,9 @@ def test_a_capacity_that_barely_exceeds_the_disk_needs_no_attention(left_bytes, 
     attic = node("attic", capacity_bytes=left_bytes, used_bytes=0, disk_free_bytes=free_bytes)
     titles = [each.title for each in repairs(replace(status(0), nodes=(attic, node("cellar"))))]
     assert titles == ["attic shares more space than its disk has"] * is_warned
+
+
+def test_the_files_tab_states_the_free_room_outside_the_paragraphs_that_it_hides():
+    now = replace(status(0), storable_bytes=37_600_000)
+    parts = fragments_of(make_templates(), Page(now, RecentSamples()), View("files"))
+    assert '<span class="free-room">37.6 MB free</span>' in parts["truth"]
