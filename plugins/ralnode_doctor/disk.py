@@ -67,7 +67,7 @@ def _existing(folder: Path) -> Path:
 def _check_free_space(target: Target, place: Path) -> Finding:
     """Compare the disk's free space with `disk_floor` and with the unused part of the node's capacity."""
     node, disk = target.config.node, shutil.disk_usage(place)
-    text = f"{format_size(disk.free)} free of {format_size(disk.total)}"
+    text = f"this node's disk has {format_size(disk.free)} free of {format_size(disk.total)}"
     if disk.free < node.disk_floor_bytes:
         return bad(
             "room", f"{text}, less than the {format_size(node.disk_floor_bytes)} that must stay free: nothing can be stored",

@@ -12,7 +12,7 @@ from ralnode.api._joining import NOT_JOINED, OTHER_POOL
 from ralnode.api._missed_changes import describe_missed_changes
 from ralnode.api._repair_outlook import announced_health
 from ralnode.api._room import ALMOST_FULL
-from ralnode.api._status_text import problem_remedy
+from ralnode.api._status_text import problem_remedy, without_findings
 from ralnode.api.checks import Finding
 from ralnode.api.problems import CLOCK_WRONG, DISK_KINDS, NAMES_BEHIND
 from ralnode_doctor.finding import Target, bad, ok, warning
@@ -58,7 +58,7 @@ def _check_files(status: ClusterStatus) -> Iterator[Finding]:
     if health not in _REMEDIES and not lacks_finding:
         return
     if status.health_without_problems is None:
-        found = f"{status.sentence} {status.details}".rstrip()
+        found = without_findings(status, f"{status.sentence} {status.details}")
     else:
         found = "some cannot be read" if health is Health.UNAVAILABLE else "some have too few copies"
         found += "; see `ralnode status`"

@@ -7,7 +7,7 @@ from __future__ import annotations
 import shlex
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence, Set
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
@@ -29,6 +29,7 @@ _CAPACITY_EXTRA_BYTES: Final = 4 * MIB
 """An advised capacity has these margins, because a node's offer leaves out its index and ignores a small rise."""
 _TRUSTED_FREE_PART: Final = 0.9
 """The part of a disk's free space on which advice relies, because node records follow that space in coarse steps."""
+_DISK_COMMAND: Final = "`sudo ralnode disk add FOLDER`"
 
 
 class Remedy(NamedTuple):
@@ -51,6 +52,8 @@ class RemedyFinder:
     trash: BytesByCopies
     """The part of the content that emptying the trash would free."""
     usable_bytes: Callable[[int], int] = writable_bytes
+    offline: Set[NodeId] = frozenset()
+    """The members whose offers count although they cannot carry out a command now."""
 
     def balance(self, changed_offers: Offers | None = None) -> RoomBalance:
         """Return the pool's balance as it is, or as it would be with other offers from some members."""
@@ -64,9 +67,13 @@ class RemedyFinder:
             return []
         restoring = [*self._switch_on(), *self._mend_disks()]
         remedies = [*restoring, *self._empty_trash(), *self._raise_capacities(), *self._add_hardware()]
-        if not restoring:  # nobody should give up copies while a machine or a disk can come back
+        # Nobody should give up copies or files for a machine or a disk that can come back.
+        if not restoring and not self.offline:
             remedies.extend(self._lower_copies())
-        return [*remedies, self._delete_files()]
+        absent_offers = {info.id: info.room_bytes for info in self.members if info.id not in self.offers}
+        if self.balance(absent_offers).shortage():
+            remedies.append(self._delete_files())
+        return remedies
 
     def _helps(self, after: RoomBalance) -> bool:
         before_bytes = self.balance().shortage().excess_bytes
@@ -125,7 +132,7 @@ class RemedyFinder:
         highest = {}
         for info in self._present():
             gain_bytes = _highest_capacity(info) - _with_margins(info.capacity_bytes)
-            if gain_bytes > 0 and not is_limited_by_disk(info):
+            if gain_bytes > 0 and not is_limited_by_disk(info) and info.id not in self.offline:
                 highest[info.id] = self.offers[info.id] + int(gain_bytes / _CAPACITY_FACTOR)
         needed = self._needed_offers(highest)
         if not needed:
@@ -147,18 +154,16 @@ class RemedyFinder:
         for info in sorted(self._present(), key=lambda info: info.name):
             main_nodes.setdefault(machines.of(info.id), info.id)
 
-        choices = []
         helps_as_machine = self._helps(RoomBalance([*balance.rooms, ample_bytes], self.content))
+        choices = ["a machine"] if helps_as_machine else []
         if machines.is_one_host or machines.total_count == 1:  # a new disk would count as a machine
-            choices += ["a disk (`ralnode disk add`)"] if helps_as_machine else []
+            choices += [f"a disk ({_DISK_COMMAND})"] if helps_as_machine else []
         else:
             needed = self._needed_offers({node: self.offers[node] + ample_bytes for node in main_nodes.values()})
             if needed:
-                choices.append(f"a disk to {listed([info.name for info, _ in needed], 'and')} (`ralnode disk add`)")
-        if helps_as_machine:
-            choices.append("a machine")
+                choices.append(f"a disk to {listed([info.name for info, _ in needed], 'and')} ({_DISK_COMMAND} there)")
         if choices:
-            yield Remedy(f"You can add {' or '.join(choices)}.")
+            yield Remedy(f"You can add {', or '.join(choices)}.")
 
     def _lower_copies(self) -> Iterator[Remedy]:
         balance = self.balance()

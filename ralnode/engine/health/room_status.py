@@ -98,9 +98,9 @@ class RoomAssessor:
             return
         content = bytes_by_copies(self._table.demand)
         balance = lasting_balance(inputs.members, content)
-        finder = RemedyFinder(
-            inputs.members, lasting_offers(inputs.members), _with_headroom(content), self._trash_size()
-        )
+        offers = lasting_offers(inputs.members)
+        offline = offers.keys() - {info.id for info in inputs.online}
+        finder = RemedyFinder(inputs.members, offers, _with_headroom(content), self._trash_size(), offline=offline)
         percent = min(100, int(balance.used_percent))
         found = f"The pool is almost full ({percent} %)"
         limited_copies = finder.balance().shortage().fitting_copies + 1

@@ -75,7 +75,7 @@ def test_memory_is_no_disk() -> None:
     [
         ({"node__disk_floor": "9000 PB"}, BAD, "that must stay free"),
         ({"node__capacity": "9000 PB"}, WARNING, "the capacity allows"),
-        ({"node__capacity": "10 MB"}, OK, "free of"),
+        ({"node__capacity": "10 MB"}, OK, "this node's disk has"),
     ],
 )
 def test_room_is_judged_by_floor_and_capacity(tmp_path: Path, flags: dict[str, str], level: Level, words: str) -> None:

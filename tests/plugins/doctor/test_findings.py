@@ -7,6 +7,7 @@ from judged_pool import ANN, BOB, ME, NODES, Pool
 from page_status import node, status
 
 from ralnode.api import Instant, Liveness
+from ralnode.api._status_text import with_remarks
 from ralnode.api.problems import DISK_GONE, LEFT_OUT, Problem
 from ralnode.engine.health.replica_reports import ReplicaSummary
 from ralnode_doctor import problems
@@ -16,6 +17,8 @@ from ralnode_ui_web.repairs import repairs
 GB = 10**9
 SHORT = ReplicaSummary(unplaced_bytes=5_000_000)
 SMALL = {each: {"room_bytes": 4_000_000 + 2**20} for each in NODES}
+DISK = {"disk_total_bytes": 100 * GB, "disk_free_bytes": 50 * GB, "capacity_bytes": 16_000_000}
+TIGHT = {ANN: {**DISK, "room_bytes": 8_000_000}, BOB: {**DISK, "room_bytes": 6_000_000}}
 MIRROR = {each: {"planner": "mirror/1"} for each in NODES}
 OTHER = {**MIRROR, BOB: {"planner": "random/1"}}
 
@@ -86,3 +89,28 @@ def test_more_capacity_is_advised_only_where_it_helps():
 def test_doctor_advises_no_fewer_copies_while_a_machine_is_off():
     (text,) = from_doctor(Pool(kept=[(ME,)]).status(off=[BOB], known=[ME, BOB], holders=[ME]))
     assert "switch on bob" in text and "--copies" not in text
+
+
+def test_a_disk_is_advised_with_a_whole_command_and_the_place_to_run_it():
+    (finding,) = judged(records=TIGHT).findings
+    assert "a machine, or a disk to bob (`sudo ralnode disk add FOLDER` there)" in finding.remedy
+
+
+def test_an_almost_full_pool_advises_neither_a_capacity_for_an_offline_machine_nor_fewer_copies():
+    (finding,) = judged(records=TIGHT, off=[BOB]).findings
+    assert "--node ann" in finding.remedy
+    assert "--node bob" not in finding.remedy and "--copies" not in finding.remedy
+
+
+def test_no_erasing_is_advised_if_switching_a_machine_on_is_enough():
+    now = judged(copies=SHORT, records={ANN: SMALL[ANN]}, off=[BOB], holders=[ME, ANN])
+    (finding,) = now.findings
+    assert finding.remedy.startswith("Switch on bob") and "rm --now" not in finding.remedy
+
+
+def test_doctor_gives_the_advice_on_room_once_while_a_machine_is_off():
+    now = judged(records=TIGHT, off=[BOB])
+    (finding,) = now.findings
+    room, files = from_doctor(with_remarks(now, [finding.found, finding.remedy]))
+    assert room == f"{finding.found} {finding.remedy}"
+    assert "full" not in files and "capacity" not in files
