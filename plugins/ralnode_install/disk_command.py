@@ -160,9 +160,14 @@ def remove(
 def _service_disks(ctx: typer.Context) -> list[Disk]:
     """List the disks of this machine's service. Raises UsageError if a global option points to another node."""
     options = global_options(ctx)
-    if options.node or options.socket or options.config:
+    if options.node:
         raise UsageError(
-            "`ralnode disk` works on this machine's service: leave out --node, --socket and --config, and unset "
+            "`ralnode disk` works only on this machine. Nothing was changed. "
+            f"Run it on {options.node} itself, without --node"
+        )
+    if options.socket or options.config:
+        raise UsageError(
+            "`ralnode disk` works on this machine's service: leave out --socket and --config, and unset "
             "RALNODE_SOCKET and RALNODE_CONFIG. Nothing was changed"
         )
     return all_disks(Layout())

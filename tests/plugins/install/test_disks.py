@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 import socket
+from contextlib import nullcontext
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -19,7 +21,7 @@ from ralnode.identity.identity import open_identity, store_secret
 from ralnode.internal.config_file import read_settings
 from ralnode.internal.devices import disks_below, mount_of
 from ralnode.internal.layout import DISK_HEAD, Layout
-from ralnode_install import disk_settings, node_units
+from ralnode_install import disk_add_steps, disk_command, disk_settings, node_units
 from ralnode_install.disk_add_steps import _ask_main, check_folder, data_folder
 from ralnode_install.disks import Disk, all_disks, find_disk
 from ralnode_install.plan import carry_out
@@ -199,3 +201,47 @@ def test_a_disk_gets_no_secret_from_a_machine_that_has_not_joined() -> None:
     main.client.ask.return_value.findings = [Mock(kind=NOT_JOINED, found="nas does not answer.", remedy="")]
     with pytest.raises(RefusedError, match=r"once this machine has joined.*nas does not answer"):
         _ask_main(main)
+
+
+@pytest.fixture
+def main_client(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> Mock:
+    """Let `disk add` plan without root, systemd or a second disk, and return the client of the main node."""
+    client = Mock()
+    main = Disk.read(layout, configure(layout, "ralnode", '[node]\ndisk_floor = "1 MB"\n'))
+    pool = Mock(main=main, me=node("nas"), nodes=())
+    monkeypatch.setattr(Disk, "client", client)
+    monkeypatch.setattr(node_units, "missing_mount", lambda _folder: None)
+    monkeypatch.setattr(disk_add_steps, "_ask_main", lambda _main: pool)
+    for name in ("check_disk", "_start_steps", "fstab_notes"):
+        monkeypatch.setattr(disk_add_steps, name, Mock(return_value=[]))
+    monkeypatch.setattr(disk_command, "all_disks", lambda _layout: [main])
+    monkeypatch.setattr(disk_command, "_as_root", lambda *_: nullcontext())
+    monkeypatch.setattr(disk_command, "global_options", lambda options: options)
+    return client
+
+
+def add_disk(folder: Path, *, is_json: bool = False, node_name: str = "") -> None:
+    options = Mock(json=is_json, node=node_name, socket=None, config=None)
+    disk_command.add(options, folder, capacity="100MB", dry_run=True)
+
+
+@pytest.mark.skipif(not shutil.which("findmnt"), reason="needs findmnt")
+def test_disk_add_prints_what_the_pool_gains(main_client: Mock, tmp_path: Path, capsys: pytest.CaptureFixture) -> None:
+    gain = "the pool gains about 45.0 MB for files with 2 copies"
+    main_client.command.return_value = {"lines": [gain]}
+    add_disk(tmp_path)
+    main_client.command.assert_called_once_with("preview", {"action": "disk", "capacity_bytes": 100_000_000})
+    assert capsys.readouterr().out.endswith(f"! {gain}\n")
+
+    add_disk(tmp_path, is_json=True)
+    assert json.loads(capsys.readouterr().out)["notes"] == [gain]
+
+    main_client.command.side_effect = UsageError("unknown action")
+    add_disk(tmp_path)
+    assert "earlier release" in capsys.readouterr().out
+
+
+@pytest.mark.usefixtures("main_client")
+def test_disk_add_for_another_machine_says_where_to_run_it(tmp_path: Path) -> None:
+    with pytest.raises(UsageError, match="Run it on garage itself"):
+        add_disk(tmp_path, node_name="garage")
