@@ -203,3 +203,10 @@ def test_each_problem_and_its_cause_are_shown_once() -> None:
 def test_a_plugins_words_can_be_sent_even_if_they_quote_an_undecodable_file_name():
     ProblemKind("odd tape", "tape is odd", "tapes are odd", "look in /mnt/\udcff").register()
     assert Problem("odd tape").with_words().advice.encode() == b"look in /mnt/?"
+
+
+@pytest.mark.parametrize(("health", "is_promised"), [(Health.UNCOPIED, True), (Health.NO_ROOM, False)])
+def test_copies_without_room_are_not_announced_as_bytes_to_copy(health: Health, *, is_promised: bool) -> None:
+    console = Console(width=300, file=io.StringIO(), record=True)
+    console.print(status.overview(replace(STATUS, health=health, deficit_bytes=133_000_000)))
+    assert ("133 MB to copy" in console.export_text()) == is_promised

@@ -59,8 +59,9 @@ def overview(status: ClusterStatus) -> RenderableType:
 
 def _footer(status: ClusterStatus) -> Text:
     """Render the last lines: pending copies, free space, addresses, who may read, and the scrub."""
-    left = f"{format_size(status.deficit_bytes)} to copy" if status.deficit_bytes else ""
-    if left:
+    left = ""
+    if status.deficit_bytes and status.stored_health is not Health.NO_ROOM:  # the headline states that shortage
+        left = f"{format_size(status.deficit_bytes)} to copy"
         left += ".\n" if status.seconds_left is None else f", about {format_duration(status.seconds_left)}.\n"
     plan = "" if status.plan_agreement else " The machines are still working out which keeps what."
     page = next((node.page_url for node in status.nodes if node.is_me and node.page_url), "")
