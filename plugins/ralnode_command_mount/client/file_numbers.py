@@ -15,8 +15,9 @@ import logging
 import secrets
 import socket
 import sqlite3
-from collections.abc import Callable, Iterable, Mapping
-from contextlib import suppress
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
@@ -29,6 +30,9 @@ from ralnode_command_mount.messages import MountEntry
 NUMBERS_VARIABLE: Final = "MOUNT_FILE_NUMBERS"
 """The variable with which a share's unit names the table. Unlike an option, earlier releases ignore it."""
 _POOL_NUMBER: Final = 1
+_LOCK_SECONDS_MAX: Final = 10.0
+"""The longest that a mount, which answers no request meanwhile, waits for another one to finish its write."""
+_LOCK_POLL_SECONDS: Final = 0.001
 
 log = logging.getLogger("ralnode.mount")
 
@@ -38,14 +42,14 @@ class FileNumbers:
 
     def __init__(self, table: Path) -> None:
         self.fsname = f"ralnode-smb-{table.stem}"
+        self._lock_path = table.with_suffix(".lock")
         self._address = table.with_suffix("") / secrets.token_hex(4)
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
         try:
             table.parent.mkdir(0o700, parents=True, exist_ok=True)
             self._address.parent.mkdir(0o700, exist_ok=True)
             self._socket.bind(str(self._address))
-            with table.with_suffix(".lock").open("w") as lock:
-                fcntl.flock(lock, fcntl.LOCK_EX)  # SQLite does not wait when two mounts change the journal mode at once
+            with self._locked():  # SQLite does not wait when two mounts change the journal mode at once
                 self._table = sqlite3.connect(table)
                 self._table.executescript(
                     "PRAGMA journal_mode = WAL; PRAGMA synchronous = OFF;"
@@ -53,6 +57,20 @@ class FileNumbers:
                 )
         except (OSError, sqlite3.Error) as error:
             raise LocalError(f"cannot use {table}: {error}. Nothing was mounted") from None
+
+    @contextmanager
+    def _locked(self) -> Iterator[None]:
+        """Keep the other mounts from writing to the table. This blocks, and raises TimeoutError if one has frozen."""
+        deadline = time.monotonic() + _LOCK_SECONDS_MAX
+        with self._lock_path.open("w") as lock:
+            while True:
+                with suppress(BlockingIOError):
+                    fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                    break
+                if time.monotonic() > deadline:
+                    raise TimeoutError("another mount does not release the table")
+                time.sleep(_LOCK_POLL_SECONDS)
+            yield
 
     def number_of(self, path: str) -> int:
         """Return the number of a path in the pool, whether or not a file is there."""
@@ -62,7 +80,7 @@ class FileNumbers:
         """Give paths other numbers. A failure is only logged, because the change in the pool has been made."""
         rows = [(self._walk(path)[0], number) for path, number in numbers.items()]
         try:
-            with self._table:
+            with self._locked(), self._table:  # before 3.51.3, a write during a checkpoint can corrupt SQLite's file
                 self._table.executemany("REPLACE INTO numbers VALUES (?, ?)", rows)
             for address in set(self._address.parent.iterdir()) - {self._address}:
                 self._tell(address, numbers)
