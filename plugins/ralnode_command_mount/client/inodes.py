@@ -103,6 +103,7 @@ class Inode:
         "ino",
         "is_unlinked",
         "lookup_count",
+        "marked_ns",
         "parent",
         "time_ms",
     )
@@ -120,7 +121,9 @@ class Inode:
         self.lookup_count = 0
         self.is_unlinked = False
         self.atime_ns: int | None = None
-        """An access time that a program has set. It is not stored."""
+        """An access time that a program has set on this inode."""
+        self.marked_ns = 0
+        """The latest access time that a program has set on an earlier inode of this file; see access_times.py."""
         self.edits: Edits | None = None
         self.changed_at = 0.0
         """The monotonic time of the last change here, to the inode or to an entry in it. Older answers are outdated."""

@@ -7,8 +7,9 @@ import errno
 import os
 import stat
 import time
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any, Final
 
 from ralnode.api.limits import FILE_NAME_BYTES_MAX
@@ -19,10 +20,12 @@ from ralnode_command_mount.client.files import FileHandlers
 from ralnode_command_mount.client.inodes import CACHE_SECONDS, Inode, Inodes, refusal
 from ralnode_command_mount.client.names import NameHandlers
 from ralnode_command_mount.client.presentation import BLOCK_BYTES, Presentation
+from ralnode_command_mount.client.top_folder import TopFolder
 from ralnode_command_mount.fuse import abi
 from ralnode_command_mount.fuse.abi import Request
 
 _SECOND_NS: Final = 1_000_000_000
+_STORED_FIELDS: Final = abi.SET_MODE | abi.SET_UID | abi.SET_GID | abi.SET_SIZE | abi.SET_MTIME
 _XATTR_PREFIX: Final = b"user."
 _FILES_SHOWN: Final = 1 << 32
 """The number of free inodes that `df -i` shows. Some programs refuse to write where there are none."""
@@ -38,6 +41,7 @@ class MetadataHandlers:
     names: NameHandlers
     files: FileHandlers
     presentation: Presentation
+    top_folder: TopFolder
     _known_space: dict[str, tuple[int, int]] = field(default_factory=dict)
     """The latest used and free bytes of the top folder, and of the last other path that was asked about."""
 
@@ -63,6 +67,13 @@ class MetadataHandlers:
         now_ns = time.time_ns()
         atime_ns = now_ns if valid & abi.SET_ATIME_NOW else atime_seconds * _SECOND_NS + atime_rest_ns
         mtime_ns = now_ns if valid & abi.SET_MTIME_NOW else mtime_seconds * _SECOND_NS + mtime_rest_ns
+        if valid & abi.SET_ATIME and not valid & _STORED_FIELDS:
+            self.presentation.access_times.set(inode, atime_ns)
+            if inode.entry.ctime_ns:  # a folder without times gets them only with a row
+                inode.entry = inode.entry._replace(ctime_ns=now_ns)
+            return self.presentation.attr_out(inode)
+        if inode is self.inodes.top:
+            self.top_folder.warn_of_ignored_change(valid, mode=mode, uid=uid, gid=gid)
         truncates_by_name = bool(valid & abi.SET_SIZE) and not valid & abi.SET_HANDLE
         if truncates_by_name:
             await self.files.check_is_current(inode, request.pid)
@@ -78,7 +89,7 @@ class MetadataHandlers:
                 await self.editor.set_attributes(inode, attributes)
             inode.entry = inode.entry._replace(ctime_ns=now_ns)
             if valid & abi.SET_ATIME:
-                inode.atime_ns = atime_ns
+                self.presentation.access_times.set(inode, atime_ns)
             if truncates_by_name or not edits.open_count:  # no `close` will follow
                 await self.editor.commit(inode)
         return self.presentation.attr_out(inode)
@@ -103,18 +114,23 @@ class MetadataHandlers:
             raise refusal(errno.EROFS)
         return inode
 
-    def getxattr(self, request: Request, size_max: int, name: bytes) -> bytes:
-        xattrs = self.inodes[request.inode_id].entry.attributes.xattrs
-        if (value := xattrs.get(_xattr_name(name))) is None:
-            raise refusal(errno.ENODATA)
-        try:
-            return fitted(base64.b64decode(value), size_max)
-        except ValueError:
-            raise refusal(errno.EIO) from None
+    def getxattr(self, request: Request, size_max: int, name: bytes) -> bytes | Coroutine[Any, Any, bytes]:
+        inode = self.inodes[request.inode_id]
+        return self._with_current_xattrs(inode, partial(_xattr_value, inode, _xattr_name(name), size_max))
 
-    def listxattr(self, request: Request, size_max: int) -> bytes:
-        names = (name.encode("latin-1", "replace") for name in self.inodes[request.inode_id].entry.attributes.xattrs)
-        return fitted(b"".join(name + b"\0" for name in names if name.startswith(_XATTR_PREFIX)), size_max)
+    def listxattr(self, request: Request, size_max: int) -> bytes | Coroutine[Any, Any, bytes]:
+        inode = self.inodes[request.inode_id]
+        return self._with_current_xattrs(inode, partial(_xattr_names, inode, size_max))
+
+    def _with_current_xattrs(self, inode: Inode, answer: Callable[[], bytes]) -> bytes | Coroutine[Any, Any, bytes]:
+        """Answer from memory, except for the top folder, which the kernel never looks up."""
+
+        async def read_and_answer() -> bytes:
+            async with inode.editable().lock:
+                await self.top_folder.read_xattrs()
+            return answer()
+
+        return read_and_answer() if inode is self.inodes.top and self.top_folder.are_xattrs_outdated else answer()
 
     async def setxattr(self, request: Request, flags: int, raw_name: bytes, value: bytes) -> None:
         await self._change_xattr(request, _xattr_name(raw_name), base64.b64encode(value).decode(), flags)
@@ -125,6 +141,8 @@ class MetadataHandlers:
     async def _change_xattr(self, request: Request, name: str, value: str | None, flags: int) -> None:
         inode = self._writable(request)
         async with inode.editable().lock:
+            is_top = inode is self.inodes.top
+            stored_top = await self.top_folder.read_xattrs() if is_top else None
             xattrs = dict(inode.entry.attributes.xattrs)
             if flags & (os.XATTR_CREATE if name in xattrs else os.XATTR_REPLACE):
                 raise refusal(errno.EEXIST if name in xattrs else errno.ENODATA)
@@ -135,7 +153,9 @@ class MetadataHandlers:
             changed = replace(inode.entry.attributes, xattrs=xattrs)
             if value is not None and not await self._has_room_for(changed.xattr_bytes):
                 raise refusal(errno.ENOSPC)
-            if xattrs != inode.entry.attributes.xattrs:  # a folder's time may have changed meanwhile
+            if is_top:
+                await self.top_folder.store_xattrs(stored_top, xattrs)
+            elif xattrs != inode.entry.attributes.xattrs:  # a folder's time may have changed meanwhile
                 await self.editor.set_attributes(inode, replace(inode.entry.attributes, xattrs=xattrs))
 
     async def _has_room_for(self, xattr_bytes: int) -> bool:
@@ -158,6 +178,20 @@ class MetadataHandlers:
         total, free = (used_bytes + free_bytes) // BLOCK_BYTES, free_bytes // BLOCK_BYTES
         sizes = (BLOCK_BYTES, FILE_NAME_BYTES_MAX, BLOCK_BYTES)
         return abi.STATFS_OUT.pack(total, free, free, _FILES_SHOWN, _FILES_SHOWN, *sizes)
+
+
+def _xattr_value(inode: Inode, name: str, size_max: int) -> bytes:
+    if (value := inode.entry.attributes.xattrs.get(name)) is None:
+        raise refusal(errno.ENODATA)
+    try:
+        return fitted(base64.b64decode(value), size_max)
+    except ValueError:
+        raise refusal(errno.EIO) from None
+
+
+def _xattr_names(inode: Inode, size_max: int) -> bytes:
+    names = (name.encode("latin-1", "replace") for name in inode.entry.attributes.xattrs)
+    return fitted(b"".join(name + b"\0" for name in names if name.startswith(_XATTR_PREFIX)), size_max)
 
 
 def _xattr_name(raw: bytes) -> str:

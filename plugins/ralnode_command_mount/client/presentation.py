@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import re
+import secrets
 import stat
 import time
 from dataclasses import dataclass, field, replace
 from typing import Final
 
 from ralnode.api.filenames import unescape_name
+from ralnode_command_mount.client.access_times import AccessTimes
 from ralnode_command_mount.client.inodes import CACHE_SECONDS, Inode
 from ralnode_command_mount.fuse import abi
 from ralnode_command_mount.messages import LEAF_BYTES, Attributes
@@ -41,6 +43,11 @@ class Presentation:
     """
     started_ns: int = field(default_factory=time.time_ns)
     """The time that is shown for a folder which has none."""
+    access_times: AccessTimes = field(default_factory=AccessTimes, compare=False)
+    generation: int = field(default_factory=lambda: 1 + secrets.randbelow(2**32 - 1), compare=False)
+    """The kernel puts this number into file handles beside the inode's id. Ids begin anew in each mount, so a handle from
+    another mount would otherwise open an unrelated file. Earlier releases used 0.
+    """
 
     def shows(self, attributes: Attributes) -> bool:
         """Tell whether this mount has files of this type."""
@@ -95,7 +102,7 @@ class Presentation:
         if not ctime_ns:  # a folder may have no times of its own
             ctime_ns = self.started_ns
             mtime_ns = mtime_ns or self.started_ns
-        atime_ns = mtime_ns if inode.atime_ns is None else inode.atime_ns
+        atime_ns = self.access_times.shown_ns(inode)
         atime_seconds, atime_rest_ns = divmod(atime_ns, _SECOND_NS)
         mtime_seconds, mtime_rest_ns = divmod(mtime_ns, _SECOND_NS)
         ctime_seconds, ctime_rest_ns = divmod(ctime_ns, _SECOND_NS)
@@ -134,7 +141,7 @@ class Presentation:
         inode.lookup_count += 1
         # samba.py gives such a file two names. After a rename, the kernel would still find it by the other one.
         name_seconds = 0 if self.is_for_smb and _PRIVATE_USE.search(inode.entry.name) else CACHE_SECONDS
-        return abi.ENTRY_OUT.pack(inode.id, 0, name_seconds, CACHE_SECONDS, 0, 0) + self.attr(inode)
+        return abi.ENTRY_OUT.pack(inode.id, self.generation, name_seconds, CACHE_SECONDS, 0, 0) + self.attr(inode)
 
     def attr_out(self, inode: Inode) -> bytes:
         """Encode the answer to GETATTR or SETATTR."""

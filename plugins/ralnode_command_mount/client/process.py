@@ -34,6 +34,7 @@ from ralnode_command_mount.client.presentation import Presentation
 from ralnode_command_mount.client.reader import ContentReader
 from ralnode_command_mount.client.reports import Reports
 from ralnode_command_mount.client.samba import SambaHandlers
+from ralnode_command_mount.client.top_folder import TopFolder
 from ralnode_command_mount.fuse import abi, device
 from ralnode_command_mount.fuse.session import Handler, Session
 from ralnode_command_mount.guard import Guard
@@ -112,7 +113,8 @@ class FileSystem:
         self._lookups.watch()
         names = NameHandlers(node, self._lookups, inodes, self._editor, self._folder_times, presentation)
         self._files = FileHandlers(inodes, self._editor, reader, names, presentation, reports, session)
-        metadata = MetadataHandlers(node, inodes, self._editor, names, self._files, presentation)
+        top_folder = TopFolder(node, inodes.top, presentation)
+        metadata = MetadataHandlers(node, inodes, self._editor, names, self._files, presentation, top_folder)
         parts = [names, self._files, metadata, ListingHandlers(node, self._lookups, inodes, presentation)]
         if presentation.is_for_smb:
             parts.append(SambaHandlers(metadata))  # the last handler of a request counts

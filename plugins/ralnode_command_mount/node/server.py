@@ -221,7 +221,8 @@ class MountConnection(FrameProtocol):
             await self._server.node.catch_up.wait_or_go_on()
         folder = self._hello.folder
         if paths := {name: getattr(request, name) for name in ("path", "new_path") if hasattr(request, name)}:
-            if isinstance(request, messages.CHANGES) and not all(paths.values()):
+            changes_top = isinstance(request, messages.CHANGES) and not all(paths.values())
+            if changes_top and not (folder and _keeps_owner_and_mode(request)):
                 raise OSError(errno.EBUSY, "the mounted folder itself cannot be changed")
             request = replace(request, **{name: _within(folder, path) for name, path in paths.items()})
         if isinstance(request, messages.Make | messages.SetAttributes | messages.Rename):
@@ -289,6 +290,13 @@ def parse_request(value: Any) -> Any:
     if not (isinstance(value, list) and len(value) == 2 and isinstance(value[0], str) and value[0] in _REQUESTS):
         raise PeerError("a mount has sent an unknown request")
     return from_jsonable(_REQUESTS[value[0]], value[1])
+
+
+def _keeps_owner_and_mode(request: object) -> bool:
+    """Tell whether a request changes nothing but extended attributes and the modification time."""
+    if not isinstance(request, messages.SetAttributes) or request.before is None:
+        return False
+    return replace(request.attributes, xattrs=request.before.xattrs, mtime_ns=request.before.mtime_ns) == request.before
 
 
 def _needs_names(request: Any) -> bool:
