@@ -15,6 +15,7 @@ import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from dataclasses import replace
+from enum import StrEnum
 from functools import partial
 from itertools import count
 from pathlib import Path
@@ -42,6 +43,13 @@ _ABSENT: Final = "the plugin mount "
 """The words with which a node begins to explain why its extension for mounts is not loaded."""
 
 
+class HardLinks(StrEnum):
+    """The values of `--hard-links`."""
+
+    REFUSE = "refuse"
+    COPY = "copy"
+
+
 def command(
     ctx: typer.Context,
     target: Annotated[Path, typer.Argument(metavar="FOLDER", help="An empty folder, or one to be made.")],
@@ -62,6 +70,9 @@ def command(
     umask: Annotated[
         str, typer.Option(metavar="OCTAL", help="Show all files with these permissions removed, instead of their own.")
     ] = "",
+    hard_links: Annotated[
+        HardLinks, typer.Option(help="With copy, a hard link becomes a copy, so an edit reaches only one name.")
+    ] = HardLinks.REFUSE,
     unit: Annotated[bool, typer.Option("--unit", help="Print a systemd unit that does this at every start.")] = False,
     for_backup: Annotated[bool, typer.Option("--for-backup", hidden=True)] = False,
     for_smb_users: Annotated[bool, typer.Option("--for-smb-users", hidden=True)] = False,
@@ -70,7 +81,7 @@ def command(
 
     Runs until Ctrl-C, and needs fuse3. Only you can use the folder, unless root gives --all-users or --shared.
     A file is in the pool when a program has closed or synced it; if the pool refuses it, the program gets the error.
-    Permissions, owners, dates and symbolic links are kept, but there are no hard links. Earlier states are in .snapshots.
+    Permissions, owners, dates and symbolic links are kept, but hard links are not. Earlier states are in .snapshots.
 
     \b
     Examples:
@@ -90,6 +101,9 @@ def command(
         is_for_smb=for_smb_users or bool(os.environ.get(SMB_VARIABLE)),
         is_for_smb_users=for_smb_users,
     )
+    copies_hard_links = hard_links is HardLinks.COPY
+    if copies_hard_links and presentation.is_for_smb:  # Samba keys its locks by the inode number
+        raise UsageError("a mount for SMB cannot honour --hard-links copy. Nothing was changed")
     if unit:
         flags = {
             "--read-only": read_only,
@@ -101,13 +115,21 @@ def command(
         values = {"--folder": folder or None, "--uid": uid, "--gid": gid, "--umask": umask or None}
         arguments = [word for name, value in values.items() if value is not None for word in (name, str(value))]
         arguments += [name for name, is_given in flags.items() if is_given]
+        if copies_hard_links:
+            arguments += ["--hard-links", hard_links.value]
         typer.echo(mount_unit(target, arguments, global_options(ctx)), nl=False)
         _warn_if_occupied(target)
         return
     if (all_users or shared) and os.geteuid() != 0:
         raise UsageError("only root can mount for all users. Nothing was changed. Run it with sudo")
     options = MountOptions(
-        target, folder, read_only, presentation, allows_others=os.geteuid() == 0, checks_permissions=not for_backup
+        target,
+        folder,
+        read_only,
+        presentation,
+        allows_others=os.geteuid() == 0,
+        checks_permissions=not for_backup,
+        copies_hard_links=copies_hard_links,
     )
     if table := os.environ.get(NUMBERS_VARIABLE):
         options = replace(options, numbers=FileNumbers(Path(table)))

@@ -42,6 +42,8 @@ DEFERRED_ATTRIBUTES: Final = "deferred attributes"
 """With this feature, the node may answer a change of attributes before it is on disk, and the mount sends `Flush`."""
 ATTACHED_LEAVES: Final = "attached leaves"
 """With this feature, the mount may send `Commit.attached`."""
+LINKS: Final = "links"
+"""With this feature, the mount may send `Link`."""
 FEATURES: Final[tuple[str, ...]] = (
     RESERVATIONS,
     HOLES,
@@ -52,6 +54,7 @@ FEATURES: Final[tuple[str, ...]] = (
     BORROWING,
     DEFERRED_ATTRIBUTES,
     ATTACHED_LEAVES,
+    LINKS,
 )
 """The names of the additions to version 1 that this release understands."""
 SOCKET_SUFFIX: Final = ".fs"
@@ -287,6 +290,20 @@ class Rename:
 
 
 @dataclass(frozen=True, slots=True)
+class Link:
+    """Copies anything but a folder to an unused name, in place of a hard link. The answer is a `Written`.
+
+    ESTALE says that the source no longer has this root and these attributes. A repeated request knows its copy by them.
+    """
+
+    path: str
+    new_path: str
+    root: bytes
+    attributes: Attributes
+    is_repeated: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class Reserve:
     """Reserves quota and room for a draft, in place of its earlier reservation. The answer says by how many bytes, up to
     `ahead_bytes`, each of the three sizes may grow without another request.
@@ -428,6 +445,8 @@ def feature_of(request: object) -> str | None:
         return DEFERRED_ATTRIBUTES
     if isinstance(request, Borrow):
         return BORROWING
+    if isinstance(request, Link):
+        return LINKS
     if isinstance(request, XattrRoom):
         return LARGE_XATTRS
     return HOLES if isinstance(request, FindHoles) or (isinstance(request, Commit) and request.holes) else None
@@ -448,4 +467,17 @@ QUERIES: Final = (
     Pin,
     Report,
 )
-CHANGES: Final = (Make, SetAttributes, TouchFolder, Remove, Rename, Reserve, Reclaim, Stage, Borrow, Commit, Abort)
+CHANGES: Final = (
+    Make,
+    SetAttributes,
+    TouchFolder,
+    Remove,
+    Rename,
+    Link,
+    Reserve,
+    Reclaim,
+    Stage,
+    Borrow,
+    Commit,
+    Abort,
+)

@@ -30,6 +30,7 @@ ADDITIONS = {
     "notices": {"Watch"},
     "borrowing": {"Borrow"},
     "deferred attributes": {"Flush"},
+    "links": {"Link"},
 }
 """The requests and fields that each name in `messages.FEATURES` stands for, as a set of `Request` or `Request.field`."""
 

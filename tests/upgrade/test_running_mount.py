@@ -11,7 +11,7 @@ from mount_clients import MIB, fails_with, opened, patched, write_synced
 from mounts import Mount, describe_tree, needs_fuse, wait_for_tree
 from releases import V0_3, V0_4, V0_5, release
 from spawned_node import CURRENT
-from waits import wait_for
+from waits import LIMIT_SECONDS, wait_for
 
 from ralnode import __version__
 from ralnode.api import RefusedError
@@ -36,6 +36,14 @@ def use_every_request(folder):
     assert stat.S_IMODE((folder / "file").stat().st_mode) == 0o640
     assert os.statvfs(folder).f_bavail
     wait_for(lambda: list((folder.parent / ".snapshots").iterdir()))
+
+
+def test_a_mount_that_copies_hard_links_refuses_an_older_node(pool):
+    machine = pool.machine("attic").start(release(V0_5))
+    machine.program = CURRENT
+    invocation = machine.invocation("mount", machine.folder / "mnt", "--hard-links", "copy")
+    done = subprocess.run(**invocation, capture_output=True, text=True, timeout=LIMIT_SECONDS)
+    assert done.returncode and "cannot honour --hard-links copy" in " ".join(done.stderr.split())
 
 
 @pytest.mark.release_cases("*[6f10d071-*]", "*[0b3fcf2d-*]")

@@ -156,6 +156,7 @@ class Editor:
         """Set the size of a file."""
         if size_bytes > FILE_BYTES_MAX:
             raise refusal(errno.EFBIG)
+        await self._inodes.unshare_number(inode)
         with self._changing(inode) as content:
             await content.truncate(size_bytes, self._target(inode))
 

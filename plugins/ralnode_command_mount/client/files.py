@@ -80,6 +80,7 @@ class FileHandlers:
         if is_writing:
             async with (edits := inode.editable()).lock:
                 edits.transient = ()  # a new save begins
+                await self._inodes.unshare_number(inode)
                 if flags & os.O_TRUNC:
                     await self._editor.empty(inode)
         return self._opened(inode, _WRITING if is_writing else _READING)

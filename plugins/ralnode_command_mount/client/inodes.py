@@ -264,8 +264,11 @@ class Inodes:
     def move(self, inode: Inode, parent: Inode, name: str) -> None:
         """Record that an inode was renamed through this mount. It keeps its `st_ino` while the kernel knows it."""
         assert parent.children is not None
+        was_superseded = not inode.is_current
         self.supersede(inode)
         inode.parent, inode.entry = parent, inode.entry._replace(name=name)
+        if was_superseded:  # it becomes a conflict copy, and the other version has taken over its number
+            self._renumber(inode)
         parent.children[name] = inode
         below = [inode]
         while below:
@@ -276,6 +279,22 @@ class Inodes:
         if inode.id not in self._displaced and inode.id in self._by_id:
             self._displaced[inode.id] = inode.ino
             self._displaced_inos[inode.ino] += 1
+
+    def _release_number(self, inode: Inode) -> None:
+        if (ino := self._displaced.pop(inode.id, None)) is not None:
+            self._displaced_inos[ino] -= 1
+            if not self._displaced_inos[ino]:
+                del self._displaced_inos[ino]
+
+    def _renumber(self, inode: Inode) -> None:
+        """Give an inode a number from its present path, other than a displaced one that it has."""
+        assert inode.parent is not None
+        ino = self.ino_for(inode.parent, inode.entry.name)
+        self._release_number(inode)
+        inode.ino = ino
+
+    async def unshare_number(self, inode: Inode) -> None:
+        """Make a file the only one with its `st_ino`, before it is written. Only shared_numbers.py shares any."""
 
     def forget(self, inode_id: int, lookup_count: int) -> None:
         """Subtract lookups that the kernel has forgotten, and drop the inode with the last one."""
@@ -292,10 +311,7 @@ class Inodes:
         while inode.parent is not None and inode.lookup_count <= 0 and not _has_uncommitted_content(inode):
             self._by_id.pop(inode.id, None)
             self.supersede(inode)
-            if (ino := self._displaced.pop(inode.id, None)) is not None:
-                self._displaced_inos[ino] -= 1
-                if not self._displaced_inos[ino]:
-                    del self._displaced_inos[ino]
+            self._release_number(inode)
             inode = inode.parent
 
     def _drop_oldest(self) -> None:

@@ -83,10 +83,6 @@ class NameHandlers:
     def readlink(self, request: Request) -> bytes:
         return unescape_name(self.inodes[request.inode_id].entry.attributes.target)
 
-    def link(self, _request: Request) -> None:
-        """Refuse a hard link. The pool has no way to keep two names of one file together."""
-        raise refusal(errno.EPERM)
-
     async def mkdir(self, request: Request, mode: int, name: bytes) -> bytes:
         return await self._make(request, name, Attributes(stat.S_IFDIR | stat.S_IMODE(mode), time.time_ns()))
 

@@ -25,6 +25,7 @@ from ralnode_command_mount.client.editor import Editor
 from ralnode_command_mount.client.file_numbers import FileNumbers, NumberedInodes
 from ralnode_command_mount.client.files import FileHandlers
 from ralnode_command_mount.client.folder_times import QUIET_SECONDS, FolderTimes
+from ralnode_command_mount.client.hard_links import CopyingLinkHandler, RefusingLinkHandler
 from ralnode_command_mount.client.inodes import Inodes
 from ralnode_command_mount.client.listings import ListingHandlers
 from ralnode_command_mount.client.lookups import Lookups
@@ -34,6 +35,7 @@ from ralnode_command_mount.client.presentation import Presentation
 from ralnode_command_mount.client.reader import ContentReader
 from ralnode_command_mount.client.reports import Reports
 from ralnode_command_mount.client.samba import SambaHandlers
+from ralnode_command_mount.client.shared_numbers import SharingInodes
 from ralnode_command_mount.client.top_folder import TopFolder
 from ralnode_command_mount.fuse import abi, device
 from ralnode_command_mount.fuse.session import Handler, Session
@@ -63,6 +65,8 @@ class MountOptions:
     """The guard of the mount point, if systemd runs this mount."""
     numbers: FileNumbers | None = None
     """The inode numbers that this mount has in common with the other mounts for SMB."""
+    copies_hard_links: bool = False
+    """Whether link(2) makes a copy. Otherwise it is refused."""
 
     def free_mount_point(self) -> None:
         """Let the guard make way. Call this just before mounting."""
@@ -102,8 +106,8 @@ class FileSystem:
         self._node = node
         self._session = session
         self._reports = reports
-        presentation, reader, invalidate = options.presentation, ContentReader(node), session.invalidate_entry
-        inodes = NumberedInodes(invalidate, options.numbers, node.folder) if options.numbers else Inodes(invalidate)
+        presentation, reader = options.presentation, ContentReader(node)
+        inodes = _inode_table(options, session, node.folder)
         self._editor, self._folder_times = (
             Editor(node, inodes, reader, reports, presentation),
             FolderTimes(node, inodes),
@@ -116,6 +120,10 @@ class FileSystem:
         top_folder = TopFolder(node, inodes.top, presentation)
         metadata = MetadataHandlers(node, inodes, self._editor, names, self._files, presentation, top_folder)
         parts = [names, self._files, metadata, ListingHandlers(node, self._lookups, inodes, presentation)]
+        if isinstance(inodes, SharingInodes):
+            parts.append(CopyingLinkHandler(names, inodes))
+        else:
+            parts.append(RefusingLinkHandler(owes_advice=not presentation.is_for_smb))
         if presentation.is_for_smb:
             parts.append(SambaHandlers(metadata))  # the last handler of a request counts
         self.handlers: dict[str, Handler] = {
@@ -172,6 +180,14 @@ class FileSystem:
         return sorted(self._reports.recent_losses)
 
 
+def _inode_table(options: MountOptions, session: Session, folder: str) -> Inodes:
+    if options.numbers:
+        return NumberedInodes(session.invalidate_entry, options.numbers, folder)
+    if options.copies_hard_links:
+        return SharingInodes(session)
+    return Inodes(session.invalidate_entry)
+
+
 def run_mount(options: MountOptions, find_socket: Callable[[], Path], on_ready: Callable[[], None]) -> None:
     """Mount, call `on_ready`, and return after an unmount or a signal. Raise RalnodeError if the mount cannot begin, or if
     changes could not be stored at its end.
@@ -196,6 +212,12 @@ async def _serve(options: MountOptions, find_socket: Callable[[], Path], on_read
         raise UsageError(f"{error.strerror}. Nothing was mounted") from None
     except OSError as error:
         raise UnavailableError(f"cannot reach the node's socket for mounts: {error}. Nothing was mounted") from None
+    if options.copies_hard_links and messages.LINKS not in node.features:
+        node.close()
+        raise UnavailableError(
+            "the node is of an earlier release, which cannot honour --hard-links copy. Nothing was mounted. "
+            "Upgrade and restart the node, or leave the option out"
+        )
     is_stopping = asyncio.Event()
     for each in _STOP_SIGNALS:
         asyncio.get_running_loop().add_signal_handler(each, is_stopping.set)

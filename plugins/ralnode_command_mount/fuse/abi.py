@@ -70,7 +70,7 @@ OPERATIONS: Final = {
     10: Operation("unlink", name_count=1),
     11: Operation("rmdir", name_count=1),
     12: Operation("rename", Struct("=Q"), 2),
-    13: Operation("link"),
+    13: Operation("link", Struct("=Q"), 1),
     14: Operation("open", Struct("=I4x")),
     15: Operation("read", Struct("=8xQI20x")),
     16: Operation("write", Struct("=8xQ4xI16x"), has_data=True),

@@ -1,4 +1,5 @@
-"""Answers the requests of a mount that change only rows: it makes, renames and removes entries, and sets attributes.
+"""Answers the requests of a mount that change only rows: it makes, copies, renames and removes entries, and sets
+attributes.
 
 Each request is one change of the namespace, with the errors of the system call behind it. Paths are those of the pool;
 server.py has confined them. The server repeats a request that has failed inside a folder that was added by its CID.
@@ -21,6 +22,7 @@ from ralnode.files.tree.item_rows import version_of
 from ralnode.internal.extension import NodeAccess
 from ralnode.internal.posix_facts import facts_with, xattr_room
 from ralnode.namespace.model.amendments import has_facts
+from ralnode.namespace.model.attributes import Write, carry
 from ralnode.namespace.model.mount_marks import mark_of
 from ralnode.namespace.model.rows import Content, Kind, Row, split
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
@@ -162,6 +164,40 @@ class Changes:
             answer = _answer(await self._namespace.change(work))
         self._writes.trash.release_soon(new)
         return answer
+
+    async def link(self, request: messages.Link) -> list[Any]:
+        """Write a second row with a file's content. It is no save, so it has no mark, and nothing is thinned out for it."""
+        new = request.new_path
+        await self._namespace.check_write(new)
+        room_bytes = xattr_room(self._node)
+
+        def is_requested_version(found: DirEntry) -> bool:
+            entry = entry_of_row(found.name, found.row)
+            return entry.root == request.root and entry.attributes == request.attributes
+
+        def work(batch: WriteBatch) -> Written | OSError:
+            target = _stat(batch, new)
+            if target is not None:
+                if request.is_repeated and is_requested_version(target):
+                    return Written(entry_of_row(target.name, target.row), ())
+                return _error(errno.EEXIST)
+            source = _stat(batch, request.path)
+            if source is None:
+                return _error(errno.ENOENT)
+            if not is_requested_version(source):
+                return _error(errno.ESTALE)
+            if source.row is None or source.is_folder:
+                return _error(errno.EPERM)
+            others = carry(Write.COPY, other_facts(source.row))
+            try:
+                facts = facts_with(request.attributes, others, room_bytes)
+            except OSError as error:
+                return error
+            batch.put(new, source.row.content, facts, is_separate=True)
+            return Written(written_at(batch, new).entry, ())
+
+        async with self._writes.syncing(new):
+            return _answer(await self._namespace.change(work))
 
 
 def written_at(batch: WriteBatch, path: str) -> Written:

@@ -131,6 +131,7 @@ class MountConnection(FrameProtocol):
             messages.TouchFolder: changes.touch_folder,
             messages.Remove: changes.remove,
             messages.Rename: changes.rename,
+            messages.Link: changes.link,
             messages.Abort: self._drafts.abort,
         }
 
@@ -244,7 +245,7 @@ class MountConnection(FrameProtocol):
                 return await self._take_report(request, folder)
             case messages.Stage() | messages.Commit():
                 return await self._store(request, data)
-            case messages.Make() | messages.SetAttributes() | messages.Remove() | messages.Rename():
+            case messages.Make() | messages.SetAttributes() | messages.Remove() | messages.Rename() | messages.Link():
                 return await self._change(request, [getattr(request, name) for name in paths])
         return await self._handlers[type(request)](request)
 
@@ -304,7 +305,7 @@ def _needs_names(request: Any) -> bool:
     if isinstance(request, messages.Stat):
         return bool(request.path)
     reads_folder = isinstance(request, messages.List | messages.FindSpellings | messages.SnapshotTimes)
-    return reads_folder or isinstance(request, messages.Make | messages.Remove | messages.Rename)
+    return reads_folder or isinstance(request, messages.Make | messages.Remove | messages.Rename | messages.Link)
 
 
 def _within(folder: str, path: str) -> str:

@@ -45,6 +45,10 @@ def run(client: NodeClient, options: MountOptions, reason: str, on_ready: Callab
     """Mount with rclone until an interrupt. `reason` is a clause that says why. Raise RalnodeError."""
     if options.presentation.is_shared:
         raise UsageError(f"{reason}, so this mount needs rclone, which cannot honour --shared. Nothing was changed")
+    if options.copies_hard_links:
+        raise UsageError(
+            f"{reason}, so this mount needs rclone, which cannot honour --hard-links copy. Nothing was changed"
+        )
     cache = Cache.of_mount(options.mount_point, options.folder, os.environ)
     try:
         mount = PoolMount(options, cache)
