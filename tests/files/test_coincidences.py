@@ -1,6 +1,6 @@
 """Nothing is lost when names, contents, sizes and dates coincide. tests/support/coincidences has the parts.
 
-Each seed saves, amends, renames and deletes a few files through the mount, the page, WebDAV and S3, on two machines that
+Each seed saves, amends, links, renames and deletes files through the mount, the page, WebDAV and S3, on two machines that
 are sometimes apart, while time passes. RALNODE_COINCIDENCE_SEEDS is the number of seeds, and RALNODE_COINCIDENCE_SEED
 the first. Each seed is a test of its own, so pytest's `-n` spreads them over processes.
 """

@@ -17,6 +17,7 @@ from urllib.parse import quote, urlencode
 
 from page_nodes import page_of
 
+from ralnode.control.protocol.jsonable import to_jsonable
 from ralnode_command_mount import messages
 from ralnode_command_mount.node.server import MountServer
 
@@ -82,6 +83,14 @@ class Mount:
         _, transient = await self._ask("Rename", path=path, new_path=new_path, **fields)
         self._transient[new_path] = transient, since
         self._created_at[new_path] = self._created_at.pop(path, 0)
+
+    async def link(self, path, new_path):
+        """Do what `ln` does with `--hard-links copy`."""
+        source = await self._stat(path)
+        fields = {"root": source.root.hex(), "attributes": to_jsonable(source.attributes)}
+        await self._ask("Link", path=path, new_path=new_path, **fields)
+        self._transient.pop(new_path, None)
+        self._created_at.pop(new_path, None)
 
     async def delete(self, path):
         is_fresh = time.monotonic() - self._created_at.pop(path, 0) < _BRIEF_SECONDS

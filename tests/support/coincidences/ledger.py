@@ -94,6 +94,11 @@ class Ledger:
             how = "saved over" if is_own_backup or source.written.began > target.placed.began else "displaced"
         self._place(step, new_name, how, source.content, source.old_date, source.written, (*source.former_names, name))
 
+    def link(self, step, name, new_name):
+        """Note a copy under an unused name. Its bytes are as old as those of its source, so it is no new save."""
+        source = self.files[step.machine][name]
+        self._place(step, new_name, "displaced", source.content, source.old_date, source.written)
+
     def amend(self, step, name, old_date):
         """Note a change of attributes alone, which may set another date."""
         version = replace(self._end(step, name, "amended"), changed=step)

@@ -20,7 +20,7 @@ from ralnode.dag import cid
 CHAPTER_COUNT = 6
 NAMES = ("a", "b", "c", "d")
 ENTRANCES = {"mount": 7, "page": 3, "webdav": 1, "s3": 1}
-KINDS = {"save": 7, "save again and again": 1, "save by rename": 2, "rename": 6, "amend": 3, "delete": 2}
+KINDS = {"save": 7, "save again and again": 1, "save by rename": 2, "rename": 6, "amend": 3, "delete": 2, "link": 4}
 """The entrances and the kinds of step, each with its weight for the dice."""
 _LARGE_START = random.Random(0).randbytes(1 << 20)  # beyond the page's threshold, and more than one block
 CONTENTS = {
@@ -154,6 +154,9 @@ class Story:
         elif kind == "rename" and sources and not (is_page and target in present):
             for source in sources[: 1 if is_page else dice.randint(1, 4)]:
                 await self._rename(source, target)
+        elif kind == "link" and sources and self._entrance == "mount":
+            for source in sources[: dice.randint(1, 4)]:
+                await self._link(source, target)
         elif kind == "amend" and not is_page:
             path, date = dice.choice(present), dice.choice(DATES)
             step = await self._take(f"amend {path}, date {date}", "amend", path, date)
@@ -189,6 +192,17 @@ class Story:
             self._ledger.delete(step, path)
         else:
             self._ledger.rename(step, path, new_path)
+
+    async def _link(self, path, new_path):
+        """Do what `ln -f` does. Sometimes delete the source, as a program does that moves a file by a link."""
+        is_taken = new_path in self._ledger.files[self._machine]
+        free_path = f"{self._folders[-1]}/temporary" if is_taken else new_path
+        step = await self._take(f"link {path} as {free_path}", "link", path, free_path)
+        self._ledger.link(step, path, free_path)
+        if is_taken:
+            await self._rename(free_path, new_path)
+        if self._dice.random() < 0.5:
+            self._ledger.delete(await self._take(f"delete {path}", "delete", path), path)
 
     async def _take(self, text, method, *arguments, **options):
         """Let the present machine's client take a step, and return that step for the ledger."""
