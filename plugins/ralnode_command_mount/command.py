@@ -71,7 +71,10 @@ def command(
         str, typer.Option(metavar="OCTAL", help="Show all files with these permissions removed, instead of their own.")
     ] = "",
     hard_links: Annotated[
-        HardLinks, typer.Option(help="With copy, a hard link becomes a copy, so an edit reaches only one name.")
+        HardLinks,
+        typer.Option(
+            metavar="HOW", help="Either refuse them, or copy the file, so that an edit reaches only one name."
+        ),
     ] = HardLinks.REFUSE,
     unit: Annotated[bool, typer.Option("--unit", help="Print a systemd unit that does this at every start.")] = False,
     for_backup: Annotated[bool, typer.Option("--for-backup", hidden=True)] = False,
