@@ -16,6 +16,8 @@ from urllib.parse import quote
 
 from starlette.types import Receive, Send
 
+from ralnode.api._http_refusals import log_refusal
+
 SEND_SECONDS_MAX: Final = 60.0
 """A client that reads nothing for this long is disconnected."""
 PIECES_IN_A_ROW: Final = 16
@@ -50,9 +52,10 @@ class CutShortError(Exception):
 
 
 def refusal(status: int, reason: str, headers: Mapping[str, str] | None = None) -> Answer:
-    """Return a response with one line of plain text. The reason may echo the request only because it is sent as
-    text/plain.
+    """Log a refusal, and return it as one line of plain text. The reason may echo the request only because it is
+    sent as text/plain.
     """
+    log_refusal(status, reason)
     found = {"content-type": "text/plain; charset=utf-8", "cache-control": "no-store", **(headers or {})}
     if status in (429, 503):
         found.setdefault("retry-after", "2")

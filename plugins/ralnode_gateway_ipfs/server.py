@@ -63,7 +63,7 @@ class IpfsGateway:
         self._context = context
         self._options = options
         limits = Limits(options.connections_max, CLOSE_SECONDS)
-        server = AsgiServer(_LazyApp(self._build_app, context.log), limits, GatewayProtocol)
+        server = AsgiServer(_LazyApp(self._build_app, context.log), limits, GatewayProtocol, log=context.log)
         self._server = LanServer("ipfs", options, server, self._host, context.log)
         self.start, self.stop = self._server.start, self._server.stop
 

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
 from ralnode.api import Identity, UnavailableError
+from ralnode.api._refusals import log_refused_connection
 from ralnode.api.buckets import Buckets
 from ralnode_gateway_libp2p import limits
 from ralnode_gateway_libp2p.connection import Connection, ConnectionContext, Handler, LocalPeer, shake_hands
@@ -92,7 +93,10 @@ class Host:
 
     def _accept(self, wire: Wire) -> None:
         host = (wire.transport.get_extra_info("peername") or ("",))[0].removeprefix("::ffff:")
-        if not self._may_connect(host) or not self._has_room(host):
+        may_connect = self._may_connect(host)
+        if not may_connect or not self._has_room(host):
+            reason = "there are too many connections" if may_connect else "this address may not read the pool"
+            log_refused_connection(self._log, host, reason)
             wire.transport.abort()
             return
         task = asyncio.create_task(self._accept_handshake(wire, host), name=f"libp2p handshake with {host}")

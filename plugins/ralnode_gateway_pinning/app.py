@@ -23,6 +23,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from ralnode.api import ConfigError, NodeApi, NotFoundError, RalnodeError, UnavailableError
 from ralnode.api._catching_up import wait_until_caught_up
+from ralnode.api._http_refusals import log_refusal, note_identity
 from ralnode.api._named_files import read_small
 from ralnode.api._wall_clock import wall_ms
 from ralnode.api.database import remedy_for
@@ -99,6 +100,7 @@ class PinningApp:
             try:
                 if not is_authorized(request.headers.get("authorization", ""), self._token):
                     raise RefusedRequestError(401, "UNAUTHORIZED", "the access token is missing or wrong")
+                note_identity("the pinning token")
                 await wait_until_caught_up(self._node)
                 return await work(request)
             except RefusedRequestError as refused:
@@ -203,5 +205,6 @@ async def _not_found(_request: Request, _error_: Exception) -> Response:
 
 
 def _error(status: int, reason: str, details: str) -> Response:
+    log_refusal(status, details)
     headers = {"www-authenticate": "Bearer"} if status == 401 else {}
     return JSONResponse({"error": {"reason": reason, "details": details}}, status_code=status, headers=headers)

@@ -78,7 +78,9 @@ class PinningGateway:
             stack.push_async_callback(worker.stop)
             await worker.start()
             app = PinningApp(self._context.node, store, worker, token, self._options)
-            server = AsgiServer(app, Limits(self._options.connections_max, CLOSE_SECONDS), BoundedBodyProtocol)
+            server = AsgiServer(
+                app, Limits(self._options.connections_max, CLOSE_SECONDS), BoundedBodyProtocol, log=self._context.log
+            )
             stack.push_async_callback(server.close)
             await server.listen(listener, tls)
             self._stack = stack.pop_all()

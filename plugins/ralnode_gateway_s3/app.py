@@ -24,6 +24,7 @@ from ralnode.api import (
     RalnodeError,
 )
 from ralnode.api._catching_up import is_behind, wait_until_caught_up
+from ralnode.api._http_refusals import log_refusal, note_identity
 from ralnode.api.httpbody import Body, BrokenOffError
 from ralnode.internal.http_caching import DATE_CONDITIONS
 from ralnode.internal.small_reads import ReadsSmallFiles
@@ -37,7 +38,7 @@ from ralnode_gateway_s3.headers import check_supported, from_query
 from ralnode_gateway_s3.lists import Lists
 from ralnode_gateway_s3.objects import Objects
 from ralnode_gateway_s3.request import S3Request, read_request
-from ralnode_gateway_s3.signature import Signed, Signer, check, read_claim
+from ralnode_gateway_s3.signature import Claim, Signed, Signer, check, read_claim
 from ralnode_gateway_s3.tagging import TagOperations
 from ralnode_gateway_s3.uploads import Uploads
 
@@ -150,7 +151,14 @@ class App:
 
     async def _answer(self, signed: Signed, request: S3Request, sent: Body) -> Response:
         """Authenticate and validate a request, and run its operation. Raises S3Error if any step fails."""
-        checked = self._admit(signed, request)
+        claim, program = self._claimed_key(signed)
+        try:
+            signer = check(signed, claim, program.secret)
+        except S3Error as error:
+            log_refusal(f"{error.status} {error.code}", f"it names the key {program.name}. {error}")
+            raise
+        note_identity(f"the key {program.name}")
+        checked = self._admit(signed, request, program, signer)
         call = self._call_of(checked, sent)
         if request.method == "PUT" and "x-amz-copy-source" in request.headers:
             async for _ in sent.pieces():  # a copy ignores its body, but a request that is cut off must change nothing
@@ -176,7 +184,8 @@ class App:
             signed, request = read_request(scope)
             if not _is_plain_get(request):
                 return False
-            checked = self._admit(signed, request)
+            claim, program = self._claimed_key(signed)
+            checked = self._admit(signed, request, program, check(signed, claim, program.secret))
         except Exception:  # the ordinary path meets the same error, and answers or logs it
             return False
         request = checked.request
@@ -186,9 +195,8 @@ class App:
         self._small_files.read_small(path, partial(then, request))
         return True
 
-    def _admit(self, signed: Signed, request: S3Request) -> _CheckedRequest:
-        """Authenticate and validate a request, and find its operation. Raises S3Error."""
-        program, signer = self._sign_in(signed)
+    def _admit(self, signed: Signed, request: S3Request, program: ProgramKey, signer: Signer) -> _CheckedRequest:
+        """Validate an authenticated request, and find its operation. Raises S3Error."""
         if signed.query and (hoisted := from_query(signed.query)):
             request = replace(request, headers={**hoisted, **request.headers})
         name, operation = self._operation(request)
@@ -204,14 +212,15 @@ class App:
         body = SignedBody(sent, headers, checked.signer)
         return Call(checked.request, checked.program, body, self._node.program_keys)
 
-    def _sign_in(self, signed: Signed) -> tuple[ProgramKey, Signer]:
+    def _claimed_key(self, signed: Signed) -> tuple[Claim, ProgramKey]:
+        """Return the signature of a request, which is not checked yet, and the key that it names."""
         claim = read_claim(signed, time.time())
         program = self._node.program_keys().get(claim.access_key)
         if program is None:
             raise S3Error(
                 "InvalidAccessKeyId", "There is no such key; on a machine of the pool, `ralnode key list` shows all"
             )
-        return program, check(signed, claim, program.secret)
+        return claim, program
 
     def _operation(self, request: S3Request) -> tuple[str, Operation]:
         """Return the name of a request's operation, such as "file PUT copy", and its handler."""

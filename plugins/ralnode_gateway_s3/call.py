@@ -14,6 +14,7 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from ralnode.api import ProgramKey, RefusedError
+from ralnode.api._http_refusals import log_refusal
 from ralnode.api._pauses import allow_pause, rechecking
 from ralnode.internal.http_caching import NO_CACHE
 from ralnode_gateway_s3 import xml
@@ -102,7 +103,8 @@ def answer(name: str, content: str | int | Sequence[xml.Node], status: int = 200
 
 
 def refuse(error: S3Error, resource: str) -> Response:
-    """Return S3's XML error response for an error."""
+    """Log a refusal, and return S3's XML error response for it."""
+    log_refusal(f"{error.status} {error.code}", str(error))
     request = secrets.token_hex(8).upper()
     about = [("Code", error.code), ("Message", str(error)), ("Resource", resource), ("RequestId", request)]
     found = answer("Error", about, error.status)

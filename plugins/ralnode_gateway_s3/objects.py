@@ -33,6 +33,7 @@ from ralnode.api import (
     VersionedTree,
 )
 from ralnode.api._http_dates import parse_http_date
+from ralnode.api._http_refusals import log_refusal
 from ralnode.api.filenames import wants_exact_names
 from ralnode.api.httpconditions import condition_of
 from ralnode.internal.http_caching import status_of_file
@@ -354,6 +355,7 @@ class Objects:
                     done = await self._delete(call, key, versions, conditions)
             except (S3Error, RalnodeError) as error:
                 found = error if isinstance(error, S3Error) else translated(call.program.grant.redact(error))
+                log_refusal(f"{found.status} {found.code}", str(found), part=f"delete {key}")
                 why = [("Code", found.code), ("Message", str(found))]
                 return [("Error", [*_named(key, each, None), *why]) for each in versions]
             return [] if is_quiet else [("Deleted", _named(key, each, done.get(each))) for each in versions]

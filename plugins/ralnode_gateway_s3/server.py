@@ -62,7 +62,7 @@ class S3Gateway:
 
         self.app = App(self._context.node, self._context.log)
         limits = Limits(self._options.connections_max, _CLOSE_SECONDS, _IDLE_SECONDS)
-        return AsgiServer(self.app, limits, ShortPathProtocol)
+        return AsgiServer(self.app, limits, ShortPathProtocol, log=self._context.log)
 
     def _host(self) -> str:
         """Return the address to listen at, or "" while the pool has no access key."""

@@ -29,13 +29,14 @@ from ralnode.api import (
     UsageError,
 )
 from ralnode.api._catching_up import wait_until_caught_up
+from ralnode.api._http_refusals import log_refusal, note_identity
 from ralnode.api.access import Grant
 from ralnode.api.httpbody import Body, BrokenOffError
 from ralnode.api.httprange import UnsatisfiableError
 from ralnode.api.sockets import unmapped
 from ralnode.internal.reverse_proxy import is_proxied, prefix_of
 from ralnode_gateway_webdav.call import Call, path_of
-from ralnode_gateway_webdav.credentials import Credentials
+from ralnode_gateway_webdav.credentials import Credentials, identity_of
 from ralnode_gateway_webdav.documents import DavError, error
 from ralnode_gateway_webdav.locks import Locks
 from ralnode_gateway_webdav.read_methods import XML, ReadMethods
@@ -98,8 +99,10 @@ class WebdavApp:
             address = unmapped((scope.get("client") or ("", 0))[0])
             client = await self._credentials.identify(headers.get("authorization", ""), address)
             if client is None:
+                log_refusal(401, self._credentials.explain_failure(headers.get("authorization", "")))
                 challenge = {"www-authenticate": 'Basic realm="ralnode", charset="UTF-8"'}
                 return PlainTextResponse("The password is missing or wrong.\n", 401, challenge)
+            note_identity(identity_of(client))
             if method not in self._methods:
                 return PlainTextResponse("There is no such method.\n", 405, {"allow": self._allow})
             path = path_of(scope["raw_path"].decode("latin-1"))
@@ -116,6 +119,7 @@ class WebdavApp:
             return await self._methods[method](replace(call, path=path))
         except DavError as refused:
             if refused.condition:
+                log_refusal(refused.status, str(refused))
                 return Response(error(refused.condition), refused.status, media_type=XML)
             return _text_response(refused.status, str(refused))
         except UnsatisfiableError as outside:
@@ -145,4 +149,5 @@ def _is_always_shown(grant: Grant, path: str) -> bool:
 
 
 def _text_response(status: int, reason: str) -> Response:
+    log_refusal(status, reason)
     return PlainTextResponse(f"{reason}\n", status, {"retry-after": "2"} if status == 503 else None)

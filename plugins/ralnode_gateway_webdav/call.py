@@ -83,7 +83,7 @@ def _parts(header: str) -> Iterator[tuple[str | None, ...]]:
 
 
 def _bad(header: str) -> DavError:
-    return DavError(400, f"the If header cannot be read: {header[:200]}")
+    return DavError(400, f"the If header cannot be read: {header[:200]!r}")
 
 
 @dataclass(frozen=True, slots=True)

@@ -50,12 +50,8 @@ class Credentials:
 
     async def identify(self, authorization: str, address: str) -> ProgramKey | User | None:
         """Return the key or user that a header proves, or None. Raises DavError after too many wrong passwords."""
-        scheme, _, encoded = authorization.partition(" ")
-        try:
-            name, _, password = _decode(base64.b64decode(encoded, validate=True)).partition(":")
-        except ValueError:
-            return None
-        if scheme.lower() != "basic" or not password:
+        name, password = _parse_basic(authorization)
+        if not password:
             return None
         key = self._node.program_keys().get(name)
         if key and hmac.compare_digest(password.encode(), key.secret.encode()):
@@ -63,6 +59,17 @@ class Credentials:
         if not self._node.access.users():
             return None
         return await self._identify_user(find_name(self._node.access.users(), name[:128]), password, address)
+
+    def explain_failure(self, authorization: str) -> str:
+        """Say for the log why a header proves nobody. An unknown name is left out, because it may be a password."""
+        name, password = _parse_basic(authorization)
+        if not password:
+            return "no password was sent"
+        users = self._node.access.users()
+        named = self._node.program_keys().get(name) or users.get(find_name(users, name[:128]))
+        if named is None:
+            return "no user or key has the name that was sent"
+        return f"the password for {identity_of(named)} is wrong"
 
     async def _identify_user(self, name: str, password: str, address: str) -> User | None:
         user = self._node.access.users().get(name)
@@ -112,6 +119,23 @@ def is_still_valid(node: NodeApi, client: ProgramKey | User) -> bool:
     if isinstance(client, ProgramKey):
         return node.program_keys().get(client.name) == client
     return client.is_still_valid(node.access.users())
+
+
+def identity_of(client: ProgramKey | User) -> str:
+    """Return the words by which the log names a key or user."""
+    return f"the key {client.name}" if isinstance(client, ProgramKey) else client.name
+
+
+def _parse_basic(authorization: str) -> tuple[str, str]:
+    """Return the name and password in a header. Both are empty unless it is valid HTTP Basic."""
+    scheme, _, encoded = authorization.partition(" ")
+    if scheme.lower() != "basic":
+        return "", ""
+    try:
+        name, _, password = _decode(base64.b64decode(encoded, validate=True)).partition(":")
+    except ValueError:
+        return "", ""
+    return name, password
 
 
 def _too_many_attempts() -> DavError:

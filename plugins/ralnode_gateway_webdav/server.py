@@ -66,7 +66,7 @@ class WebdavGateway:
         app = WebdavApp(self._context.node, self._context.log, time.monotonic)
         proxied = ProxyHeaders(app, self._options.trusted_proxies, "gateway.webdav", self._context.log)
         limits = Limits(self._options.connections_max, CLOSE_SECONDS, IDLE_SECONDS)
-        return AsgiServer(proxied, limits, BoundedBodyProtocol)
+        return AsgiServer(proxied, limits, BoundedBodyProtocol, log=self._context.log)
 
     def _host(self) -> str:
         node = self._context.node

@@ -17,6 +17,7 @@ from starlette.responses import Response
 
 from ralnode.api import NO_FACTS, Condition, Facts, Item, NodeApi, Staged, UsageError
 from ralnode.api._folders import is_within
+from ralnode.api._http_refusals import log_refusal
 from ralnode_gateway_webdav import documents
 from ralnode_gateway_webdav.call import Call
 from ralnode_gateway_webdav.checksums import Checksums
@@ -105,9 +106,11 @@ class WriteMethods:
         if all(status == 200 for status in statuses.values()):
             try:
                 await self._node.tree.update_facts(call.path, new_facts, claims.condition(only_if))
-            except UsageError:
+            except UsageError as error:
+                log_refusal(507, str(error))
                 statuses = dict.fromkeys(statuses, 507)
         else:
+            log_refusal(max(statuses.values()), "a property is protected, or its value is not valid")
             statuses = {name: 424 if status == 200 else status for name, status in statuses.items()}
         found: dict[int, list[str]] = {}
         for name, status in statuses.items():

@@ -19,6 +19,7 @@ from typing import cast
 
 from ralnode.api import Address, Identity, NodeId, PeerError, RalnodeError, UnavailableError
 from ralnode.api._httpparser import BadRequestError
+from ralnode.api._refusals import log_refused_read
 from ralnode.api.roles.transport import AnsweringService
 from ralnode_transport_http import bounds, wire
 from ralnode_transport_http.admission import Gate, RequestAdmission, Traffic
@@ -196,6 +197,10 @@ class Connection(asyncio.Protocol):
         self._server.traffic.add(self._peer, received_bytes=len(request.body))
         try:
             answer = await self._server.answer(request)
+            if isinstance(answer, Response) and answer.status >= 400:
+                what = f"{request.method} {request.target.partition('?')[0]}"
+                reason = answer.body.decode(errors="replace")
+                log_refused_read(self._server.log, what, str(self._address), str(answer.status), reason)
             try:
                 await self._send(answer, is_head=request.method == "HEAD")
             finally:

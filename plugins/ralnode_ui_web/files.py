@@ -18,6 +18,7 @@ from starlette.routing import Route
 
 from ralnode.api import ClusterStatus, NodeApi, NotFoundError, RalnodeError, UnavailableError, UsageError
 from ralnode.api._folders import is_below
+from ralnode.api._http_refusals import log_refusal
 from ralnode.api.policy_text import setting_lines
 from ralnode.api.tree_answers import FileAnswer
 from ralnode_ui_web import blockmap
@@ -94,6 +95,7 @@ class Files(Views):
             response = self._tab(
                 request, "past.html", query, listed=None, problem=sentence(str(error)), zone=zone_name()
             )
+            log_refusal(404, str(error))
             response.status_code = 404
             return response
         if any(line.path == query.path for line in first.entries):  # it was a file

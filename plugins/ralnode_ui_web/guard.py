@@ -12,6 +12,7 @@ import json
 import logging
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Final
 from urllib.parse import parse_qsl
 
@@ -24,11 +25,13 @@ from starlette.types import Message, Receive, Scope, Send
 
 from ralnode.api import NodeApi, RalnodeError, RefusedError, UsageError
 from ralnode.api._catching_up import wait_until_caught_up
+from ralnode.api._http_refusals import note_identity, note_target
 from ralnode.api.access import Right
 from ralnode.internal.http_caching import NO_CACHE
 from ralnode_ui_web.bounds import BODY_BYTES_MAX, BODY_SECONDS_MAX, FIELDS_MAX
 from ralnode_ui_web.confined_node import ConfinedNode
 from ralnode_ui_web.hosts import Hosts
+from ralnode_ui_web.logged_targets import logged_target
 from ralnode_ui_web.replies import ErrorReply, Replies, error_reply_of
 from ralnode_ui_web.route_rights import Need, must_wait, need_of_request
 from ralnode_ui_web.visitors import Authenticator, Visitor
@@ -175,6 +178,8 @@ class Guard:
         connection = _GuardedConnection(self._auth, scope, receive, send)
         request = Request(scope)
         request.state.who = Visitor("somebody", "")
+        is_write = request.method not in _SAFE or scope["path"] in _UPLOADS  # an upload asks first whether it fits
+        note_target(partial(logged_target, self._routes, request), is_write=is_write)
         try:
             refusal = await self._check(request, connection)
         except BodyError as error:
@@ -210,6 +215,7 @@ class Guard:
         if is_link:  # only the link's own secret counts, so neither a session nor a forged request can add to it
             who = Visitor(f"a visitor at {who.address}", who.address)
         request.state.who = connection.who = who
+        note_identity(who.identity)
         request.state.node = self._node_for(who, request)
         if method not in _SAFE and not (who.by_token or is_link) and (text := self._cross_site_reason(request)):
             return ErrorReply(403, f"{text} Nothing was changed.")

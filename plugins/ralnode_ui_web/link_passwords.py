@@ -14,6 +14,7 @@ from starlette.routing import Route
 
 from ralnode.access.attempt_limit import AttemptLimit
 from ralnode.api import NodeApi, RalnodeError
+from ralnode.api._http_refusals import log_refusal
 from ralnode.api.access import LockedLinkError
 from ralnode.internal.reverse_proxy import prefix_of
 from ralnode_ui_web.guard import LINK_COOKIE, SHARED
@@ -23,6 +24,7 @@ from ralnode_ui_web.text_format import quoted
 
 def ask_for_password(request: Request, replies: Replies, link: str, status: int = 401, problem: str = "") -> Response:
     """Return the password form for `link`, which is `SECRET` or `SECRET/PATH`. It names nothing that the link opens."""
+    log_refusal(status, problem or "the link needs its password")
     return replies.page(request, "link_password.html", status, link=link, problem=problem)
 
 
@@ -40,6 +42,7 @@ class LinkPasswordViews(Views):
         link, password = request.state.form.text("link"), request.state.form.text("password")
         secret, answer = link.partition("/")[0], go_to(SHARED + quoted(link))
         if not await self._is_locked(secret):  # so that strangers without a link cannot use up the attempts
+            log_refusal(303, "the link is wrong, has ended or has no password")
             return answer
         if not self._attempts.take(request.state.who.address, time.monotonic()):
             return ask_for_password(request, self._replies, link, 429, "Too many attempts. Try again in a minute.")

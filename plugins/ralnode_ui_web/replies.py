@@ -23,6 +23,7 @@ from ralnode.api import (
     UnavailableError,
     UsageError,
 )
+from ralnode.api._http_refusals import log_refusal
 from ralnode.api._wall_clock import wall_ms
 from ralnode.api.access import Grant
 from ralnode.internal.reverse_proxy import prefix_of
@@ -147,6 +148,8 @@ class Replies:
         self._templates = templates
 
     def page(self, request: Request, template: str, http_status: int = 200, /, **values: Any) -> Response:
+        if http_status >= 400 and values.get("problem"):
+            log_refusal(http_status, values["problem"])
         html = self._templates.get_template(template).render(
             {"tab": "", "shown_ms": wall_ms(), **values, "who": request.state.who}
         )
@@ -154,6 +157,7 @@ class Replies:
         return HTMLResponse(html.encode("utf-8", "backslashreplace"), http_status, NO_STORE)
 
     def error_reply(self, request: Request, error_reply: ErrorReply) -> Response:
+        log_refusal(error_reply.status, error_reply.text)
         headers = {**NO_STORE, **(error_reply.headers or {})}
         if wants_json(request):
             table = {"error": error_reply.text, "class": error_reply.kind, "exit_code": error_reply.exit_code}
@@ -175,6 +179,7 @@ class Replies:
                 request,
                 ErrorReply(401, text, {"WWW-Authenticate": 'Bearer realm="ralnode"'}, links=(("/sign-in", "Sign in"),)),
             )
+        log_refusal(303, "the visitor must sign in first")
         target = request.url.path + (f"?{request.url.query}" if request.url.query else "")
         return go_to(f"/sign-in?next={quote(target, safe='')}")
 

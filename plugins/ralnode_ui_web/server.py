@@ -55,7 +55,7 @@ class Listener:
         self._is_lan_only = is_lan_only
         self._tls: ssl.SSLContext | None = None
         self._acceptor: Acceptor | None = None
-        self._server = AsgiServer(app, Limits(CONNECTIONS_MAX, CLOSE_SECONDS), BoundedBodyProtocol)
+        self._server = AsgiServer(app, Limits(CONNECTIONS_MAX, CLOSE_SECONDS), BoundedBodyProtocol, log=log)
 
     async def open(self, host: str, port: int, tls: ssl.SSLContext | None = None) -> None:
         """Start listening, for HTTPS alone if the owner's `tls` is given. Raises LocalError if the port is unusable."""

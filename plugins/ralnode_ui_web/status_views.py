@@ -21,6 +21,7 @@ from starlette.routing import Route
 
 from ralnode.api import NodeApi, NotFoundError, qr
 from ralnode.api._bounded import drop_oldest
+from ralnode.api._http_refusals import log_refusal
 from ralnode.api._repair_outlook import why_not_replaced
 from ralnode.internal.reverse_proxy import prefix_of
 from ralnode_ui_web.bounds import STREAMS_PER_VISITOR_MAX
@@ -132,6 +133,7 @@ class StatusViews(Views):
         """
         viewers, who, query = self.live.viewers, request.state.who, request.query_params
         if viewers.total() >= self._options.viewers_max or viewers[who.name] >= STREAMS_PER_VISITOR_MAX:
+            log_refusal(503, "too many browsers have this page open")
             return PlainTextResponse("Too many browsers have this page open.\n", 503, {"Retry-After": "30"})
         # A ticket is valid once. A browser that reconnects with it may have missed events, so it gets every fragment.
         sent = self._shown.pop(query.get("since", ""), None) or SentFragments()

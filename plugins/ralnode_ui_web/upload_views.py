@@ -47,6 +47,7 @@ from ralnode.api import (
     UsageError,
     numbered_paths,
 )
+from ralnode.api._http_refusals import log_refusal
 from ralnode.api._wall_clock import wall_ms
 from ralnode.api.filenames import escape_typed, is_equivalent
 from ralnode.api.limits import FORBIDDEN_IN_NAMES
@@ -163,6 +164,7 @@ class UploadViews(Views):
         except (StorageFullError, UnavailableError, RefusedError) as error:
             if request.query_params.get("id"):  # the status tells the script whether to try again
                 raise
+            log_refusal(error_reply_of(error).status, str(error))
             return {"offset": offset, "refusal": str(redacted(request, error)), "is_there": False}
         return {"offset": offset, "refusal": "", "is_there": False}
 

@@ -64,6 +64,13 @@ class Visitor:
         return self.session is not None
 
     @property
+    def identity(self) -> str:
+        """The user, role or key that the sender has proved to be, or "" for none."""
+        if self.is_signed_in or self.by_token:
+            return self.name.removesuffix(f" at {self.address}")
+        return ""
+
+    @property
     def user_name(self) -> str:
         return self.user.name if self.user else ""
 

@@ -9,6 +9,8 @@ import ssl
 from collections.abc import Callable
 from typing import Final
 
+from ralnode.api._http_refusals import address_of
+from ralnode.api._refusals import log_refused_connection
 from ralnode.api.lan import is_lan
 from ralnode.api.serve import BACKLOG, AsgiServer, client_of, may_connect
 from ralnode.api.sockets import accept
@@ -71,17 +73,27 @@ class Acceptor:
                 await asyncio.sleep(_RETRY_SECONDS)
                 continue
             who = client_of(address[0])
-            if not may_connect(who, list(self._handshakes.values())) or not self._admits(address[0]):
+            if reason := self._reason_against(address[0]):
+                log_refused_connection(self._log, address_of(address), reason)
                 client.close()
                 continue
-            task = loop.create_task(self._handshake(client))
+            task = loop.create_task(self._handshake(client, address_of(address)))
             self._handshakes[task] = who
             task.add_done_callback(self._handshakes.pop)
 
-    async def _handshake(self, client: socket.socket) -> None:
+    def _reason_against(self, address: str) -> str:
+        """Return why a client may not connect, or "" if it may."""
+        if not may_connect(client_of(address), list(self._handshakes.values())):
+            return "this address has too many unfinished connections"
+        if not self._admits(address):
+            return "this address is outside the networks that the port serves"
+        return ""
+
+    async def _handshake(self, client: socket.socket, address: str) -> None:
         """Complete the TLS handshake, if there is one, and hand the connection to the server."""
         tls = self._tls()
         if not (tls or self._allows_plain):
+            log_refused_connection(self._log, address, "the port has no certificate")
             client.close()
             return
         try:
@@ -91,7 +103,9 @@ class Acceptor:
                 self._server.connection, client, ssl=tls, ssl_handshake_timeout=HANDSHAKE_SECONDS if tls else None
             )
         except OSError as error:
-            self._log.debug("a client of port %d left, or its TLS handshake failed: %s", self.port, error)
+            log_refused_connection(
+                self._log, address, f"it left port {self.port}, or its TLS handshake failed: {error}"
+            )
 
 
 async def _peek(client: socket.socket) -> bytes:

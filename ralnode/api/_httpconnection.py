@@ -10,9 +10,12 @@ from http import HTTPStatus
 from typing import Any, ClassVar, Final, cast
 
 import httptools
-from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
+from uvicorn.protocols.http.flow_control import service_unavailable
+from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol, RequestResponseCycle
 
+from ralnode.api._http_refusals import Entrance, WatchedRequest, address_of
 from ralnode.api._httpparser import BadRequestError, HttpParser
+from ralnode.api._refusals import log_refused_read
 
 _WAITING_BYTES_MAX: Final = 64 * 1024
 """Reading pauses when pipelined requests exceed this size. Until then it goes on, to notice a client that has gone."""
@@ -27,6 +30,8 @@ class HttpConnection(HttpToolsProtocol):
 
     head_bytes_max: ClassVar[int]
     """The limit on the headers and trailers of one request together."""
+    entrance = Entrance()
+    """The logs for refusals. `AsgiServer` sets its own."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
@@ -37,6 +42,7 @@ class HttpConnection(HttpToolsProtocol):
         self._waiting = b""
         """The received bytes that are not parsed yet, because they are behind a request that is being answered."""
         self._is_paused = False
+        self._watched: WatchedRequest | None = None
 
     def data_received(self, data: bytes) -> None:
         if self._waiting or self._is_answering():
@@ -54,6 +60,12 @@ class HttpConnection(HttpToolsProtocol):
             super().on_headers_complete()
         except (httptools.HttpParserError, ValueError, AttributeError):
             raise BadRequestError(HTTPStatus.BAD_REQUEST, "the target of the request is not a valid path") from None
+
+    def _start_asgi_task(self, cycle: RequestResponseCycle, app: Any) -> None:
+        self._watched = WatchedRequest(self.entrance, app, cycle.scope)
+        if app is service_unavailable:
+            self._watched.log(503, "the server has too many connections")
+        super()._start_asgi_task(cycle, self._watched)
 
     def on_response_complete(self) -> None:
         super().on_response_complete()
@@ -97,6 +109,11 @@ class HttpConnection(HttpToolsProtocol):
 
     def _refuse(self, refused: BadRequestError) -> None:
         """Close the connection. Send the reason first, unless the app has begun its own response to this request."""
+        if self._requests.is_in_body and self._watched:
+            self._watched.log(refused.status, refused.reason)
+        else:
+            address = address_of(self.client)
+            log_refused_read(self.entrance.log, "a request", address, str(refused.status), refused.reason)
         if self._requests.is_in_body:
             self.cycle.disconnected = True
             self.cycle.message_event.set()

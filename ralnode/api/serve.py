@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import ipaddress
+import logging
 import socket
 import ssl
 import time
@@ -21,9 +22,11 @@ import uvicorn
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResponseCycle
 from uvicorn.server import ServerState
 
+from ralnode.api._http_refusals import Entrance, address_of
 from ralnode.api._httpconnection import HttpConnection
 from ralnode.api._named_files import read_small_regular
 from ralnode.api._pauses import SCOPE_KEY, PauseWatch
+from ralnode.api._refusals import log_refused_connection
 from ralnode.api.errors import LocalError
 from ralnode.api.httpconditions import http_date
 from ralnode.api.sockets import socket_for, unmapped
@@ -161,7 +164,12 @@ class _HeadLimitedProtocol(HttpConnection):
             )
 
     def _expect_head(self) -> None:
-        self._deadline = self.loop.call_later(HEAD_SECONDS_MAX, self.transport.close)
+        self._deadline = self.loop.call_later(HEAD_SECONDS_MAX, self._give_up_on_head)
+
+    def _give_up_on_head(self) -> None:
+        if self._requests.head_bytes:
+            log_refused_connection(self.entrance.log, address_of(self.client), "its request came too slowly")
+        self.transport.close()
 
     def _forget_deadline(self) -> None:
         if self._deadline is not None:
@@ -190,6 +198,7 @@ class BoundedProtocol(_HeadLimitedProtocol):
         self.peer = peer_of(transport)
         is_trusted_proxy = getattr(self.config.app, "is_trusted_proxy", lambda _address: False)
         if not self._is_within_client_limit() and not is_trusted_proxy(self.peer) and not self._make_room_for_client():
+            log_refused_connection(self.entrance.log, self.peer, "this address has too many connections")
             transport.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -309,7 +318,16 @@ class AsgiServer:
     times a second, and cannot move to another address.
     """
 
-    def __init__(self, app: Any, limits: Limits, protocol: type[HttpToolsProtocol] = BoundedProtocol) -> None:
+    def __init__(
+        self,
+        app: Any,
+        limits: Limits,
+        protocol: type[HttpToolsProtocol] = BoundedProtocol,
+        *,
+        log: logging.Logger | None = None,
+    ) -> None:
+        """Refused requests go to `log` with their paths. Without it, they are logged without their paths."""
+        self._entrance = Entrance(log)
         self._limits = limits
         self._protocol = protocol
         self._config = uvicorn.Config(
@@ -336,7 +354,10 @@ class AsgiServer:
 
     def connection(self) -> HttpToolsProtocol:
         """Return a new protocol object, also for a connection that was accepted elsewhere."""
-        return self._protocol(config=self._config, server_state=self._state, app_state={})
+        connection = self._protocol(config=self._config, server_state=self._state, app_state={})
+        if isinstance(connection, HttpConnection):
+            connection.entrance = self._entrance
+        return connection
 
     async def close(self) -> None:
         """Stop listening, give running responses `close_seconds` to finish, and then abort them. Idempotent."""

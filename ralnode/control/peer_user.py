@@ -7,15 +7,18 @@ from __future__ import annotations
 import os
 import socket
 import struct
-from typing import Final
+from typing import Any, Final
 
 from starlette.requests import Request
+from uvicorn.protocols.http.httptools_impl import RequestResponseCycle
 
 from ralnode.api._httpconnection import HttpConnection
 from ralnode.api.limits import MIB
 
 _UCRED: Final = struct.Struct("iII")
 """The layout of `struct ucred`: the ids of the process, the user and the group; see unix(7)."""
+_WRITES: Final = frozenset({"add", "add-room", "add-from", "import", "command/rm", "command/mv", "command/undelete"})
+"""The routes below /v1/ that write files. The method does not tell, because every command is a POST."""
 
 
 class PeerUserProtocol(HttpConnection):
@@ -27,6 +30,12 @@ class PeerUserProtocol(HttpConnection):
         super().on_message_begin()
         found = self.transport.get_extra_info("socket").getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size)
         self.scope["state"]["peer_uid"] = _UCRED.unpack(found)[1]
+
+    def _start_asgi_task(self, cycle: RequestResponseCycle, app: Any) -> None:
+        super()._start_asgi_task(cycle, app)
+        assert self._watched is not None
+        self._watched.identity = f"uid {cycle.scope['state']['peer_uid']}"
+        self._watched.is_write = cycle.scope["path"].removeprefix("/v1/") in _WRITES
 
 
 def is_owner(request: Request) -> bool:

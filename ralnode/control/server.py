@@ -15,6 +15,7 @@ from typing import Any, Final
 from ralnode.api import ConfigError, LocalError
 from ralnode.api.serve import AsgiServer, Limits
 from ralnode.control.peer_user import PeerUserProtocol
+from ralnode.core.process import logs
 
 CONNECTIONS_MAX: Final = 64
 """The limit on concurrent connections. Each holds at most a few MiB."""
@@ -32,7 +33,8 @@ async def serve_control(app: Any, path: Path) -> AsyncIterator[None]:
     listens there or the folder is not writable.
     """
     limits = Limits(CONNECTIONS_MAX, CLOSE_SECONDS, idle_seconds=5)
-    server = AsgiServer(app, limits, PeerUserProtocol)  # the clients are the owner's own programs
+    # No client is limited, since all are the owner's own programs.
+    server = AsgiServer(app, limits, PeerUserProtocol, log=logs.logger("control"))
     await server.listen(bind(path))
     try:
         yield

@@ -12,6 +12,7 @@ from typing import Any, Final, TypeAlias
 from urllib.parse import parse_qsl
 
 from ralnode.api import RalnodeError, UsageError
+from ralnode.api._http_refusals import log_refusal
 from ralnode.control.protocol.wire import error_table
 
 Scope: TypeAlias = MutableMapping[str, Any]
@@ -28,6 +29,11 @@ _STATUS: Final = {64: 400, 66: 404, 69: 503, 74: 507, 77: 403, 78: 500}
 def status_of(error: Exception) -> int:
     """Return the HTTP status that corresponds to an error's exit code."""
     return _STATUS.get(getattr(error, "exit_code", 1), 500)
+
+
+def log_error(error: Exception) -> None:
+    """Log that the current request is refused with this error, which may be sent in the middle of a stream."""
+    log_refusal(status_of(error), str(error))
 
 
 class ClientGoneError(Exception):
@@ -94,6 +100,7 @@ class Route:
         except ClientGoneError:
             return
         except RalnodeError as error:
+            log_error(error)
             if answer.has_begun:
                 raise
             await answer.json(error_table(error), status_of(error))

@@ -22,6 +22,7 @@ from starlette.datastructures import Headers, MutableHeaders
 from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from ralnode.api._http_refusals import log_refusal, note_address
 from ralnode.api.sockets import unmapped
 
 PREFIX_RULE: Final = "a path such as /nas, made of at most 200 letters, digits and the characters - . _ ~ /"
@@ -96,12 +97,15 @@ class ProxyHeaders:
         prefix = ",".join(headers.getlist("x-forwarded-prefix")) or self._public_prefix(scope)
         if not is_prefix(prefix):
             text = f"X-Forwarded-Prefix must be {PREFIX_RULE}\nNothing was changed. Check the proxy's configuration.\n"
+            log_refusal(400, "the X-Forwarded-Prefix of the proxy is not valid")
             await PlainTextResponse(text, 400, {"Connection": "close"})(scope, receive, send)
             return
         prefix = prefix.removesuffix("/")
         peer, port = scope.get("client") or ("", 0)
+        client = self._client(unmapped(peer), headers)
+        note_address(client)
         forwarded = {
-            "client": (self._client(unmapped(peer), headers), port),
+            "client": (client, port),
             "scheme": self._scheme(unmapped(peer), headers) or scope["scheme"],
             _PREFIX_KEY: prefix,
         }

@@ -15,6 +15,7 @@ from functools import wraps
 from typing import Any
 
 from ralnode.api import NodeCommand, NodeId, NotFoundError, RalnodeError, RefusedError, UnavailableError, UsageError
+from ralnode.api._refusals import log_refused_read
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands import (  # noqa: F401
     clock,
@@ -38,7 +39,9 @@ from ralnode.control.protocol.jsonable import to_jsonable
 from ralnode.control.protocol.wire import VERSION, decode, decode_answer, encode, error_table
 from ralnode.core.config.parsing import parse_request, suggest
 from ralnode.core.plugins.host import PluginSet
+from ralnode.core.process import logs
 from ralnode.core.supervision.background import plugin_errors
+from ralnode.dag.cid import peer_id
 from ralnode.internal.extension_loader import BUNDLED_COMMANDS, extension_commands
 
 
@@ -131,11 +134,13 @@ async def dispatch(
     return decode_answer(answer)
 
 
-async def answer(node: ControlAccess, _peer: NodeId, body: bytes) -> bytes:
+async def answer(node: ControlAccess, peer: NodeId, body: bytes) -> bytes:
     """Run a peer's encoded command, and return the encoded answer or error for `PeerService.answer_command`."""
+    name = "that cannot be read"
     try:
         name, params, old_keys = decode(body)
         found = await run(node, name, params, Origin.PEER, old_keys=old_keys)
         return json.dumps({"v": VERSION, "answer": found}).encode()
     except RalnodeError as error:
+        log_refused_read(logs.logger("control"), f"the command {name}", peer_id(peer), type(error).__name__, str(error))
         return json.dumps({"v": VERSION, **error_table(error)}).encode()

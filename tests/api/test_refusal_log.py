@@ -1,0 +1,81 @@
+"""The rule for logging refusals: levels, rate, memory and what a line may hold."""
+
+import logging
+from dataclasses import replace
+
+import pytest
+
+from ralnode.api._http_refusals import Entrance, WatchedRequest
+from ralnode.api._refusals import IDENTITIES_MAX, LINES_PER_MINUTE, Refusal, RefusalLog
+
+LOG = logging.getLogger("ralnode.entrance")
+WRITE = Refusal("PUT /Ann's photo", "507", "Ann's folder is full", "ann", "192.0.2.1", is_write=True)
+
+
+@pytest.fixture(autouse=True)
+def _debug_level(caplog):
+    caplog.set_level(logging.DEBUG, "ralnode")
+
+
+def levels(caplog):
+    return [record.levelname for record in caplog.records]
+
+
+def test_a_refused_write_makes_one_normal_line_with_who_what_and_why(caplog):
+    RefusalLog(LOG).add(WRITE)
+    assert caplog.messages == ["refused PUT /Ann's photo from ann at 192.0.2.1 (507): Ann's folder is full"]
+    assert levels(caplog) == ["INFO"]
+
+
+def test_reads_strangers_and_routine_answers_stay_at_debug_level(caplog):
+    routine = [replace(WRITE, answer=each) for each in ("404 NoSuchKey", "405", "412", "EEXIST")]
+    for each in (replace(WRITE, identity=""), replace(WRITE, is_write=False), *routine):
+        RefusalLog(LOG).add(each)
+    assert levels(caplog) == ["DEBUG"] * 6
+
+
+def test_a_flood_is_limited_for_a_minute_and_silences_nobody_else(caplog):
+    now = 0
+    refusals = RefusalLog(LOG, lambda: now)
+    for _ in range(LINES_PER_MINUTE + 2):
+        refusals.add(WRITE)
+    refusals.add(replace(WRITE, identity="ben"))
+    now = 60
+    refusals.add(WRITE)
+    assert levels(caplog) == ["INFO"] * LINES_PER_MINUTE + ["DEBUG", "DEBUG", "INFO", "INFO"]
+    assert "only at debug level" in caplog.messages[LINES_PER_MINUTE - 1]
+
+
+def test_many_identities_fill_neither_the_log_nor_the_memory(caplog):
+    refusals = RefusalLog(LOG, lambda: 0)
+    for number in range(500):
+        refusals.add(replace(WRITE, identity=f"uid {number}"))
+    assert levels(caplog).count("INFO") == len(refusals._line_counts) == IDENTITIES_MAX
+
+
+@pytest.mark.parametrize(
+    "reason", [repr("a'\" hush"), repr("a' hush"), "no user 'cut hush", "pin = hush: no", "at http://a:hush@b/"]
+)
+def test_a_value_that_a_reason_repeats_is_left_out(caplog, reason):
+    RefusalLog(LOG).add(replace(WRITE, reason=reason))
+    assert "hush" not in caplog.messages[0]
+
+
+def test_a_line_is_printable_and_of_bounded_length(caplog):
+    name = "a\n\x1b[2J\x9b\u202e\udc80" + "x" * 16_000
+    RefusalLog(LOG).add(replace(WRITE, what=name, reason=f"{name} is too long"))
+    (line,) = caplog.messages
+    assert line.isprintable() and len(line) < 1400 and line.endswith("is too long")
+
+
+@pytest.mark.parametrize(("status", "lines"), [(200, []), (403, ["refused GET from somebody (403): Forbidden"])])
+async def test_the_refusal_of_a_third_party_server_is_logged_without_its_path(caplog, status, lines):
+    async def app(_scope, _receive, send):
+        await send({"type": "http.response.start", "status": status})
+
+    async def discard(_message):
+        pass
+
+    scope = {"method": "GET", "path": "/hush"}
+    await WatchedRequest(Entrance(), app, scope)(scope, None, discard)
+    assert caplog.messages == lines
