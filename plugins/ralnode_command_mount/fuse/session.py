@@ -21,6 +21,7 @@ from typing import Any, Final, TypeAlias
 
 from ralnode_command_mount.fuse import abi, callers
 from ralnode_command_mount.fuse.abi import Request
+from ralnode_command_mount.fuse.refusals import REQUEST_TASK, MountRefusals
 
 Answer: TypeAlias = bytes | list[bytes | memoryview] | None
 Handler: TypeAlias = Callable[..., Answer | Coroutine[Any, Any, Answer]]
@@ -44,6 +45,7 @@ class Session:
         """Set once the kernel and this process have agreed on the protocol."""
         self.has_ended = asyncio.Event()
         """Set once the file system is unmounted and no program uses it any more."""
+        self.refusals = MountRefusals()
         self._is_stopped = False
         self._descriptor = descriptor
         self._buffer = memoryview(bytearray(abi.IO_BYTES_MAX + 4096))
@@ -140,24 +142,29 @@ class Session:
             log.error("%s", error)
             return
         if (operation := abi.OPERATIONS.get(request.opcode)) is None:
+            self.refusals.add(request, (), errno.ENOSYS)
             self._send(request, None, errno.ENOSYS)
             return
         if self._is_stopped and operation.is_answered:
+            self.refusals.add(request, (), errno.ENOTCONN, "the mount is stopping")
             self._send(request, None, errno.ENOTCONN)
             return
         code, answer = 0, None
+        arguments: Sequence[Any] = ()
         try:
-            answer = self._handlers[operation.name](request, *abi.parse_arguments(operation, message))
+            arguments = abi.parse_arguments(operation, message)
+            answer = self._handlers[operation.name](request, *arguments)
         except Exception as error:
-            code = _errno_of(error)
+            code = self._refuse(request, arguments, error)
         if isinstance(answer, CoroutineType):
-            task = self._unanswered[request] = asyncio.create_task(self._send_later(request, answer))
+            task = asyncio.create_task(self._send_later(request, arguments, answer), name=REQUEST_TASK)
+            self._unanswered[request] = task
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
         elif operation.is_answered:
             self._send(request, answer, code)  # type: ignore[arg-type]
 
-    async def _send_later(self, request: Request, work: Coroutine[Any, Any, Answer]) -> None:
+    async def _send_later(self, request: Request, arguments: Sequence[Any], work: Coroutine[Any, Any, Answer]) -> None:
         code, answer = 0, None
         try:
             with closing(work):
@@ -166,9 +173,15 @@ class Session:
                     await asyncio.wait(self._abandoned)
                 answer = await work
         except Exception as error:
-            code = _errno_of(error)
+            code = self._refuse(request, arguments, error)
         if self._unanswered.pop(request, None) is not None:
             self._send(request, answer, code)
+
+    def _refuse(self, request: Request, arguments: Sequence[Any], error: Exception) -> int:
+        """Log a handler's error, and return the errno with which to answer."""
+        code = _errno_of(error)
+        self.refusals.add(request, arguments, code, getattr(error, "strerror", None))
+        return code
 
     def _send(self, request: Request, answer: Answer, code: int) -> None:
         parts: Sequence[bytes | memoryview] = answer if isinstance(answer, list) else [answer or b""]
