@@ -33,6 +33,7 @@ from ralnode_command_mount.client.presentation import SMB_VARIABLE, Presentation
 from ralnode_command_mount.client.process import MountOptions, run_mount
 from ralnode_command_mount.fuse import device
 from ralnode_command_mount.guard import Guard, can_guard
+from ralnode_command_mount.log_level import apply_debug_option
 from ralnode_command_mount.rclone import session as rclone_session
 from ralnode_command_mount.rclone.settings import reason_for_rclone
 from ralnode_command_mount.unit import WAIT_VARIABLE, is_run_by_systemd, mount_unit
@@ -137,6 +138,7 @@ def command(
     if table := os.environ.get(NUMBERS_VARIABLE):
         options = replace(options, numbers=FileNumbers(Path(table)))
     device.fusermount()
+    apply_debug_option(is_given=global_options(ctx).debug)
     with ExitStack() as stack:
         if is_run_by_systemd() and not for_backup and can_guard(target):
             signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))  # so that an early stop also ends the guard

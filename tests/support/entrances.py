@@ -162,7 +162,7 @@ class Entrances:
             error = writer.communicate()[1].decode()
         if writer.returncode:
             kind = StorageFullError if re.search("No space left|[Qq]uota exceeded", error) else UnavailableError
-            reasons = [line for line in mount.read_log().splitlines() if line.startswith(f"{path}: ")]
+            reasons = [line for line in mount.read_log().splitlines() if f"{path}: " in line]
             raise kind(f"{error} {' '.join(reasons[-1:])}")
 
     def _running_mount(self):

@@ -17,6 +17,7 @@ from ralnode.api import PeerError, RalnodeError
 from ralnode.control.protocol.jsonable import to_jsonable
 from ralnode_command_mount import messages
 from ralnode_command_mount.frames import Data, Frame, FrameProtocol
+from ralnode_command_mount.fuse.refusals import log_node_failure
 
 WAIT_SECONDS_MAX: Final = 60.0
 """The time for which a request waits for a node that is away or silent, before it fails with EIO."""
@@ -210,4 +211,4 @@ class NodeConnection:
     def _log(self, text: str) -> None:
         if text != self._last_logged:
             self._last_logged = text
-            log.warning("%s", text)
+            log_node_failure(text)

@@ -112,6 +112,7 @@ class FileSystem:
             Editor(node, inodes, reader, reports, presentation),
             FolderTimes(node, inodes),
         )
+        session.refusals.attach(lambda inode_id: inodes[inode_id].path(), lambda: node.features)
         node.list_drafts = self._editor.open_drafts
         self._lookups = Lookups(node)
         self._lookups.watch()

@@ -29,6 +29,7 @@ from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.retention.mount_history import MountHistory
 from ralnode_command_mount import messages
 from ralnode_command_mount.frames import Frame, FrameProtocol
+from ralnode_command_mount.log_level import with_log_level
 from ralnode_command_mount.node.changes import Changes
 from ralnode_command_mount.node.drafts import Drafts
 from ralnode_command_mount.node.mount_processes import MountProcesses, peer_pid
@@ -208,7 +209,7 @@ class MountConnection(FrameProtocol):
         pid = peer_pid(self.transport.get_extra_info("socket"))
         self._server.open_files.note_connected(self, pid)
         await self._server.processes.remember(pid)
-        return messages.Welcome(folder, features).to_wire()
+        return messages.Welcome(folder, with_log_level(features)).to_wire()
 
     async def _run(self, request: Any, data: memoryview) -> Any:
         check_values(request)
