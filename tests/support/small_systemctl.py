@@ -1,4 +1,4 @@
-"""The `systemctl` of an `SmbMachine`. It runs the commands of ralnode's units, and does not restart a unit that fails."""
+"""The `systemctl` of a `UnitMachine`. It runs the commands of units, and does not restart a unit that fails."""
 
 import fcntl
 import os
