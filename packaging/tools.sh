@@ -10,7 +10,7 @@ CI_PACKAGES='
     btrfs-progs chromium curl debootstrap default-jdk-headless e2fsprogs exfat-fuse exfatprogs fuse3 jq libfaketime
     libnss3-tools litmus mergerfs ntfs-3g rclone restic rsync samba samba-vfs-modules smbclient systemd unzip xfsprogs
 '
-RELEASE_PACKAGES='borgbackup lintian rsnapshot syncthing'
+RELEASE_PACKAGES='borgbackup lintian minidlna postgresql rsnapshot syncthing'
 export HOME="${HOME:-$(getent passwd "$(id -u)" | cut -d: -f6)}"
 tools=${RALNODE_INTEROP:-${XDG_CACHE_HOME:-$HOME/.cache}/ralnode-check}
 mkdir -p "$tools/bin"

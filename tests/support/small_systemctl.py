@@ -11,6 +11,8 @@ import time
 from pathlib import Path
 
 STATE = Path("/run/units")
+WANTED = Path("/etc/systemd/system/multi-user.target.wants")
+"""Units count as enabled only on a machine that has this folder."""
 DETACHED = {"stdin": subprocess.DEVNULL, "start_new_session": True}
 """A unit outlives the terminal of the command that starts it."""
 
@@ -34,6 +36,9 @@ def start(unit):
         return
     variables = dict(word.split("=", 1) for words in values(unit, "Environment") for word in words)
     (command,) = values(unit, "ExecStart")
+    command = [variables.get(word[1:], word) if word.startswith("$") else word for word in command]
+    for (user,) in values(unit, "User"):
+        command = ["setpriv", f"--reuid={user}", f"--regid={user}", "--init-groups", *command]
     log = STATE / f"{unit}.log"
     with log.open("a") as output:
         mount_count = log.read_text().count("Press Ctrl-C")
@@ -56,11 +61,23 @@ def stop(unit):
             subprocess.run(each, check=True)
 
 
+def show(unit):
+    """Print the properties by which ralnode recognises an enabled mount."""
+    (command,) = values(unit, "ExecStart")
+    state = "active" if pid_of(unit) else "inactive"
+    print(f"Id={unit}\nType=notify\nNotifyAccess=all\nUnitFileState=enabled\nActiveState={state}")
+    print(f"ExecStart={{ argv[]={' '.join(command)} ; ignore_errors=no }}\n")
+
+
 def main(verb, *arguments):
     units = [each for each in arguments if not each.startswith("-")]
+    units = [each if "." in each else f"{each}.service" for each in units]
     if verb == "is-active":
         sys.exit(not any(map(pid_of, units)))
     for unit in filter(pid_of, units) if verb == "try-restart" else units:
+        if verb == "show" and (WANTED / unit).exists():
+            show(unit)
+            continue
         if "--no-block" in arguments:
             subprocess.Popen(
                 ["systemctl", verb, unit], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, **DETACHED
@@ -68,9 +85,11 @@ def main(verb, *arguments):
             continue
         with (STATE / f"{unit}.lock").open("w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
-            if verb in ("stop", "disable", "try-restart"):
+            if verb == "enable" and WANTED.exists():
+                (WANTED / unit).symlink_to(WANTED.parent / unit)
+            if verb in ("stop", "disable", "restart", "try-restart"):
                 stop(unit)
-            if verb in ("start", "enable", "try-restart"):
+            if verb in ("start", "enable", "restart", "try-restart"):
                 start(unit)
 
 
