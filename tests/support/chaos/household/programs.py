@@ -361,7 +361,7 @@ class Downloader(Program):
 
 
 def install(trial, attic_mount, laptop_mount):
-    """Create the programs' folders with the settings that mount.md advises, and return the programs."""
+    """Create the programs' folders with the settings that programs.md advises, and return the programs."""
     programs = [kind(trial, laptop_mount) for kind in (Logger, Database, Downloader)]
     programs += [kind(trial, attic_mount) for kind in (Recorder, RandomWriter)]
     for each in programs:
