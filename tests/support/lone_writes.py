@@ -52,6 +52,7 @@ def lone_writes(storage, index, names=None):
         is_listed=lambda: False,
         left_out=lambda _now: [],
         nodes=list,
+        is_seeking_orphans=False,
         unrestricted_offer_bytes=lambda usage: usage.room_bytes,
         me=NodeInfo(bytes(32), "lone", 0),
         is_away=lambda: False,

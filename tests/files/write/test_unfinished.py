@@ -72,7 +72,7 @@ async def test_a_new_part_keeps_all_parts_of_its_upload(tmp_path):
 
 
 async def test_the_same_bytes_can_be_sent_again_despite_an_abandoned_upload(tmp_path):
-    async with Home(tmp_path).node("solo", "30 MB") as node:
+    async with Home(tmp_path).node("solo", "36 MB") as node:
         data = os.urandom(20 * MIB)
         await upload(node, "b/file", 20, data=data)
         await node.tree.put("b/file", await upload(node, "b/file", 20, data=data))
