@@ -90,8 +90,8 @@ def command(
     \b
     Examples:
       ralnode mount ~/pool
-      sudo ralnode mount /mnt/photos --folder photos --read-only --all-users
-      ralnode mount /mnt/pool --unit | sudo tee /etc/systemd/system/ralnode-mount.service
+      sudo ralnode mount /mnt/ralnode-photos/photos --folder photos --read-only --all-users
+      ralnode mount /mnt/ralnode-pool/pool --unit | sudo tee /etc/systemd/system/ralnode-mount.service
     """
     target = target.absolute()
     if sum((all_users, shared, bool(umask))) > 1:
