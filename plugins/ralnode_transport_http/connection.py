@@ -19,7 +19,7 @@ from typing import cast
 
 from ralnode.api import Address, Identity, NodeId, PeerError, RalnodeError, UnavailableError
 from ralnode.api._httpparser import BadRequestError
-from ralnode.api._refusals import log_refused_read
+from ralnode.api._refusals import log_refusal_at_debug
 from ralnode.api.roles.transport import AnsweringService
 from ralnode_transport_http import bounds, wire
 from ralnode_transport_http.admission import Gate, RequestAdmission, Traffic
@@ -200,7 +200,7 @@ class Connection(asyncio.Protocol):
             if isinstance(answer, Response) and answer.status >= 400:
                 what = f"{request.method} {request.target.partition('?')[0]}"
                 reason = answer.body.decode(errors="replace")
-                log_refused_read(self._server.log, what, str(self._address), str(answer.status), reason)
+                log_refusal_at_debug(self._server.log, what, str(self._address), str(answer.status), reason)
             try:
                 await self._send(answer, is_head=request.method == "HEAD")
             finally:

@@ -15,7 +15,7 @@ from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
 
 from ralnode.api._http_refusals import Entrance, WatchedRequest, address_of
 from ralnode.api._httpparser import BadRequestError, HttpParser
-from ralnode.api._refusals import log_refused_read
+from ralnode.api._refusals import log_refusal_at_debug
 
 _WAITING_BYTES_MAX: Final = 64 * 1024
 """Reading pauses when pipelined requests exceed this size. Until then it goes on, to notice a client that has gone."""
@@ -113,7 +113,7 @@ class HttpConnection(HttpToolsProtocol):
             self._watched.log(refused.status, refused.reason)
         else:
             address = address_of(self.client)
-            log_refused_read(self.entrance.log, "a request", address, str(refused.status), refused.reason)
+            log_refusal_at_debug(self.entrance.log, "a request", address, str(refused.status), refused.reason)
         if self._requests.is_in_body:
             self.cycle.disconnected = True
             self.cycle.message_event.set()

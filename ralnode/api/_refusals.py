@@ -29,9 +29,9 @@ _ROUTINE: Final = frozenset(
 """The answers that working programs provoke in order to learn what exists or is supported."""
 _URL_SECRETS: Final = re.compile(r"(?<=/s/)[\w%=-]{16,}|(?<=://)\S+|(?<=[?&])[\w-]+=\S*", re.IGNORECASE)
 """A link's secret, a URL or a query. A misconfigured client can put these into a path at any entrance."""
-_ECHOES: Final = re.compile(r"""(?<!\w)(['"])(?:\\.|(?!\1).)*\1?|(?<= = )[^\s'":]+""", re.DOTALL)
+_ECHOED_VALUES: Final = re.compile(r"""(?<!\w)(['"])(?:\\.|(?!\1).)*\1?|(?<= = )[^\s'":]+""", re.DOTALL)
 """A quoted or assigned value. That is how errors repeat their input, which may be a secret in the wrong field."""
-_LAST_LINE: Final = " (for up to a minute, further ones are logged only at debug level)"
+_RATE_LIMIT_NOTICE: Final = " (for up to a minute, further ones are logged only at debug level)"
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +63,7 @@ class RefusalLog:
         is_notable = refusal.is_write and refusal.identity and _ROUTINE.isdisjoint(refusal.answer.split())
         if is_notable and self.take_line(refusal.identity):
             is_last = self._line_counts[refusal.identity] == LINES_PER_MINUTE
-            self._log.info("%s%s", _line_of(refusal), _LAST_LINE if is_last else "")
+            self._log.info("%s%s", _line_of(refusal), _RATE_LIMIT_NOTICE if is_last else "")
         elif self._log.isEnabledFor(logging.DEBUG):
             self._log.debug("%s", _line_of(refusal))
 
@@ -79,7 +79,7 @@ class RefusalLog:
         return self._line_counts[identity] <= LINES_PER_MINUTE
 
 
-def log_refused_read(log: logging.Logger, what: str, address: str, answer: str, reason: str) -> None:
+def log_refusal_at_debug(log: logging.Logger, what: str, address: str, answer: str, reason: str) -> None:
     """Log a refusal that is no user's write, and so needs no lasting `RefusalLog`."""
     if log.isEnabledFor(logging.DEBUG):
         log.debug("%s", _line_of(Refusal(what, answer, reason, address=address)))
@@ -87,19 +87,19 @@ def log_refused_read(log: logging.Logger, what: str, address: str, answer: str, 
 
 def log_refused_connection(log: logging.Logger, address: str, reason: str) -> None:
     """Log that a connection was closed before it had made a request."""
-    log_refused_read(log, "a connection", address, "closed", reason)
+    log_refusal_at_debug(log, "a connection", address, "closed", reason)
 
 
 def _line_of(refusal: Refusal) -> str:
     who = refusal.identity or "somebody"
     if refusal.address:
         who += f" at {refusal.address}"
-    reason = _ECHOES.sub("…", refusal.reason)
-    line = f"refused {_abridged(refusal.what)} from {who} ({refusal.answer}): {_abridged(reason)}"
+    reason = _ECHOED_VALUES.sub("…", refusal.reason)
+    line = f"refused {_redacted(refusal.what)} from {who} ({refusal.answer}): {_redacted(reason)}"
     return FORBIDDEN_IN_NAMES.sub(lambda found: ascii(found[0])[1:-1], line)
 
 
-def _abridged(text: str) -> str:
+def _redacted(text: str) -> str:
     """Hide the secrets of URLs, and drop the middle of a long text, whose end often has the cause."""
     text = _URL_SECRETS.sub("…", text)
     if len(text) <= _TEXT_CHARS_MAX:

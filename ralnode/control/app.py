@@ -34,7 +34,7 @@ from ralnode.control.commands.registry import Origin, dispatch
 from ralnode.control.downloads import Downloads
 from ralnode.control.entries import Take
 from ralnode.control.protocol.wire import error_table
-from ralnode.control.streams import Route, log_error, status_of
+from ralnode.control.streams import Route, log_as_refusal, status_of
 from ralnode.control.uploads import Uploads
 from ralnode.internal.extension_loader import BUNDLED_ROUTES
 
@@ -55,7 +55,7 @@ def control_app(node: ControlAccess, log: logging.Logger, take: Take) -> Starlet
         return JSONResponse(await dispatch(node, name, params, to, Origin.SOCKET, old_keys=old_keys))
 
     def failed(_request: Request, error: Exception) -> Response:
-        log_error(error)
+        log_as_refusal(error)
         # The JSON is escaped to ASCII, since the error may name a path that is not UTF-8.
         return Response(json.dumps(error_table(error)), status_of(error), media_type="application/json")
 
@@ -68,7 +68,7 @@ def control_app(node: ControlAccess, log: logging.Logger, take: Take) -> Starlet
         extension = BUNDLED_ROUTES.get(request.url.path.removeprefix("/v1/").partition("/")[0])
         why = node.extensions.absence(extension) or "is it older than this command?"
         fault = NotFoundError(f"the node does not know {request.method} {request.url.path}; {why}")
-        log_error(fault)
+        log_as_refusal(fault)
         return JSONResponse(error_table(fault), 404)
 
     routes = [

@@ -31,7 +31,7 @@ def status_of(error: Exception) -> int:
     return _STATUS.get(getattr(error, "exit_code", 1), 500)
 
 
-def log_error(error: Exception) -> None:
+def log_as_refusal(error: Exception) -> None:
     """Log that the current request is refused with this error, which may be sent in the middle of a stream."""
     log_refusal(status_of(error), str(error))
 
@@ -100,7 +100,7 @@ class Route:
         except ClientGoneError:
             return
         except RalnodeError as error:
-            log_error(error)
+            log_as_refusal(error)
             if answer.has_begun:
                 raise
             await answer.json(error_table(error), status_of(error))

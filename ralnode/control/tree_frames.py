@@ -13,7 +13,7 @@ from ralnode.api.filenames import unescape_name
 from ralnode.api.limits import READ_DEPTH_MAX
 from ralnode.control.protocol import frames
 from ralnode.control.protocol.frames import FRAME_BYTES_MAX, Frame, Tag, TransferEntry, Unreadable
-from ralnode.control.streams import Answer, log_error
+from ralnode.control.streams import Answer, log_as_refusal
 from ralnode.dag import cid
 
 BUFFER_BYTES: Final = 64 * 1024
@@ -44,7 +44,7 @@ class TreeWriter:
         if error is not None and not isinstance(error, RalnodeError):
             return False
         if error is not None:
-            log_error(error)
+            log_as_refusal(error)
         last = Frame(Tag.END) if error is None else frames.failure(error)
         self._buffer += frames.encode(last)
         await self._answer.end(bytes(self._buffer))

@@ -21,7 +21,7 @@ from ralnode.control.entries import Take, UploadStream
 from ralnode.control.protocol.adds import AddedAnswer, AddProgress, RenamedFile, SkippedFile, describe_added
 from ralnode.control.protocol.jsonable import to_jsonable
 from ralnode.control.protocol.wire import error_table
-from ralnode.control.streams import NDJSON, Answer, log_error
+from ralnode.control.streams import NDJSON, Answer, log_as_refusal
 from ralnode.core.config.parsing import parse_query
 from ralnode.dag import cid
 from ralnode.dag.errors import DagError
@@ -231,7 +231,7 @@ async def stream_add(node: NodeAccess, answer: Answer, work: Callable[[Report], 
         for added, outcome in zip(adds, await node.publish_all(adds), strict=True):
             await answer.line({"result": describe_added(_answer_of(node, added, outcome))})
     except RalnodeError as error:
-        log_error(error)
+        log_as_refusal(error)
         await answer.line(error_table(error))
     except (OSError, ValueError, TypeError, LookupError, ArithmeticError) as error:
         fault = RalnodeError(f"this is a bug in ralnode ({type(error).__name__}: {error}); see the node's log")

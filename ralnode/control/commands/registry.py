@@ -15,7 +15,7 @@ from functools import wraps
 from typing import Any
 
 from ralnode.api import NodeCommand, NodeId, NotFoundError, RalnodeError, RefusedError, UnavailableError, UsageError
-from ralnode.api._refusals import log_refused_read
+from ralnode.api._refusals import log_refusal_at_debug
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands import (  # noqa: F401
     clock,
@@ -142,5 +142,7 @@ async def answer(node: ControlAccess, peer: NodeId, body: bytes) -> bytes:
         found = await run(node, name, params, Origin.PEER, old_keys=old_keys)
         return json.dumps({"v": VERSION, "answer": found}).encode()
     except RalnodeError as error:
-        log_refused_read(logs.logger("control"), f"the command {name}", peer_id(peer), type(error).__name__, str(error))
+        log_refusal_at_debug(
+            logs.logger("control"), f"the command {name}", peer_id(peer), type(error).__name__, str(error)
+        )
         return json.dumps({"v": VERSION, **error_table(error)}).encode()
