@@ -53,7 +53,7 @@ class SharedPool:
         flags = {"node.copies": "3", "use.gateway": "s3,webdav", "node.page_port": str(ports["page"])}
         (folder / "ralnode.toml").write_text(GATEWAY_PORTS.format(**ports))
         async with AsyncExitStack() as stack:
-            small = await stack.enter_async_context(home.node("small", "22 MB", **flags))
+            small = await stack.enter_async_context(home.node("small", "24 MB", **flags))
             self.nodes = [
                 small,
                 *[await stack.enter_async_context(home.node(name, "60 MB")) for name in ("ann", "bob")],
@@ -199,7 +199,7 @@ def test_an_overwrite_keeps_the_owner_and_the_attributes_of_other_entrances(case
 @pytest.mark.release_cases(spare=4)
 def test_a_file_may_be_larger_than_the_node(case):
     case.set(copies=2)
-    data = case.write(23 * MB)
+    data = case.write(25 * MB)
     assert case.await_copies()["copies"] >= 2
     case.pool.until(lambda node: not node.engine.content_set.parts())
     assert case.pool.doors.read(case.path) == data
@@ -208,8 +208,8 @@ def test_a_file_may_be_larger_than_the_node(case):
 @pytest.mark.release_cases(spare=4)
 def test_the_oldest_trash_gives_way_and_no_more(case, trash_is_old):
     case.set(copies=3)
-    case.make_trash(6 * MB, MB)
-    data = case.write(6 * MB)
+    case.make_trash(7 * MB, MB)
+    data = case.write(7 * MB)
     assert case.await_copies()["copies"] == 3
     assert case.pool.doors.read(case.path) == data
     assert case.node.engine.content_set.trash_bytes // MB == 1

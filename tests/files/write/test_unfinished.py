@@ -45,13 +45,13 @@ def let_an_hour_pass(node):
 
 
 async def test_an_upload_gives_way_only_when_it_is_idle_and_the_write_then_fits(tmp_path):
-    async with Home(tmp_path).node("solo", "30 MB") as node:
+    async with Home(tmp_path).node("solo", "32 MB") as node:
         older, newer = await upload(node, "b/older", 8), await upload(node, "b/newer", 8)
         with pytest.raises(StorageFullError, match=r"Unfinished uploads hold 16.8 MB.*ralnode rm --uploads"):
             await put(node, "b/file", 11)
         let_an_hour_pass(node)
         with pytest.raises(StorageFullError, match="up to"):
-            await put(node, "b/file", 30)
+            await put(node, "b/file", 32)
         assert node.status().upload_bytes == 16 * MIB
         await put(node, "b/file", 11)
         assert node.status().upload_bytes == 8 * MIB
