@@ -27,9 +27,9 @@ _ROUTINE: Final = frozenset(
     {"404", "405", "412", "BucketAlreadyOwnedByYou", *(errno.errorcode[code] for code in _ROUTINE_ERRNOS)}
 )
 """The answers that working programs provoke in order to learn what exists or is supported."""
-_URL_SECRETS: Final = re.compile(r"(?<=/s/)[\w%=-]{16,}|(?<=://)\S+|(?<=[?&])[\w-]+=\S*", re.IGNORECASE)
+_URL_SECRETS: Final = re.compile(r"(?<=\bs/)[\w%=-]{16,}|(?<=://)\S+|(?<=[?&])[\w-]+=\S*", re.IGNORECASE)
 """A link's secret, a URL or a query. A misconfigured client can put these into a path at any entrance."""
-_ECHOED_VALUES: Final = re.compile(r"""(?<!\w)(['"])(?:\\.|(?!\1).)*\1?|(?<= = )[^\s'":]+""", re.DOTALL)
+_ECHOED_VALUES: Final = re.compile(r"""(?<![\w/])(['"])(?:\\.|(?!\1).)*\1?|(?<= = )[^\s'":]+""", re.DOTALL)
 """A quoted or assigned value. That is how errors repeat their input, which may be a secret in the wrong field."""
 _RATE_LIMIT_NOTICE: Final = " (for up to a minute, further ones are logged only at debug level)"
 

@@ -17,7 +17,9 @@ from ralnode.api.limits import MIB
 
 _UCRED: Final = struct.Struct("iII")
 """The layout of `struct ucred`: the ids of the process, the user and the group; see unix(7)."""
-_WRITES: Final = frozenset({"add", "add-room", "add-from", "import", "command/rm", "command/mv", "command/undelete"})
+_WRITES: Final = frozenset(
+    {"add", "add-room", "add-blocks", "add-from", "import", "command/rm", "command/mv", "command/undelete"}
+)
 """The routes below /v1/ that write files. The method does not tell, because every command is a POST."""
 
 

@@ -79,3 +79,10 @@ async def test_the_refusal_of_a_third_party_server_is_logged_without_its_path(ca
     scope = {"method": "GET", "path": "/hush"}
     await WatchedRequest(Entrance(), app, scope)(scope, None, discard)
     assert caplog.messages == lines
+
+
+def test_an_unquoted_path_in_a_reason_neither_hides_the_cause_nor_shows_a_link(caplog):
+    RefusalLog(LOG).add(replace(WRITE, reason="music/'Til Tuesday/a.mp3 exceeds the quota"))
+    RefusalLog(LOG).add(replace(WRITE, reason="There is no file s/abcdefghijklmnopqrstuvwx"))
+    assert caplog.messages[0].endswith("exceeds the quota")
+    assert caplog.messages[1].endswith("no file s/…")
