@@ -46,6 +46,15 @@ def test_a_mount_that_copies_hard_links_refuses_an_older_node(pool):
     assert done.returncode and "cannot honour --hard-links copy" in " ".join(done.stderr.split())
 
 
+def test_extended_attributes_of_the_top_folder_are_unsupported_with_an_older_node(pool):
+    machine = pool.machine("attic").start(release(V0_5))
+    machine.program = CURRENT
+    with Mount(machine, "--folder", "app") as mount:
+        (mount / "file").touch()
+        with fails_with(errno.EOPNOTSUPP):
+            os.setxattr(mount.path, "user.id", b"42")
+
+
 @pytest.mark.release_cases("*[6f10d071-*]", "*[0b3fcf2d-*]")
 @pytest.mark.parametrize(("commit", "version"), [(V0_3, "0.3.0"), (V0_4, "0.4.0"), (V0_5, "0.5.0")])
 def test_mounts_and_their_open_files_outlast_the_upgrade_of_their_node(pool, commit, version):

@@ -47,7 +47,8 @@ class AccessTimes:
             return inode.atime_ns
         if self._seconds:  # the inode keeps its mark, because a folder above it may be renamed while it is cached
             inode.marked_ns = max(inode.marked_ns, self.marked_ns(inode.path()))
-        return max(self._started_ns, inode.entry.ctime_ns + _CHANGE_TIME_STEP_NS, inode.marked_ns)
+        changed_ns = max(inode.entry.ctime_ns, inode.stored_ctime_ns)
+        return max(self._started_ns, changed_ns + _CHANGE_TIME_STEP_NS, inode.marked_ns)
 
     def mark(self, path: str, time_ns: int) -> None:
         """Record that a path was in use at a time."""

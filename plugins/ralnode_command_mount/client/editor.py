@@ -245,11 +245,12 @@ class Editor:
         return edits.transient
 
     def note_written(self, inode: Inode, written: Written) -> None:
-        """Remember which versions a change has left transient."""
+        """Remember the time of a change, and which versions it has left transient."""
         edits = inode.editable()
         if not edits.transient:
             edits.transient_since, edits.leaves_changed_in_save = time.monotonic(), set()
         edits.transient = written.transient
+        edits.written_ctime_ns = written.entry.ctime_ns
 
     def note_renamed(self, inode: Inode, written: Written) -> None:
         """Take over the result of a rename, which may have moved a newer version than the inode's."""

@@ -57,6 +57,7 @@ class Edits:
         "transient",
         "transient_since",
         "writer_count",
+        "written_ctime_ns",
     )
 
     def __init__(self) -> None:
@@ -73,6 +74,8 @@ class Edits:
         self.open_count = 0
         self.writer_count = 0
         """The number of open handles that may write, also through a memory map."""
+        self.written_ctime_ns = 0
+        """The change time that the node gave this mount's last write. Samba needs a commit to change nothing in `stat`."""
         self.created_at = float("-inf")
         """The monotonic time at which this mount created the file."""
         self.conflict_at = float("-inf")
@@ -105,6 +108,7 @@ class Inode:
         "lookup_count",
         "marked_ns",
         "parent",
+        "stored_ctime_ns",
         "time_ms",
     )
 
@@ -124,6 +128,8 @@ class Inode:
         """An access time that a program has set on this inode."""
         self.marked_ns = 0
         """The latest access time that a program has set on an earlier inode of this file; see access_times.py."""
+        self.stored_ctime_ns = 0
+        """The latest change time from elsewhere. Only this shows that an equal file was renamed to this name."""
         self.edits: Edits | None = None
         self.changed_at = 0.0
         """The monotonic time of the last change here, to the inode or to an entry in it. Older answers are outdated."""
@@ -247,6 +253,8 @@ class Inodes:
             known = self.add(parent, entry)
         elif known.entry.attributes != entry.attributes:
             known.entry = entry  # otherwise `st_ctime` stays as programs have seen it, whenever the commit came
+        if known.edits is None or entry.ctime_ns > known.edits.written_ctime_ns:
+            known.stored_ctime_ns = max(known.stored_ctime_ns, entry.ctime_ns)
         known.checked_at = asked_at
         return known
 

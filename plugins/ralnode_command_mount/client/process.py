@@ -118,8 +118,8 @@ class FileSystem:
         self._lookups.watch()
         names = NameHandlers(node, self._lookups, inodes, self._editor, self._folder_times, presentation)
         self._files = FileHandlers(inodes, self._editor, reader, names, presentation, reports, session)
-        top_folder = TopFolder(node, inodes.top, presentation)
-        metadata = MetadataHandlers(node, inodes, self._editor, names, self._files, presentation, top_folder)
+        self._top_folder = TopFolder(node, inodes.top, presentation)
+        metadata = MetadataHandlers(node, inodes, self._editor, names, self._files, presentation, self._top_folder)
         parts = [names, self._files, metadata, ListingHandlers(node, self._lookups, inodes, presentation)]
         if isinstance(inodes, SharingInodes):
             parts.append(CopyingLinkHandler(names, inodes))
@@ -137,6 +137,7 @@ class FileSystem:
     async def tend(self) -> None:
         """Do the periodic work until cancelled. Each job has its own task, so that a slow commit delays no other."""
         await asyncio.gather(
+            self._top_folder.preload_xattrs(),
             _repeat(1.0, self._report),
             _repeat(1.0, self._session.release_killed_callers),
             _repeat(1.0, lambda: self._folder_times.store_older_than(QUIET_SECONDS)),

@@ -11,10 +11,11 @@ import logging
 import stat
 import time
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 
 from ralnode_command_mount import messages
-from ralnode_command_mount.client.connection import NodeConnection
+from ralnode_command_mount.client.connection import NodeConnection, NodeRefusal
 from ralnode_command_mount.client.inodes import CACHE_SECONDS, Inode
 from ralnode_command_mount.client.presentation import Presentation
 from ralnode_command_mount.fuse import abi
@@ -51,6 +52,12 @@ class TopFolder:
         is_old = time.monotonic() - self._read_at > CACHE_SECONDS
         return is_old and bool(self._node.folder) and self._node.is_connected
 
+    async def preload_xattrs(self) -> None:
+        """Read the attributes when the mount starts, so that they are known if the node goes away."""
+        async with self._inode.editable().lock:
+            with suppress(OSError):  # a program's request asks again
+                await self.read_xattrs()
+
     async def read_xattrs(self) -> MountEntry | None:
         """Give the inode the stored extended attributes. Return the stored folder, if the pool has one for the top."""
         found = (await self._node.ask(messages.Stat("", 0))).value if self._node.folder else None
@@ -64,7 +71,12 @@ class TopFolder:
             raise OSError(errno.EOPNOTSUPP, "the pool has no folder that could keep this attribute; use a subfolder")
         mtime_ns = stored.attributes.mtime_ns if stored.ctime_ns else time.time_ns()
         changed = replace(stored.attributes, xattrs=dict(xattrs), mtime_ns=mtime_ns)
-        await self._node.ask(messages.SetAttributes("", stored.root, changed, before=stored.attributes))
+        try:
+            await self._node.ask(messages.SetAttributes("", stored.root, changed, before=stored.attributes))
+        except NodeRefusal as error:
+            if error.errno != errno.EBUSY:
+                raise
+            raise OSError(errno.EOPNOTSUPP, "a node before 0.6.0 cannot keep this attribute; use a subfolder") from None
         self._show(xattrs)
 
     def _show(self, xattrs: Mapping[str, str]) -> None:

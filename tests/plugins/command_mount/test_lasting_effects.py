@@ -67,6 +67,18 @@ def test_a_garbage_collector_that_marks_by_access_time_sweeps_only_unused_chunks
         assert "5" in kept("moved")
 
 
+def test_a_marked_file_that_is_renamed_elsewhere_over_its_cached_twin_looks_used(node):
+    with Mount(node, "--hard-links", "copy") as mount, Mount(node, name="other") as other:
+        (mount / "marked").write_text("chunk")
+        os.link(mount / "marked", mount / "twin")
+        cutoff_ns = time.time_ns() + 10**8
+        wait_for(lambda: time.time_ns() > cutoff_ns)
+        subprocess.run(["touch", "-a", "-c", mount / "marked"], check=True)
+        (other / "marked").rename(other / "twin")
+        assert mount / "marked" not in list(mount.path.iterdir())  # a listing renews the cached attributes
+        assert (mount / "twin").stat().st_atime_ns >= cutoff_ns
+
+
 @needs_root
 def test_a_handle_from_before_a_restart_opens_no_other_file(node):
     def open_by_handle():
@@ -114,3 +126,14 @@ def test_extended_attributes_of_the_top_folder_are_stored_or_refused(node):
         assert not os.listxattr(mount.path)
         with pytest.raises(OSError, match="not supported"):
             os.setxattr(whole.path, "user.id", b"42")
+
+
+def test_the_top_folder_shows_its_extended_attributes_while_the_node_is_away(node):
+    with Mount(node, "--folder", "volume") as mount:
+        (mount / "file").touch()
+        os.setxattr(mount.path, "user.id", b"42")
+        restart(mount)
+        node.stop()
+        names = os.listxattr(mount.path)
+        node.start()
+        assert names == ["user.id"]
