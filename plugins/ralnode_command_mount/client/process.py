@@ -226,7 +226,8 @@ async def _serve(options: MountOptions, find_socket: Callable[[], Path], on_read
     cache = Cache.of_mount(options.mount_point, options.folder, os.environ)
     reports = Reports(node, cache.folder.with_suffix(".lost"))
     options.free_mount_point()
-    session = Session(device.mount(options.mount_point, options.kernel_options()))
+    descriptor = device.mount(options.mount_point, options.kernel_options())
+    session = Session(descriptor, refuses_handles=not options.is_read_only)
     file_system = FileSystem(node, options, session, reports)
     session.start(file_system.handlers)
     ends = [asyncio.create_task(work) for work in (is_stopping.wait(), session.has_ended.wait(), file_system.tend())]

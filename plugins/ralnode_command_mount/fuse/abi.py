@@ -19,6 +19,9 @@ IO_BYTES_MAX: Final = 1 << 20
 ASYNC_READ, ATOMIC_O_TRUNC, BIG_WRITES, DO_READDIRPLUS, PARALLEL_DIROPS, MAX_PAGES = (
     1 << bit for bit in (0, 3, 5, 13, 18, 22)
 )
+INIT_EXT: Final = 1 << 30
+NO_EXPORT_SUPPORT: Final = 1 << 6
+"""A flag in the second word of flags, which counts with `INIT_EXT`. Kernels before Linux 6.9 ignore it."""
 # The flags of the answer to OPEN.
 KEEP_CACHE, NO_FLUSH = 1 << 1, 1 << 5
 # The fields of SETATTR that are valid.
@@ -33,7 +36,7 @@ NOTIFY_INVALIDATE_INODE, NOTIFY_INVALIDATE_ENTRY = 2, 3
 
 IN_HEADER: Final = Struct("=IIQQIII4x")
 OUT_HEADER: Final = Struct("=IiQ")
-INIT_OUT: Final = Struct("=IIIIHHIIH34x")
+INIT_OUT: Final = Struct("=IIIIHHIIH2xI28x")
 ATTR: Final = Struct("=QQQqqqIIIIIIIII4x")
 ENTRY_OUT: Final = Struct("=QQQQII")
 """The part of a lookup's answer that comes before its `ATTR`; likewise `ATTR_OUT`."""

@@ -38,9 +38,14 @@ log = logging.getLogger("ralnode.mount")
 
 
 class Session:
-    """The connection to the kernel. It owns `descriptor`."""
+    """The connection to the kernel. It owns `descriptor`.
 
-    def __init__(self, descriptor: int) -> None:
+    With `refuses_handles`, the kernel gives out no file handles, which NFS needs. A handle follows its name to a file that
+    another machine has put there, so a write through it could overwrite that file.
+    """
+
+    def __init__(self, descriptor: int, *, refuses_handles: bool = False) -> None:
+        self._refuses_handles = refuses_handles
         self.is_ready = asyncio.Event()
         """Set once the kernel and this process have agreed on the protocol."""
         self.has_ended = asyncio.Event()
@@ -118,7 +123,9 @@ class Session:
         self.is_ready.set()
         pages_max = abi.IO_BYTES_MAX // os.sysconf("SC_PAGE_SIZE")
         limits = (_BACKGROUND_MAX, _CONGESTED, abi.IO_BYTES_MAX, 1, pages_max)
-        return abi.INIT_OUT.pack(abi.MAJOR, abi.MINOR, read_ahead_bytes, _WANTED_FLAGS & offered, *limits)
+        flags = (_WANTED_FLAGS | abi.INIT_EXT) & offered
+        further_flags = abi.NO_EXPORT_SUPPORT if self._refuses_handles else 0
+        return abi.INIT_OUT.pack(abi.MAJOR, abi.MINOR, read_ahead_bytes, flags, *limits, further_flags)
 
     def _read_requests(self) -> None:
         for _ in range(_READS_PER_TURN):

@@ -3,6 +3,7 @@
 import ctypes
 import errno
 import os
+import re
 import subprocess
 import time
 
@@ -93,6 +94,7 @@ def test_a_handle_from_before_a_restart_opens_no_other_file(node):
     with Mount(node, "--folder", "export") as mount:
         (mount / "dump").write_text("dump")
         (mount / "photo").write_text("photo")
+    with Mount(node, "--folder", "export", "--read-only") as mount:
         handle = (ctypes.c_uint32 * 34)(128)
         assert LIBC.name_to_handle_at(-1, bytes(mount / "dump"), handle, ctypes.byref(ctypes.c_int()), 0) == 0
         if open_by_handle() == errno.EPERM:
@@ -137,3 +139,15 @@ def test_the_top_folder_shows_its_extended_attributes_while_the_node_is_away(nod
         names = os.listxattr(mount.path)
         node.start()
         assert names == ["user.id"]
+
+
+@pytest.mark.skipif(
+    [int(number) for number in re.findall(r"\d+", os.uname().release)[:2]] < [6, 9],
+    reason="a file system in user space can refuse handles only since Linux 6.9",
+)
+def test_a_writable_mount_gives_out_no_handle_that_could_overwrite_a_replaced_file(node):
+    with Mount(node, "--folder", "writable") as mount:
+        (mount / "dump").write_text("dump")
+        handle = (ctypes.c_uint32 * 34)(128)
+        assert LIBC.name_to_handle_at(-1, bytes(mount / "dump"), handle, ctypes.byref(ctypes.c_int()), 0) == -1
+        assert ctypes.get_errno() in (errno.EOPNOTSUPP, errno.EPERM)
