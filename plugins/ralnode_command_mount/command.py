@@ -74,7 +74,7 @@ def command(
     hard_links: Annotated[
         HardLinks,
         typer.Option(
-            metavar="HOW", help="Either refuse them, or copy the file, so that an edit reaches only one name."
+            metavar="HOW", help="What to do with a hard link: refuse or copy. With copy, an edit reaches only one name."
         ),
     ] = HardLinks.REFUSE,
     unit: Annotated[bool, typer.Option("--unit", help="Print a systemd unit that does this at every start.")] = False,

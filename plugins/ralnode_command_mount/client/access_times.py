@@ -6,7 +6,7 @@ Every doubt makes a file look newer:
 
 - After a restart, all files count as used at the mount's start.
 - A rename leaves a mark behind at the old path, but gives each moved file a new change time, which counts as a use.
-- The table has a fixed size. A mark that has to give way counts for all paths in its bucket.
+- The table has a fixed size. An evicted mark applies to every path in its bucket that has no mark of its own.
 """
 
 from __future__ import annotations

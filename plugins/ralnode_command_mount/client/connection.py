@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import logging
-import re
 import time
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import replace
@@ -17,7 +15,7 @@ from ralnode.api import PeerError, RalnodeError
 from ralnode.control.protocol.jsonable import to_jsonable
 from ralnode_command_mount import messages
 from ralnode_command_mount.frames import Data, Frame, FrameProtocol
-from ralnode_command_mount.fuse.refusals import log_node_failure
+from ralnode_command_mount.fuse.refusals import NOTHING_DONE, log_node_failure
 
 WAIT_SECONDS_MAX: Final = 60.0
 """The time for which a request waits for a node that is away or silent, before it fails with EIO."""
@@ -25,9 +23,6 @@ _RETRY_SECONDS: Final = 0.2
 _REQUESTS_MAX: Final = 64
 _LOGGED_ERRNOS: Final = (errno.EIO, errno.ENOSPC, errno.EDQUOT, errno.ENFILE)
 """The errors whose reason a user needs. A program shows only the errno."""
-_NOTHING_DONE: Final = re.compile(r"\. Nothing was (stored|changed)")
-"""The node's sentence for a refused request. It would mislead here, because the file's earlier writes are stored."""
-log = logging.getLogger("ralnode.mount")
 
 
 class Reply(NamedTuple):
@@ -153,7 +148,7 @@ class NodeConnection:
                     reply = await link.request(message, data)
                 except NodeRefusal as refusal:
                     if refusal.errno in _LOGGED_ERRNOS:
-                        reason = _NOTHING_DONE.sub("", refusal.strerror or "")
+                        reason = NOTHING_DONE.sub("", refusal.strerror or "")
                         self._log(f"{getattr(message, 'path', 'a file')}: {reason}")
                     raise
                 except (OSError, RalnodeError):

@@ -295,7 +295,7 @@ class Inodes:
                 del self._displaced_inos[ino]
 
     def _renumber(self, inode: Inode) -> None:
-        """Give an inode a number from its present path, other than a displaced one that it has."""
+        """Give an inode an unused number from its present path, and release its old one."""
         assert inode.parent is not None
         ino = self.ino_for(inode.parent, inode.entry.name)
         self._release_number(inode)

@@ -20,7 +20,7 @@ _WRITES: Final = frozenset({
     "setattr", "symlink", "mknod", "mkdir", "unlink", "rmdir", "rename", "rename2", "link", "write", "fsync", "fsyncdir",
     "setxattr", "removexattr", "flush", "create", "fallocate", "copy_file_range",
 })  # fmt: skip
-_NOTHING_DONE: Final = re.compile(r"\. Nothing was (stored|changed)")
+NOTHING_DONE: Final = re.compile(r"\. Nothing was (stored|changed)")
 """The node's sentence for a refused request. It would mislead here, because the file's earlier writes are stored."""
 _LOG: Final = logging.getLogger("ralnode.mount.refusals")
 _REFUSALS: Final = RefusalLog(_LOG)
@@ -75,7 +75,7 @@ class MountRefusals:
             return  # programs look for missing names and attributes all the time, so that must stay cheap
         if _held_failures and is_write:
             reason = _held_failures.pop(asyncio.current_task(), reason)
-        reason = _NOTHING_DONE.sub("", reason or os.strerror(code))
+        reason = NOTHING_DONE.sub("", reason or os.strerror(code))
         what = f"{operation.name} {self._target(request, operation, arguments)}"
         answer = errno.errorcode.get(code, f"errno {code}")
         _REFUSALS.add(Refusal(what, answer, reason, f"uid {request.uid}", is_write=is_write))

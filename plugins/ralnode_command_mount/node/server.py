@@ -224,7 +224,7 @@ class MountConnection(FrameProtocol):
         folder = self._hello.folder
         if paths := {name: getattr(request, name) for name in ("path", "new_path") if hasattr(request, name)}:
             changes_top = isinstance(request, messages.CHANGES) and not all(paths.values())
-            if changes_top and not (folder and _keeps_owner_and_mode(request)):
+            if changes_top and not (folder and _changes_only_xattrs_and_mtime(request)):
                 raise OSError(errno.EBUSY, "the mounted folder itself cannot be changed")
             request = replace(request, **{name: _within(folder, path) for name, path in paths.items()})
         if isinstance(request, messages.Make | messages.SetAttributes | messages.Rename):
@@ -294,7 +294,7 @@ def parse_request(value: Any) -> Any:
     return from_jsonable(_REQUESTS[value[0]], value[1])
 
 
-def _keeps_owner_and_mode(request: object) -> bool:
+def _changes_only_xattrs_and_mtime(request: object) -> bool:
     """Tell whether a request changes nothing but extended attributes and the modification time."""
     if not isinstance(request, messages.SetAttributes) or request.before is None:
         return False
