@@ -111,6 +111,8 @@ class WebdavApp:
             if scope["query_string"] and method not in READS:
                 raise DavError(400, "a name with ? must be encoded. Nothing was changed")
             if not call.grant.sees(path):
+                # A phone that was given the wrong folder ends here, so this 404 is no routine answer.
+                log_refusal("hidden", f"this path is outside the folders of {client.name}, so the answer was 404")
                 raise DavError(404, "there is no such file or folder")
             if method == "MKCOL" and _is_always_shown(call.grant, path):
                 raise DavError(405, "there is a folder with this name already")

@@ -157,3 +157,11 @@ def test_a_mount_logs_at_the_level_of_its_node(pool):
     assert r"a\nb\x1b from" in text and "\x1b" not in text
     (line,) = [each for each in text.splitlines() if "quota" in each]
     assert line.startswith("refused write /small/big from uid") and "quota of small" in line
+
+
+def test_a_write_outside_the_folder_of_a_key_is_explained_although_its_answer_is_404(pool):
+    adding = pool.node.invocation("key", "add", "phone", "--scope", "write", "--folder", "small")
+    printed = subprocess.run(**adding, check=True, capture_output=True, text=True).stdout
+    headers = sign_in("phone", re.search(r"Password\S*\s+(\S+)", printed)[1])
+    with pool.logging_once("from the key phone .*outside the folders of phone", is_normal=True):
+        pool.send("webdav", "nobody", "PUT /Photos/a.jpg", headers)

@@ -36,7 +36,7 @@ class RefusingLinkHandler:
                 "a hard link was refused. If a program needs links, mount with --hard-links copy. "
                 "Each link is then a copy, so an edit reaches only one name"
             )
-        raise refusal(errno.EPERM)
+        raise OSError(errno.EPERM, "this mount refuses hard links")
 
 
 @dataclass(frozen=True, slots=True)
