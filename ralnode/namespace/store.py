@@ -288,7 +288,7 @@ class NamespaceStore:
         if self.table.is_checked and not self.has_unflushed:
             self._compactor.run(self.table.db, self.table.folder)
             if empties_wal:
-                self.table.trim_wal(kept_bytes=0)
+                self.table.trim_wal(at_any_size=True)
             self.size_bytes = self.table.size_bytes()
 
     def accept_loss(self, now_ms: int) -> NamesChanged:

@@ -208,8 +208,9 @@ class Table:
         """Return the size of the file, as it will be once this transaction has left the WAL."""
         return self.number("PRAGMA page_count") * self._page_bytes
 
-    def trim_wal(self, kept_bytes: int = WAL_BYTES_KEPT) -> None:
-        """Truncate the WAL if it exceeds `kept_bytes`. If a reader prevents that, a later call does it."""
+    def trim_wal(self, *, at_any_size: bool = False) -> None:
+        """Truncate the WAL after a large commit. If a reader prevents that, a later call does it."""
+        kept_bytes = 0 if at_any_size else WAL_BYTES_KEPT
         with suppress(OSError, sqlite3.Error):  # the commit stands, and the next one reports a failing disk
             if self._wal is not None and self._wal.stat().st_size > kept_bytes:
                 (waiting_ms,) = self.db.execute("PRAGMA busy_timeout").fetchone()
