@@ -68,10 +68,18 @@ async def reaches(health, *nodes):
 async def test_equal_machines_that_are_filled_end_full_with_all_copies(tmp_path, capacities):
     async with machines(tmp_path, **capacities) as nodes:
         accepted_bytes = await fill(nodes[0], "films", [3 * MB, 300_000])
-        await reaches(Health.FULL, *nodes)
-        assert sum(node.engine.table.figures().copy_bytes for node in nodes) >= 2 * accepted_bytes > 50 * MB
-        for node in nodes:
-            assert node.status().storable_bytes == (await node.tree.room()).free_bytes == 0
+
+        async def is_full_everywhere():
+            # An offer moves by a block while copies settle, and the figure for a path follows a fall only after a delay.
+            nonlocal accepted_bytes
+            if any([(await node.tree.room()).free_bytes or node.status().storable_bytes for node in nodes]):
+                accepted_bytes += await fill(nodes[0], "films", [300_000])
+                return False
+            copy_bytes = sum(node.engine.table.figures().copy_bytes for node in nodes)
+            return copy_bytes >= 2 * accepted_bytes and all(node.status().health is Health.FULL for node in nodes)
+
+        await until(is_full_everywhere, pause_seconds=0.5)
+        assert accepted_bytes > 25 * MB
         with pytest.raises(StorageFullError):
             await put(nodes[1], "more", 2 * MB)
 

@@ -89,6 +89,7 @@ def test_the_node_refuses_every_change_of_a_read_only_connection(node):
         raw.ask(messages.Hello("open", True))
         requests = [
             *changes_at("private"),
+            messages.Link("public", "copy", b"", FILE),
             messages.Reserve(1, "private", 0, 0, 0),
             messages.Reclaim(()),
             messages.Abort(1),
