@@ -195,7 +195,9 @@ class RoomBalance:
 
     @property
     def used_percent(self) -> float:
-        """How full the pool is by its tightest constraint. Unlike the free room, this depends on no node's settings."""
+        """The percentage of room that replicas need on the machines which limit the pool. It exceeds 100 if some have
+        no place. It does not depend on a node's default number of copies, so all nodes warn alike.
+        """
         return max(each.used_percent for each in self._constraints)
 
     # --- a machine that is larger than the others can match ---------------------------------------------------------
