@@ -1,5 +1,5 @@
 # Sourced by check, interop and bench: installs the outside programs that tests drive. Downloads are kept in $tools, outside
-# the checkout; tests/support/interop_tools.py looks there too. What cannot be had is named, and its tests are skipped.
+# the checkout; tests/support/interop/tools.py looks there too. What cannot be had is named, and its tests are skipped.
 # Usage: . packaging/python.sh; . packaging/tools.sh; install_tools
 KUBO=0.40.1
 CONFORMANCE=0.13.2

@@ -9,17 +9,14 @@ from collections.abc import Generator
 from pathlib import Path
 from typing import Any
 
-import cli_fork
-import private_network
 import pytest
-import release_parts
-import removed_plugins
-import spawned_node
-import tiers
 import waits
+from command_line import cli_fork
+from harness import private_network, release_parts, removed_plugins, tiers
 from hypothesis import HealthCheck, given, settings, strategies
+from pools import spawned_node
 
-pytest_plugins = ["block_bench", "named_files"]  # fixtures that several folders of tests share
+pytest_plugins = ["stand_ins.block_bench", "names.named_files"]  # fixtures that several folders of tests share
 
 CPU_SECONDS_BEFORE = pytest.StashKey[float]()
 FOLDERS_WITH_REAL_STARTS = ("bench", "frozen", "upgrade")

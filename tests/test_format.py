@@ -7,9 +7,9 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from home_nodes import Home
-from memory_dags import SMALL, file_of, folder_of
-from pulled_disks import Disks, Run, code, recover
+from disks.pulled_disks import Disks, Run, code, recover
+from pools.home_nodes import Home
+from samples.memory_dags import SMALL, file_of, folder_of
 
 from ralnode.api import Block, Facts
 from ralnode.api.limits import MIB

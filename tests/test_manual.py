@@ -14,10 +14,10 @@ from itertools import dropwhile, groupby
 
 import pytest
 import typer
-from command_tree import load_all_commands, unknown_words
-from interop_gateways import is_open
-from interop_recipes import DOCS, filled, recipe
-from releases import ROOT, Pool, write_tree
+from command_line.command_tree import load_all_commands, unknown_words
+from interop.gateways import is_open
+from interop.recipes import DOCS, filled, recipe
+from releases.installed import ROOT, Pool, write_tree
 from waits import wait_for
 
 from ralnode.cli.arguments import split_line

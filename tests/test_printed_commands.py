@@ -4,8 +4,8 @@ import ast
 import re
 
 import pytest
-from command_tree import load_all_commands, unknown_words
-from releases import ROOT
+from command_line.command_tree import load_all_commands, unknown_words
+from releases.installed import ROOT
 
 pytestmark = pytest.mark.needs_plugin("watch", "install", "import", "backup", "doctor", "offsite")
 

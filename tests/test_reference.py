@@ -3,8 +3,8 @@
 import re
 
 import pytest
-from interop_recipes import DOCS
-from releases import ROOT
+from interop.recipes import DOCS
+from releases.installed import ROOT
 
 UPGRADING = DOCS / "upgrading.md"
 PAGES = sorted({ROOT / "README.md", *DOCS.rglob("*.md")} - {UPGRADING})

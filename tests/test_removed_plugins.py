@@ -3,7 +3,7 @@
 import subprocess
 
 import pytest
-import removed_plugins
+from harness import removed_plugins
 
 PROBE = """
 import importlib.metadata, importlib.util

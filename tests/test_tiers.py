@@ -6,9 +6,8 @@ import sys
 from types import SimpleNamespace
 
 import pytest
-import release_parts
-import tiers
-from removed_plugins import REMOVABLE, is_in_folder_of_absent_plugin
+from harness import release_parts, tiers
+from harness.removed_plugins import REMOVABLE, is_in_folder_of_absent_plugin
 
 NAMES = ["test_a", "test_ab", *(f"test_b[{seed}]" for seed in range(6)), "TestC::test_d[x-1]", "TestC::test_d[y-1]"]
 

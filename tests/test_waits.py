@@ -6,9 +6,9 @@ import sys
 from pathlib import Path
 
 import pytest
-from cli_process import CliNode
-from home_nodes import Home
-from spawned_node import SOURCE
+from command_line.cli_process import CliNode
+from pools.home_nodes import Home
+from pools.spawned_node import SOURCE
 from waits import NEVER_SECONDS, in_background, until, wait_for
 
 

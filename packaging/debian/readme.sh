@@ -9,7 +9,7 @@ readme_commands() { # the lines with sudo, in the block that follows "For real u
 typed() { # PID COMMAND: anna types it in a terminal, and answers when it asks for a password; the screen is in $place/screen
     PYTHONPATH=tests/support .venv/bin/python -c '
 import sys
-from guide_lab import run_in_terminal
+from services.guide_lab import run_in_terminal
 code, screen = run_in_terminal(sys.argv[1:])
 print(screen, end="")
 sys.exit(code)' nsenter -t "$1" -m -u -i -n -p -C -r -w /usr/bin/setpriv --reuid anna --regid anna --init-groups \

@@ -1,6 +1,6 @@
 import pytest
-from home_nodes import Home
-from household import household
+from pools.home_nodes import Home
+from pools.household import household
 
 from ralnode.access import attempt_limit, passwords
 

@@ -5,7 +5,7 @@ import re
 from contextlib import AsyncExitStack
 
 import pytest
-from page_uploads import Upload
+from page.uploads import Upload
 from waits import watching
 
 from ralnode.api import UnavailableError

@@ -1,8 +1,8 @@
 """A move changes two folders, so every entrance needs the right to write in both. A copy only reads its source."""
 
 import pytest
-from home_nodes import whole
-from household import PASSWORD
+from pools.home_nodes import whole
+from pools.household import PASSWORD
 
 pytestmark = pytest.mark.slow
 

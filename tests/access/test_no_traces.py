@@ -9,7 +9,7 @@ import time
 from urllib.parse import quote
 
 import pytest
-from household import PASSWORD
+from pools.household import PASSWORD
 
 from ralnode.dag import cid
 from ralnode_gateway_s3.app import App as S3App

@@ -1,7 +1,7 @@
 """An admin manages notifications on the page, which never shows their secrets."""
 
 import pytest
-from inboxes import Http, Inbox, Smtp
+from stand_ins.inboxes import Http, Inbox, Smtp
 
 from ralnode_service_notify.targets import parse
 from ralnode_ui_web.guard import Form

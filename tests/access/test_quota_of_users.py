@@ -1,7 +1,7 @@
 """A user makes room by deleting, without any loss of history and within twice the quota."""
 
 import pytest
-from household import PASSWORD
+from pools.household import PASSWORD
 
 from ralnode.api.policy import QuotaError
 

@@ -4,7 +4,7 @@ from contextlib import closing
 from dataclasses import replace
 
 import pytest
-from name_tables import Tables
+from names.name_tables import Tables
 
 from ralnode.access.moves import move_rights
 from ralnode.api.access import User

@@ -3,7 +3,7 @@
 from contextlib import closing
 
 import pytest
-from name_tables import Node, Tables, content
+from names.name_tables import Node, Tables, content
 
 from ralnode.namespace.model.renamed_paths import current_path, note_rename
 from ralnode.namespace.model.rows import Content, Kind

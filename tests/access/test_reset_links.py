@@ -4,8 +4,8 @@ import asyncio
 import re
 
 import pytest
-from home_nodes import Home, know_each_other
-from household import PASSWORD, household
+from pools.home_nodes import Home, know_each_other
+from pools.household import PASSWORD, household
 from rich.console import Console
 from waits import until
 

@@ -1,8 +1,8 @@
 """Taking access away works on a full disk, and names the machines on which it is not in force yet."""
 
 import pytest
-from home_nodes import Home, know_each_other
-from household import household
+from pools.home_nodes import Home, know_each_other
+from pools.household import household
 from waits import NEVER_SECONDS, until
 
 from ralnode.api import PeerError, StorageFullError

@@ -6,8 +6,8 @@ The tables are written by hand, apart from the product's own, so that widening a
 import re
 
 import pytest
-from household import PASSWORD
-from page_nodes import page_of
+from page.nodes import page_of
+from pools.household import PASSWORD
 from starlette.routing import Route
 
 from ralnode.api.access import FULL_CONTROL

@@ -3,7 +3,7 @@
 from contextlib import closing
 
 import pytest
-from damaged_names import NOW, meet, peer, pull, start
+from names.damaged_names import NOW, meet, peer, pull, start
 
 from ralnode.access.moves import move_rights
 from ralnode.api.access import User

@@ -1,8 +1,8 @@
 """A user's sign-in holds on every machine and across restarts, and ends everywhere when it should."""
 
 import pytest
-from home_nodes import Home, know_each_other, whole
-from household import PASSWORD, household
+from pools.home_nodes import Home, know_each_other, whole
+from pools.household import PASSWORD, household
 from waits import until
 
 from ralnode.access.sign_ins import SIGN_INS_OWNER, SignInRecord

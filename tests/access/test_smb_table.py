@@ -1,11 +1,11 @@
 """Every operation of SMB against every kind of grant, through a real Samba. test_route_table.py has the other entrances."""
 
 import pytest
-from household import PASSWORD
-from mounts import needs_fuse
-from releases import Pool
-from smb_hosts import needs_samba
-from smb_machines import SmbMachine
+from mounting.mounts import needs_fuse
+from pools.household import PASSWORD
+from releases.installed import Pool
+from smb.hosts import needs_samba
+from smb.machines import SmbMachine
 
 pytestmark = [pytest.mark.slow, needs_fuse, needs_samba]
 

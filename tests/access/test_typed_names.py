@@ -3,8 +3,8 @@
 import json
 
 import pytest
-from household import PASSWORD
-from typed_names import SPELLINGS, TWINS
+from pools.household import PASSWORD
+from samples.typed_names import SPELLINGS, TWINS
 
 from ralnode.access.passwords import password_hash
 from ralnode.api import NotFoundError, RefusedError

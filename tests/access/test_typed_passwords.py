@@ -3,7 +3,7 @@
 import base64
 
 import pytest
-from household import PASSWORD
+from pools.household import PASSWORD
 
 from ralnode.api import UsageError
 

@@ -4,9 +4,9 @@ import random
 from urllib.parse import urlencode
 
 import pytest
-from home_nodes import whole
-from page_nodes import page_of, running
-from page_uploads import JSON, Upload
+from page.nodes import page_of, running
+from page.uploads import JSON, Upload
+from pools.home_nodes import whole
 from waits import until
 
 from ralnode.api import UsageError

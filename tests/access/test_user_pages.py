@@ -1,7 +1,7 @@
 """A user is offered only what they can do, and is told only what concerns them."""
 
 import pytest
-from household import PASSWORD
+from pools.household import PASSWORD
 
 from ralnode.api import OccupiedError
 from ralnode.api.access import FULL_CONTROL, Grant

@@ -4,9 +4,9 @@ import asyncio
 import re
 
 import pytest
-from home_nodes import Home, know_each_other, whole
-from household import PASSWORD, household
-from page_nodes import page_of
+from page.nodes import page_of
+from pools.home_nodes import Home, know_each_other, whole
+from pools.household import PASSWORD, household
 from waits import NEVER_SECONDS, until
 
 from ralnode.access.attempt_limit import AttemptLimit

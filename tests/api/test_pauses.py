@@ -7,7 +7,7 @@ from contextlib import ExitStack, asynccontextmanager, suppress
 
 import pytest
 import uvloop
-from certificates import make_certificate
+from samples.certificates import make_certificate
 from waits import LIMIT_SECONDS, until
 
 from ralnode.api import _pauses, serve

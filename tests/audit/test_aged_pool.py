@@ -1,10 +1,10 @@
-"""The quickly made past of tests/support/aged_pool.py is the one that real starts and writes leave."""
+"""The quickly made past of tests/support/pools/aged_pool.py is the one that real starts and writes leave."""
 
 from contextlib import closing
 
 import pytest
-from aged_pool import Past, block_of, content_of, past_of
-from releases import Pool
+from pools.aged_pool import Past, block_of, content_of, past_of
+from releases.installed import Pool
 
 from ralnode.files.ingest.file_index import FileIndex, Presence
 from ralnode.namespace.model.rows import DAY_MS, encode_mtime_facts

@@ -13,7 +13,7 @@ import pytest
 from chaos.auditor import Auditor, Complaint
 from chaos.folders import DataFolder, assemble
 from chaos.ledger import ABSENT, Change, Ledger, digest_of
-from memory_dags import file_of
+from samples.memory_dags import file_of
 
 from ralnode.dag.profile import V0_2015, V1_2025
 

@@ -23,7 +23,7 @@ from pairs import Figure, options, report, seconds, sized
 from timed_node import SCRIPT, VARIABLE, spent
 
 sys.path.append(str(Path(__file__).parents[1] / "support"))
-from spawned_node import LOOPBACK, SpawnedNode
+from pools.spawned_node import LOOPBACK, SpawnedNode
 
 RALNODE = [sys.executable, "-m", "ralnode"]
 MIB = 1 << 20

@@ -21,7 +21,7 @@ from pathlib import Path
 from pairs import IS_SMALL, Figure, leave_out, options, report, sized
 
 sys.path.append(str(Path(__file__).parents[1] / "support"))
-from spawned_node import LOOPBACK, SpawnedNode
+from pools.spawned_node import LOOPBACK, SpawnedNode
 
 DIST = Path(os.environ.get("RALNODE_DIST", Path(__file__).parents[2] / "dist")).absolute()
 FOLDER, ONE_FILE = DIST / "ralnode-dir", DIST / "ralnode"

@@ -15,7 +15,7 @@ from pairs import Figure, options, report, sized
 
 sys.path.append(str(Path(__file__).parents[1] / "support"))
 
-from planned_pool import PlannedPool, moved_count
+from stand_ins.planned_pool import PlannedPool, moved_count
 
 TERABYTE = sized(10**12 >> 20, 10_000)
 """A terabyte in MiB, which is the size of a block."""

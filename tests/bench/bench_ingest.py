@@ -36,8 +36,8 @@ from ralnode_storage_sqlite.options import SqliteOptions
 from ralnode_storage_sqlite.store import SqliteStorage
 
 sys.path.append(str(Path(__file__).parents[1] / "support"))
-from described import describe, root_of
-from lone_writes import lone_writes
+from names.described import describe, root_of
+from stand_ins.lone_writes import lone_writes
 
 MIB = 1 << 20
 

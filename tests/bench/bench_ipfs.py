@@ -38,10 +38,10 @@ from pairs import (
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 
-from interop_kubo import Kubo
-from interop_pool import SingleNode
-from interop_tools import TOOLS
-from spawned_node import SOURCE
+from interop.kubo import Kubo
+from interop.pool import SingleNode
+from interop.tools import TOOLS
+from pools.spawned_node import SOURCE
 from waits import free_port, wait_for
 
 MIB = 1 << 20

@@ -25,10 +25,10 @@ from pairs import Figure, leave_out, options, report, seconds, sized
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 
-from interop_kubo import Kubo
-from interop_pool import SingleNode
-from interop_tools import TOOLS
-from libp2p_lab import Lab, identity
+from interop.kubo import Kubo
+from interop.pool import SingleNode
+from interop.tools import TOOLS
+from stand_ins.libp2p_lab import Lab, identity
 from waits import free_port
 
 from ralnode.dag.cid import to_text

@@ -47,8 +47,8 @@ from copy_jobs import POOL_CASES, run_pool_cases
 from many_files import FILES_PER_FOLDER, figure
 from mount_node import MountNode
 from mounted import Cost, Mounted, median
+from pools.spawned_node import SOURCE, end_all
 from seaweed import Seaweed, seaweed_server
-from spawned_node import SOURCE, end_all
 
 MIB, PAGE_BYTES = 1 << 20, 4096
 OURS, RCLONE, SEAWEED = "ours", "rclone", "SeaweedFS"

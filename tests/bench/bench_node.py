@@ -19,7 +19,7 @@ from pathlib import Path
 from pairs import Figure, options, report, sized
 
 sys.path.append(str(Path(__file__).parents[1] / "support"))
-from spawned_node import SOURCE, Ports, SpawnedNode
+from pools.spawned_node import SOURCE, Ports, SpawnedNode
 
 MIB = 1024 * 1024
 SIZE_BYTES = sized(4096, 8) * MIB

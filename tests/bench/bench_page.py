@@ -15,8 +15,8 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 
-from page_client import Client
-from page_nodes import page_of, put, running, share
+from page.client import Client
+from page.nodes import page_of, put, running, share
 from pairs import Figure, options, report, sized
 
 from ralnode.api import Facts

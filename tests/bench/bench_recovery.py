@@ -17,7 +17,7 @@ from ralnode.api.limits import KIB, MIB
 from ralnode.dag.profile import Profile
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
-from pulled_disks import Disks, Run, recover
+from disks.pulled_disks import Disks, Run, recover
 
 SHAPES = {
     "one file, 1 MiB blocks": (MIB, None),

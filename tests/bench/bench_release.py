@@ -22,12 +22,12 @@ from pairs import IS_SMALL, Figure, has_programs, options, report, sized
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 
-from interop_gateways import is_open
+from interop.gateways import is_open
 from measured import cpu_seconds
-from mounts import Mount
-from releases import RELEASES, Pool, release, write_tree
+from mounting.mounts import Mount
+from pools.spawned_node import SOURCE
+from releases.installed import RELEASES, Pool, release, write_tree
 from s3_load import Endpoint
-from spawned_node import SOURCE
 from waits import wait_for
 
 MIB, SMALL_BYTES, AT_ONCE = 1 << 20, 4096, 4

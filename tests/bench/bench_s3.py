@@ -27,13 +27,13 @@ from pairs import Figure, add_executable_option, collect, leave_out, options, po
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 
-import private_network
 from garage import garage_cluster
-from interop_gateways import GatewayPool
-from interop_tools import TOOLS, run
+from harness import private_network
+from interop.gateways import GatewayPool
+from interop.tools import TOOLS, run
 from measured import node_pid
+from pools.spawned_node import FROZEN, SOURCE
 from s3_load import Endpoint, Taken
-from spawned_node import FROZEN, SOURCE
 from waits import wait_for
 
 KIB, MIB = 1 << 10, 1 << 20

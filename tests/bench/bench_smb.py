@@ -18,8 +18,8 @@ sys.path.append(str(Path(__file__).parents[1] / "support"))
 
 from mounted import Mounted, family
 from pairs import Figure, has_programs, leave_out, options, report, sized
-from smb_client import CREATE, SmbClient
-from smb_lab import Lab, smb_lab
+from smb.client import CREATE, SmbClient
+from smb.lab import Lab, smb_lab
 
 FILE_COUNT, NEW_COUNT, ROUNDS = sized((5000, 40, 3), (20, 2, 1))
 RATIO_MAX = 2

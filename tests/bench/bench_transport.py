@@ -46,7 +46,7 @@ from ralnode_storage_sqlite.store import SqliteStorage
 from ralnode_transport_http import HttpOptions, HttpTransport
 
 sys.path.append(str(Path(__file__).parents[1] / "support"))
-from described import describe
+from names.described import describe
 from waits import free_port
 
 SECRET: Final = bytes(range(32))

@@ -1,7 +1,7 @@
 """Compares old pools with new ones, and this checkout with earlier releases, on real nodes.
 
 Both sides of each ratio run at the same time and under the same Python. CPU is that of all nodes of a pool, until they
-are at rest again. The old pools get their past from tests/support/aged_pool.py. Nothing leaves the loopback interface.
+are at rest again. The old pools get their past from tests/support/pools/aged_pool.py. Nothing leaves the loopback interface.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ from side_by_side import (
 )
 
 sys.path.append(str(Path(__file__).parents[1] / "support"))
-import private_network
 from chaos import shim
 from chaos.folders import DataFolder
-from mounts import Mount
-from releases import V0_3, V0_4, Machine, write_tree
+from harness import private_network
+from mounting.mounts import Mount
+from releases.installed import V0_3, V0_4, Machine, write_tree
 
 START_COUNTS = sized((6000, 60_000), (60, 600))
 VERSION_COUNT = sized(8640, 50)

@@ -18,13 +18,13 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-import private_network
 from drives import Drive, JobCost, our_drive
+from harness import private_network
 from many_files import figure
 from moosefs import MOOSEFS, moosefs_drive
 from pairs import Figure, has_programs, leave_out, seconds, sized, span
+from pools.spawned_node import clean_environment
 from s3_load import Endpoint
-from spawned_node import clean_environment
 from waits import wait_for
 
 MIB = 1 << 20

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
-from interop_gateways import GatewayPool
+from interop.gateways import GatewayPool
 from measured import cpu_seconds, node_pid
 from mounted import Mounted, mounted
 from pairs import seconds, sized

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from interop_tools import run
+from interop.tools import run
 from measured import running
 from s3_load import REGION, Endpoint
 from waits import free_port, wait_for

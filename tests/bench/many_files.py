@@ -19,7 +19,7 @@ from pairs import Figure, sized
 from ralnode.api import ClusterStatus, RalnodeError
 
 sys.path.append(str(Path(__file__).parents[1] / "support"))
-from spawned_node import SOURCE, Ports, SpawnedNode
+from pools.spawned_node import SOURCE, Ports, SpawnedNode
 from waits import free_port
 
 FILE_BYTES = 64

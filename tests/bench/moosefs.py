@@ -12,7 +12,7 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
 
 from drives import MACHINE_COUNT, Drive
-from interop_tools import TOOLS, run
+from interop.tools import TOOLS, run
 from measured import Measured, running
 from mounted import Mounted, family, mounted
 from slow_disk import SlowDisks

@@ -20,7 +20,7 @@ from many_files import FILES_PER_FOLDER, NODE_CONFIG
 from measured import node_pid
 from mounted import Mounted, mounted
 from pairs import sized
-from spawned_node import SOURCE, Ports, SpawnedNode
+from pools.spawned_node import SOURCE, Ports, SpawnedNode
 from waits import free_port
 
 from ralnode.api import Facts

@@ -17,11 +17,11 @@ from measured import cpu_seconds
 from pairs import sized
 
 sys.path.append(str(Path(__file__).parents[1] / "support"))
-from aged_pool import PastOnDisk, past_of
-from interop_gateways import is_open
-from releases import V0_3, Pool, release
+from interop.gateways import is_open
+from pools.aged_pool import PastOnDisk, past_of
+from pools.spawned_node import SOURCE, end_all
+from releases.installed import V0_3, Pool, release
 from s3_load import Endpoint
-from spawned_node import SOURCE, end_all
 from waits import is_settled, wait_for
 
 from ralnode.dag import cid

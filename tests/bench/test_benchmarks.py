@@ -12,8 +12,8 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from interop_tools import TOOLS
-from releases import RELEASES, V0_3, V0_4, release
+from interop.tools import TOOLS
+from releases.installed import RELEASES, V0_3, V0_4, release
 
 HERE = Path(__file__).parent
 BENCHMARKS = sorted(HERE.glob("bench_*.py"))

@@ -11,8 +11,8 @@ from contextlib import aclosing
 
 import numpy as np
 import pytest
-from home_nodes import Home, add, know_each_other, whole
-from status_words import words_of
+from pools.home_nodes import Home, add, know_each_other, whole
+from pools.status_words import words_of
 from waits import until
 
 from ralnode.api import Block, ConfigError, Health, UnavailableError

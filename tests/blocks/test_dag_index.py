@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from described import describe
+from names.described import describe
 
 from ralnode.api import Block, FileSlice, NotFoundError, Source
 from ralnode.api.limits import KIB, MIB, PUT_BATCH_BYTES

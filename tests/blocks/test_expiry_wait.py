@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import numpy as np
 import pytest
-from clock_lab import ClockLab
+from names.clock_lab import ClockLab
 
 from ralnode.api import StorageError, StorageFullError
 from ralnode.blocks import expired_blocks, expiry_journal

@@ -4,7 +4,7 @@ import asyncio
 import os
 
 import pytest
-from home_nodes import Home, know_each_other
+from pools.home_nodes import Home, know_each_other
 from waits import NEVER_SECONDS, until
 
 from ralnode.api import Held, NotFoundError, PeerError

@@ -7,8 +7,8 @@ from functools import partial
 
 import numpy as np
 import pytest
-from described import describe
-from named_files import Machine
+from names.described import describe
+from names.named_files import Machine
 from waits import LIMIT_SECONDS
 
 from ralnode.api import (

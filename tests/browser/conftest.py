@@ -15,8 +15,8 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-import cli_fork
 import pytest
+from command_line import cli_fork
 from waits import wait_for, watch_process
 
 from ralnode.api import RalnodeError

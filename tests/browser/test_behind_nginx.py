@@ -17,11 +17,11 @@ import boto3
 import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
-from interop_tools import run, tool
-from nginx_proxy import ProxiedNode
-from page_client import Answer
+from interop.nginx_proxy import ProxiedNode
+from interop.tools import run, tool
+from page.client import Answer
+from stand_ins.webdav_drive import sign_in
 from waits import wait_for
-from webdav_drive import sign_in
 
 from ralnode_ui_web.bounds import LINK_MISSES_PER_MINUTE
 

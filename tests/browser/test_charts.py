@@ -4,9 +4,9 @@ from dataclasses import replace
 from itertools import combinations
 
 import pytest
-from page_contrast import SCRIPT_FINDS_FAINT_TEXT
-from page_status import ScriptedNode, ServedPage, status
-from usage_days import GB, days_of
+from page.contrast import SCRIPT_FINDS_FAINT_TEXT
+from page.status import ScriptedNode, ServedPage, status
+from samples.usage_days import GB, days_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.release(reason="it concerns a feature that stores no user's files")]
 

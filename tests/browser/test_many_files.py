@@ -7,8 +7,8 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from page_contrast import SCRIPT_FINDS_FAINT_TEXT
-from page_status import NOW_MS, ScriptedNode, ServedPage, node, status
+from page.contrast import SCRIPT_FINDS_FAINT_TEXT
+from page.status import NOW_MS, ScriptedNode, ServedPage, node, status
 
 from ralnode.api import ClusterStatus, EventLine, Health, Liveness
 

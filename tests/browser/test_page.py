@@ -15,7 +15,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 import pytest
-from page_contrast import SCRIPT_FINDS_FAINT_TEXT
+from page.contrast import SCRIPT_FINDS_FAINT_TEXT
 from waits import wait_for
 
 from ralnode.api.quantities import format_size

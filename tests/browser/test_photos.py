@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from photos import HEIC, encoded, needs_libheif, quarters
+from samples.photos import HEIC, encoded, needs_libheif, quarters
 from waits import wait_for
 
 pytestmark = pytest.mark.release(reason="it starts a browser and nodes of its own; CI runs test_page.py")

@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 import pytest
-from page_contrast import SCRIPT_FINDS_FAINT_TEXT
-from page_status import ScriptedNode, ServedPage, node, status
+from page.contrast import SCRIPT_FINDS_FAINT_TEXT
+from page.status import ScriptedNode, ServedPage, node, status
 
 from ralnode.api import Health
 from ralnode.api.problems import CLOCK_WRONG, Problem

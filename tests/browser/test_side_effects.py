@@ -1,7 +1,7 @@
 """The confirmations of renames, moves and deletions that concern other people or another machine's watched folder."""
 
 import pytest
-from cli_process import PROGRAMS, Cli
+from command_line.cli_process import PROGRAMS, Cli
 from waits import wait_for
 
 pytestmark = pytest.mark.release(reason="it starts a browser and nodes of its own; CI runs test_page.py")

@@ -4,7 +4,7 @@ import asyncio
 from contextlib import AsyncExitStack
 
 import pytest
-from home_nodes import Home, add, know_each_other
+from pools.home_nodes import Home, add, know_each_other
 from waits import NEVER_SECONDS, free_port, until
 
 from ralnode.catch_up import attempt, gate, states

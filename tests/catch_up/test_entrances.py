@@ -11,13 +11,13 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from cli_process import CliNode
-from entrances import signed_for_s3
-from mount_clients import opened, write_synced
-from mounts import Mount, needs_fuse
-from spawned_node import CURRENT, Ports, end_all
+from command_line.cli_process import CliNode
+from mounting.clients import opened, write_synced
+from mounting.mounts import Mount, needs_fuse
+from pools.entrances import signed_for_s3
+from pools.spawned_node import CURRENT, Ports, end_all
+from stand_ins.webdav_drive import sign_in
 from waits import LIMIT_SECONDS, free_port, until, wait_for, wait_until_settled
-from webdav_drive import sign_in
 
 from ralnode.api.problems import NAMES_BEHIND
 from ralnode.catch_up import gate

@@ -5,7 +5,7 @@ import time
 from unittest.mock import AsyncMock, Mock
 
 import pytest
-from status_words import words_of
+from pools.status_words import words_of
 from waits import NEVER_SECONDS, until
 
 from ralnode.api import Health, PeerError, UnavailableError

@@ -7,7 +7,7 @@ import shutil
 from types import SimpleNamespace
 
 import pytest
-from file_systems import Disks
+from disks.file_systems import Disks
 
 from ralnode.cli import upload_frames
 from ralnode.cli.client import NodeClient

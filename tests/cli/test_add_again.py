@@ -10,7 +10,7 @@ import pytest
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from cli_process import Cli, CliNode, Result
+    from command_line.cli_process import Cli, CliNode, Result
 else:
     Cli = CliNode = Result = Path = Any
 

@@ -4,7 +4,7 @@ import json
 import os
 
 import pytest
-from memory_dags import file_of
+from samples.memory_dags import file_of
 
 from ralnode.api import RalnodeError
 from ralnode.cli.client import NodeClient

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 if TYPE_CHECKING:
-    from cli_process import CliNode
+    from command_line.cli_process import CliNode
 else:
     CliNode = Any
 

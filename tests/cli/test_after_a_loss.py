@@ -14,9 +14,9 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from cli_process import CliNode
-from page_client import Client, signed_in
-from spawned_node import SOURCE
+from command_line.cli_process import CliNode
+from page.client import Client, signed_in
+from pools.spawned_node import SOURCE
 
 from ralnode.api import UnavailableError
 from ralnode.cli.client import NodeClient

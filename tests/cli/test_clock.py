@@ -4,8 +4,8 @@ import time
 from importlib import import_module
 
 import pytest
-from fake_time import clock_in, needs_faketime
-from status_words import words_of
+from harness.fake_time import clock_in, needs_faketime
+from pools.status_words import words_of
 
 from ralnode.api import ClusterStatus
 from ralnode.cli.client import NodeClient

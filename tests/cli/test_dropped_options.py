@@ -4,7 +4,7 @@ import json
 
 import pytest
 import typer
-from home_nodes import Home
+from pools.home_nodes import Home
 
 from ralnode.api import UsageError
 from ralnode.cli.arguments import split_line

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from file_systems import Disks, fill, used_bytes
+from disks.file_systems import Disks, fill, used_bytes
 from waits import LIMIT_SECONDS
 
 from ralnode.api.ballast import BALLAST_FILES

@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 import pytest
-from spawned_node import SpawnedNode
+from pools.spawned_node import SpawnedNode
 from waits import LIMIT_SECONDS, wait_for
 
 if TYPE_CHECKING:
-    from cli_process import Cli
+    from command_line.cli_process import Cli
 else:
     Cli = Any
 

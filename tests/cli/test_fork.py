@@ -4,10 +4,10 @@ import os
 import signal
 import subprocess
 
-import cli_fork
 import pytest
-from cli_process import Cli, CliNode
-from spawned_node import SOURCE
+from command_line import cli_fork
+from command_line.cli_process import Cli, CliNode
+from pools.spawned_node import SOURCE
 
 pytestmark = pytest.mark.slow
 

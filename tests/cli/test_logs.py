@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from spawned_node import LOOPBACK, SpawnedNode
+from pools.spawned_node import LOOPBACK, SpawnedNode
 from waits import LIMIT_SECONDS
 
 from ralnode.identity.join_code import JoinCode

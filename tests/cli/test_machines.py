@@ -6,7 +6,7 @@ import io
 from dataclasses import replace
 from typing import Any
 
-import page_status
+from page import status as page_status
 from rich.console import Console
 
 from ralnode.api import ClusterStatus, Liveness, NodeStatus

@@ -7,7 +7,7 @@ import subprocess
 import sys
 
 import pytest
-from releases import ROOT
+from releases.installed import ROOT
 
 from ralnode.cli.main import main
 from ralnode.manual.pages import parse, plain_text, read_page, sections_of

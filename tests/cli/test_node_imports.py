@@ -8,8 +8,8 @@ import subprocess
 import sys
 
 import pytest
-from cli_process import Cli, CliNode
-from spawned_node import SOURCE
+from command_line.cli_process import Cli, CliNode
+from pools.spawned_node import SOURCE
 
 pytestmark = pytest.mark.slow
 

@@ -28,7 +28,7 @@ from ralnode.core.plugins.finder import Where
 from ralnode.core.plugins.host import load
 
 if TYPE_CHECKING:
-    from cli_process import CliNode
+    from command_line.cli_process import CliNode
 
 NewNode: TypeAlias = "Callable[..., CliNode]"
 NUMBERS = (0, -1, 2**63 - 1, 2**63, 2**70, 10**400, 1e300, math.inf, -math.inf, math.nan)

@@ -11,7 +11,7 @@ import pytest
 from waits import LIMIT_SECONDS
 
 if TYPE_CHECKING:
-    from cli_process import Cli, CliNode
+    from command_line.cli_process import Cli, CliNode
 else:
     Cli = CliNode = Any
 

@@ -4,7 +4,7 @@ import subprocess
 import sys
 
 import pytest
-from spawned_node import SOURCE, clean_environment
+from pools.spawned_node import SOURCE, clean_environment
 from waits import LIMIT_SECONDS
 
 pytestmark = pytest.mark.slow

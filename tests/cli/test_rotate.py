@@ -17,7 +17,7 @@ from ralnode.identity.identity import open_identity
 from ralnode.identity.join_code import JoinCode
 
 if TYPE_CHECKING:
-    from cli_process import CliNode
+    from command_line.cli_process import CliNode
 else:
     CliNode = Any
 

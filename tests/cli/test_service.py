@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 
 import pytest
-from privileges import as_plain_user
+from harness.privileges import as_plain_user
 
 from ralnode.cli import systemd_service
 

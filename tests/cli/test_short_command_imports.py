@@ -3,8 +3,8 @@
 import subprocess
 import sys
 
-from cli_process import CliNode
-from spawned_node import SOURCE
+from command_line.cli_process import CliNode
+from pools.spawned_node import SOURCE
 
 SCRIPT = """
 import sys

@@ -7,7 +7,7 @@ import json
 import sys
 
 import pytest
-from home_nodes import Home
+from pools.home_nodes import Home
 
 from ralnode.control.protocol.jsonable import to_jsonable
 

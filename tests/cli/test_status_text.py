@@ -6,7 +6,7 @@ import io
 from dataclasses import replace
 
 import pytest
-from page_status import node
+from page.status import node
 from rich.console import Console
 
 from ralnode.api import CheckStatus, ClusterStatus, EntryStatus, Health, Liveness, NodeStatus

@@ -7,9 +7,9 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from cli_process import Cli
-from interop_recipes import DOCS, recipe
-from spawned_node import LOOPBACK, SpawnedNode, end_all
+from command_line.cli_process import Cli
+from interop.recipes import DOCS, recipe
+from pools.spawned_node import LOOPBACK, SpawnedNode, end_all
 from waits import wait_for
 
 from ralnode.core.config.effective import ALIASES

@@ -10,7 +10,7 @@ import pytest
 from waits import LIMIT_SECONDS
 
 if TYPE_CHECKING:
-    from cli_process import Cli
+    from command_line.cli_process import Cli
 else:
     Cli = Any
 

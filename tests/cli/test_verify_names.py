@@ -5,7 +5,7 @@ from collections.abc import Callable
 from contextlib import closing
 
 import pytest
-from cli_process import CliNode
+from command_line.cli_process import CliNode
 
 
 @pytest.mark.slow

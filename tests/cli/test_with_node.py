@@ -21,7 +21,7 @@ from ralnode.control.protocol.answers import CapacityAnswer, PlanAnswer
 from ralnode.control.protocol.jsonable import from_jsonable
 
 if TYPE_CHECKING:
-    from cli_process import Cli, CliNode
+    from command_line.cli_process import Cli, CliNode
 else:
     Cli = CliNode = Any
 

@@ -16,7 +16,7 @@ from ralnode.cli.command_table import CORE_COMMANDS
 from ralnode.identity.join_code import JoinCode
 
 if TYPE_CHECKING:
-    from cli_process import Cli
+    from command_line.cli_process import Cli
 else:
     Cli = Any
 

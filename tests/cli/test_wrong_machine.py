@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from fake_time import clock_in, needs_faketime
+from harness.fake_time import clock_in, needs_faketime
 from waits import LIMIT_SECONDS, free_port
 
 if TYPE_CHECKING:
-    from cli_process import CliNode
+    from command_line.cli_process import CliNode
 else:
     CliNode = Any
 

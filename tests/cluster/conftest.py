@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from lan import Lan, LanUnavailableError
-from lan_nodes import LanNodes, Recipe
+from lan.network import Lan, LanUnavailableError
+from lan.nodes import LanNodes, Recipe
 
 
 @pytest.fixture(scope="session")

@@ -9,8 +9,8 @@ import sqlite3
 from collections import Counter
 from contextlib import asynccontextmanager
 
-from aged_pool import past_of
-from home_nodes import Home, know_each_other
+from pools.aged_pool import past_of
+from pools.home_nodes import Home, know_each_other
 from waits import until
 
 AGE = 500

@@ -4,8 +4,8 @@ import os
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from entrances import Entrances
-from releases import Pool
+from pools.entrances import Entrances
+from releases.installed import Pool
 
 FILE_COUNT, FILE_BYTES, CLIENT_COUNT = 200, 4096, 4
 PATIENT = 'second_copy_wait = "30s"'

@@ -15,9 +15,9 @@
 import os
 import shutil
 
-import private_network
 import pytest
 from chaos import campaign, pushes
+from harness import private_network
 
 FAULT_COUNT = int(os.environ.get("RALNODE_CHAOS_FAULTS", "12"))
 NIGHT_COUNT = int(os.environ.get("RALNODE_CHAOS_NIGHTS", "0" if "RALNODE_CHAOS_FAULTS" in os.environ else "4"))

@@ -22,9 +22,9 @@ from chaos.powered_pool import (
     with_fewest_syncs,
 )
 from chaos.shim import Scope
-from mounts import Mount, needs_fuse
-from releases import V0_3, release
-from spawned_node import CURRENT, SpawnedNode
+from mounting.mounts import Mount, needs_fuse
+from pools.spawned_node import CURRENT, SpawnedNode
+from releases.installed import V0_3, release
 from waits import wait_for, wait_until_settled
 
 from ralnode.api import RalnodeError

@@ -8,10 +8,10 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 
 import pytest
-from entrances import USABLE_ENTRANCES, Entrances
-from grouped_pools import has_settled, leaves_of, meet, nodes_with_copies
-from home_nodes import Home, add, whole
-from mounts import needs_fuse
+from mounting.mounts import needs_fuse
+from pools.entrances import USABLE_ENTRANCES, Entrances
+from pools.grouped_pools import has_settled, leaves_of, meet, nodes_with_copies
+from pools.home_nodes import Home, add, whole
 from waits import free_port, until
 
 from ralnode.api.limits import KIB, MIB

@@ -1,6 +1,6 @@
 """Draining one disk of a machine must not be reported as if the whole machine could go."""
 
-from home_nodes import Home, add, know_each_other
+from pools.home_nodes import Home, add, know_each_other
 from waits import until
 
 from ralnode.cli.commands import drain

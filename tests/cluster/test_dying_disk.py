@@ -7,9 +7,9 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from file_systems import Disks
-from releases import Pool
-from status_words import words_of
+from disks.file_systems import Disks
+from pools.status_words import words_of
+from releases.installed import Pool
 from waits import wait_for
 
 from ralnode.api import RalnodeError

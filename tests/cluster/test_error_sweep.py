@@ -16,8 +16,8 @@ import shutil
 from random import Random
 
 import pytest
-import release_parts
 from chaos.sweep import Case, Sweep, all_cases, one_for_each_call, share_of
+from harness import release_parts
 
 CASE = os.environ.get("RALNODE_SWEEP_CASE", "")
 ONLY = os.environ.get("RALNODE_SWEEP_ONLY", "")

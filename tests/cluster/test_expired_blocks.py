@@ -7,8 +7,8 @@ from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import pytest
-from home_nodes import Home, add, know_each_other, whole
-from page_nodes import page_of
+from page.nodes import page_of
+from pools.home_nodes import Home, add, know_each_other, whole
 from waits import until
 
 from ralnode.api import Block, Held, PeerError, UnavailableError

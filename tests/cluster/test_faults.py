@@ -1,6 +1,6 @@
 """Real processes on a LAN that fails: they find each other, survive being split in two, fetch over a bad cable, outlive a power cut.
 
-Times are shortened by configuration (tests/support/lan_nodes.py). What is awaited has a generous limit; nothing is slept for.
+Times are shortened by configuration (tests/support/lan/nodes.py). What is awaited has a generous limit; nothing is slept for.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from random import Random
 from typing import Any
 
-from lan_nodes import LanNode, LanNodes
+from lan.nodes import LanNode, LanNodes
 from waits import LIMIT_SECONDS, live_names, wait_for
 
 from ralnode.api import RalnodeError

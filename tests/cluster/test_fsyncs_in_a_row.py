@@ -4,8 +4,8 @@ import os
 
 import pytest
 from chaos.powered_pool import PoweredPool, needs_compiler, with_fewest_syncs
-from mounts import needs_fuse
-from spawned_node import CURRENT
+from mounting.mounts import needs_fuse
+from pools.spawned_node import CURRENT
 
 pytestmark = [needs_compiler, needs_fuse]
 

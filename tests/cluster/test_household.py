@@ -39,14 +39,14 @@ import os
 import re
 import shutil
 
-import private_network
 import pytest
 from chaos import campaign
 from chaos.household.doors import Reason
 from chaos.household.story import PHASES
-from mounts import needs_fuse
-from releases import V0_3
-from smb_hosts import needs_samba
+from harness import private_network
+from mounting.mounts import needs_fuse
+from releases.installed import V0_3
+from smb.hosts import needs_samba
 
 SEED = os.environ.get("RALNODE_HOUSEHOLD_SEED", "")
 GOES_ON = os.environ.get("RALNODE_HOUSEHOLD_GO_ON") == "1"

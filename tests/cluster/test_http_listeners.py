@@ -19,12 +19,12 @@ from unittest.mock import patch
 from urllib.parse import urlencode
 
 import pytest
-from entrances import Entrances, signed_for_s3
-from interop_tools import tool
-from memory_dags import file_of
-from spawned_node import CURRENT, SpawnedNode
+from interop.tools import tool
+from pools.entrances import Entrances, signed_for_s3
+from pools.spawned_node import CURRENT, SpawnedNode
+from samples.memory_dags import file_of
+from stand_ins.webdav_drive import sign_in
 from waits import LIMIT_SECONDS, free_port, wait_for
-from webdav_drive import sign_in
 
 from ralnode.cli.upload_frames import count_upload, pack
 from ralnode.dag import cid
@@ -40,7 +40,7 @@ OFFERS = {
 }
 SMUGGLED = b"GET /smuggled HTTP/1.1\r\nhost: localhost\r\n\r\n"
 OLD = b"the old content"
-CLIENTS = Path(__file__).parents[1] / "support" / "Clients.java"
+CLIENTS = Path(__file__).parents[1] / "support/interop/Clients.java"
 _NUMBERS = count()
 
 
@@ -142,7 +142,7 @@ class Listeners:
 
     def aws_chunked(self, path, data):
         body = Request("", "", "", body=data).framed("chunks")
-        with patch("entrances.UNSIGNED", "STREAMING-UNSIGNED-PAYLOAD-TRAILER"):
+        with patch("pools.entrances.UNSIGNED", "STREAMING-UNSIGNED-PAYLOAD-TRAILER"):
             return self.s3(path, body, **{"x-amz-decoded-content-length": str(len(data))})
 
     def s3_part(self, path, data):

@@ -10,11 +10,11 @@ from urllib.parse import urlsplit
 import boto3
 import pytest
 from botocore.config import Config
-from home_nodes import Home, know_each_other
-from page_client import Client
-from page_nodes import page_of, put, share
+from page.client import Client
+from page.nodes import page_of, put, share
+from pools.home_nodes import Home, know_each_other
+from stand_ins.webdav_drive import sign_in
 from waits import LIMIT_SECONDS, free_port, until
-from webdav_drive import sign_in
 
 from ralnode import __version__
 from ralnode.api import Facts, _pauses

@@ -9,11 +9,11 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
-from entrances import Entrances, signed_for_s3
-from mounts import Mount, needs_fuse
-from spawned_node import CURRENT, SpawnedNode
+from mounting.mounts import Mount, needs_fuse
+from pools.entrances import Entrances, signed_for_s3
+from pools.spawned_node import CURRENT, SpawnedNode
+from stand_ins.webdav_drive import sign_in
 from waits import LIMIT_SECONDS, free_port
-from webdav_drive import sign_in
 
 from ralnode.api import RalnodeError, StorageFullError
 

@@ -18,9 +18,9 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-import cli_fork
 import pytest
-from spawned_node import SOURCE, SpawnedNode
+from command_line import cli_fork
+from pools.spawned_node import SOURCE, SpawnedNode
 from waits import LIMIT_SECONDS, free_port, wait_for, wait_until_settled
 
 from ralnode.api import RalnodeError

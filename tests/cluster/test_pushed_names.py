@@ -3,8 +3,8 @@
 import os
 
 import pytest
-from mounts import Mount, needs_fuse
-from releases import Pool
+from mounting.mounts import Mount, needs_fuse
+from releases.installed import Pool
 
 pytestmark = needs_fuse
 

@@ -10,8 +10,8 @@ from pathlib import Path
 from urllib.request import ProxyHandler, build_opener
 
 import pytest
-from spawned_node import CURRENT, LOOPBACK, SpawnedNode, end_all
-from status_words import words_of
+from pools.spawned_node import CURRENT, LOOPBACK, SpawnedNode, end_all
+from pools.status_words import words_of
 from waits import LIMIT_SECONDS
 
 PAGE = Path(__file__).parents[2] / "ralnode/docs/plugins.md"

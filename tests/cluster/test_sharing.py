@@ -9,9 +9,9 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from certificates import make_certificate
-from lan import Lan, LanUnavailableError
-from lan_nodes import LanNodes, Recipe
+from lan.network import Lan, LanUnavailableError
+from lan.nodes import LanNodes, Recipe
+from samples.certificates import make_certificate
 from waits import wait_for
 
 pytestmark = pytest.mark.release(reason="it is a long run, and CI has a similar test of the feature")

@@ -7,10 +7,10 @@ from contextlib import suppress
 import numpy as np
 import pytest
 from chaos.powered_pool import NAMES, PoweredPool, content_in, is_ahead, needs_compiler, while_names_are_held
-from home_nodes import Home, add
-from mounts import needs_fuse
-from releases import V0_3, release
-from spawned_node import CURRENT
+from mounting.mounts import needs_fuse
+from pools.home_nodes import Home, add
+from pools.spawned_node import CURRENT
+from releases.installed import V0_3, release
 from waits import LIMIT_SECONDS, until, wait_for
 
 from ralnode.api import RalnodeError

@@ -1,6 +1,6 @@
 """Version 1 of the mount's protocol stays as 0.3.0 spoke it, and additions are agreed in the greeting.
 
-tests/support/mount_protocol.py made the recording. tests/upgrade/test_running_mount.py runs real mounts.
+tests/support/releases/mount_protocol.py made the recording. tests/upgrade/test_running_mount.py runs real mounts.
 """
 
 import asyncio
@@ -9,9 +9,9 @@ from dataclasses import fields
 from pathlib import Path
 
 import pytest
-from home_nodes import Home
-from mount_protocol import Conversation, converse
-from releases import Pool
+from pools.home_nodes import Home
+from releases.installed import Pool
+from releases.mount_protocol import Conversation, converse
 
 from ralnode.control.protocol.jsonable import to_jsonable
 from ralnode_command_mount import messages

@@ -6,7 +6,7 @@ import urllib.error
 import urllib.request
 
 import pytest
-from home_nodes import Home, add, know_each_other, whole
+from pools.home_nodes import Home, add, know_each_other, whole
 from waits import until
 
 from ralnode.api import Block, Health, NotFoundError, RefusedError, UsageError

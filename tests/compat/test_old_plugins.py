@@ -10,7 +10,7 @@ from typing import Any
 
 import numpy as np
 import pytest
-from home_nodes import Home, add, know_each_other, whole
+from pools.home_nodes import Home, add, know_each_other, whole
 from waits import until
 
 from ralnode import api

@@ -1,6 +1,6 @@
 """Everything that a release offered to Python programs is still there, but for the exceptions listed here.
 
-`tests/support/python_surface.py` says how to record the next release.
+`tests/support/releases/python_surface.py` says how to record the next release.
 """
 
 import inspect
@@ -12,7 +12,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from python_surface import breaks, is_compatible, resolve
+from releases.python_surface import breaks, is_compatible, resolve
 
 from ralnode import api
 from ralnode.compat.api.plugins import check_supported

@@ -1,4 +1,4 @@
-"""Everything that a release offered to scripts is still offered; tests/support/script_surface.py records it."""
+"""Everything that a release offered to scripts is still offered; tests/support/releases/script_surface.py records it."""
 
 import re
 import subprocess
@@ -54,7 +54,7 @@ def find_losses(released, today):
 
 @pytest.fixture(scope="module")
 def recording():
-    script = HERE.parent / "support" / "script_surface.py"
+    script = HERE.parent / "support/releases/script_surface.py"
     done = subprocess.run([sys.executable, "-P", script], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     return done

@@ -3,9 +3,9 @@
 import asyncio
 
 import pytest
-from household import PASSWORD
-from page_client import Client
-from releases import V0_4, Pool, release
+from page.client import Client
+from pools.household import PASSWORD
+from releases.installed import V0_4, Pool, release
 from waits import wait_for
 
 pytestmark = pytest.mark.slow

@@ -1,4 +1,4 @@
-"""The command lines of a release's systemd units still do their jobs; tests/support/unit_surface.py records them.
+"""The command lines of a release's systemd units still do their jobs; tests/support/releases/unit_surface.py records them.
 
 The tests start each command as systemd would, but with the machine's folders moved into a temporary one.
 """
@@ -15,13 +15,13 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
-from inboxes import Http, Inbox
-from mounts import needs_fuse
-from reader_process import ANNA, ReaderProcess, write_as
-from releases import V0_4, V0_5, Pool, is_since
-from restic_keys import PASSWORD, make_repository
-from smart_machine import SmartMachine
-from spawned_node import CURRENT
+from disks.smart_machine import SmartMachine
+from interop.restic_keys import PASSWORD, make_repository
+from mounting.mounts import needs_fuse
+from pools.spawned_node import CURRENT
+from releases.installed import V0_4, V0_5, Pool, is_since
+from services.reader_process import ANNA, ReaderProcess, write_as
+from stand_ins.inboxes import Http, Inbox
 from waits import wait_for
 
 from ralnode.cli.client import NodeClient

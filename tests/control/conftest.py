@@ -16,9 +16,9 @@ from unittest.mock import AsyncMock
 
 import numpy as np
 import pytest
-from lone_writes import NoPeers, NoTrash
-from named_files import MakeMachine
-from tables import computed
+from names.named_files import MakeMachine
+from stand_ins.lone_writes import NoPeers, NoTrash
+from stand_ins.tables import computed
 
 from ralnode.access.keys import ProgramKeys
 from ralnode.access.users import Users

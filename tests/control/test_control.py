@@ -12,8 +12,8 @@ from random import Random
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import pytest
-from memory_dags import file_of
-from unix_http import UnixConnection
+from command_line.unix_http import UnixConnection
+from samples.memory_dags import file_of
 from waits import LIMIT_SECONDS, until, watching
 
 from ralnode.api import (

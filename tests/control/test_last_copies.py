@@ -3,8 +3,8 @@
 import random
 
 import pytest
-from home_nodes import Home, know_each_other
-from page_nodes import put
+from page.nodes import put
+from pools.home_nodes import Home, know_each_other
 from waits import until
 
 from ralnode.control.commands.registry import run

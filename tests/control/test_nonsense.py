@@ -10,7 +10,7 @@ from typing import Any, get_type_hints
 from urllib.parse import urlencode
 
 import pytest
-from unix_http import UnixConnection
+from command_line.unix_http import UnixConnection
 
 from ralnode.api import Provider
 from ralnode.cli.client import NodeClient

@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from named_files import MakeMachine
+from names.named_files import MakeMachine
 
 from ralnode.api import RefusedError, UsageError
 from ralnode.control.commands.registry import Origin, dispatch, run

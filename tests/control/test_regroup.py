@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import numpy as np
 import pytest
-from home_nodes import Home, add, know_each_other
+from pools.home_nodes import Home, add, know_each_other
 from waits import until
 
 from ralnode.api import Plan, RefusedError

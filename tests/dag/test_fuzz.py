@@ -1,9 +1,9 @@
 """The decoders under fire: any bytes, and well-formed ones that were spoilt. On demand longer: tests/fuzz/fuzz.py."""
 
 import pytest
-from decoders import CHECKS, seeds
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
+from parsers.decoders import CHECKS, seeds
 
 SEEDS = seeds()
 EXAMPLES = 250

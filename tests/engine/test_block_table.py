@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from tables import drop, keys, missing_keys, shrink_limits, take_plan
+from stand_ins.tables import drop, keys, missing_keys, shrink_limits, take_plan
 
 from ralnode.api import Blocks, Plan, PlanNode, Source, View
 from ralnode.api.measures import wanted_bytes

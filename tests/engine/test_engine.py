@@ -11,7 +11,7 @@ from typing import Any
 import numpy as np
 import pytest
 from simulator.authors import Author
-from tables import computed, shrink_limits
+from stand_ins.tables import computed, shrink_limits
 
 from ralnode.api import (
     Address,

@@ -8,7 +8,7 @@ from random import Random
 
 import numpy as np
 import pytest
-from tables import take_plan
+from stand_ins.tables import take_plan
 
 from ralnode.api import Address, NodeId, Peer, Plan, Source, Usage, limits
 from ralnode.engine.blockmap.block_lists import Leaves

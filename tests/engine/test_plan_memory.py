@@ -4,7 +4,7 @@ import tracemalloc
 
 import numpy as np
 import pytest
-from tables import shrink_limits
+from stand_ins.tables import shrink_limits
 
 from ralnode.api import PlanNode, Source, View
 from ralnode.engine.blockmap.block_lists import Leaves

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from judged_pool import ANN, BOB, BOOK, FILM, ME, NODES, REPORT, Pool
+from stand_ins.judged_pool import ANN, BOB, BOOK, FILM, ME, NODES, REPORT, Pool
 
 from ralnode.api import (
     Activity,

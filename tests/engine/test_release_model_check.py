@@ -16,7 +16,7 @@ from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 import numpy as np
 import pytest
-from tables import take_plan
+from stand_ins.tables import take_plan
 
 from ralnode.api import Peer, Plan, Source
 from ralnode.engine.blockmap.block_lists import Leaves

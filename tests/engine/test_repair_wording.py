@@ -5,9 +5,9 @@ from dataclasses import replace
 from unittest.mock import Mock
 
 import pytest
-from judged_pool import ANN, BOB, BOOK, FILM, ME, Pool
-from page_status import entry, node, status
+from page.status import entry, node, status
 from rich.console import Console
+from stand_ins.judged_pool import ANN, BOB, BOOK, FILM, ME, Pool
 
 from ralnode.api import Health, Liveness
 from ralnode.api.laptop import LaptopReport

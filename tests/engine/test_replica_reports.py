@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from tables import keys, take_plan
+from stand_ins.tables import keys, take_plan
 
 from ralnode.api import NodeId, NodeInfo, Plan, Report, Source
 from ralnode.engine.blockmap.block_lists import Leaves

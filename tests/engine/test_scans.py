@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from tables import shrink_limits
+from stand_ins.tables import shrink_limits
 
 from ralnode.api import Peer, Source, Usage
 from ralnode.engine.blockmap.block_lists import Leaves

@@ -5,7 +5,7 @@ from dataclasses import replace
 from html import unescape
 
 import pytest
-from page_status import node, status
+from page.status import node, status
 from rich.console import Console
 
 from ralnode.api import Health, Liveness

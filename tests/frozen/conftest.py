@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from spawned_node import LOOPBACK, SpawnedNode, end_all
+from pools.spawned_node import LOOPBACK, SpawnedNode, end_all
 from waits import LIMIT_SECONDS, wait_for
 
 ROOT = Path(__file__).parents[2]

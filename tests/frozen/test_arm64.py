@@ -7,8 +7,8 @@ from random import Random
 from urllib.request import ProxyHandler, build_opener
 
 import pytest
-from photos import encoded, quarters
-from releases import Pool
+from releases.installed import Pool
+from samples.photos import encoded, quarters
 from waits import LIMIT_SECONDS
 
 from ralnode import __version__

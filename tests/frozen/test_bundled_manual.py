@@ -4,8 +4,8 @@ import re
 from dataclasses import replace
 
 import pytest
-from manual_crawl import crawl_manual
-from page_client import Client
+from page.client import Client
+from page.manual_crawl import crawl_manual
 
 
 @pytest.mark.parametrize("form", ["executable", "one_file"])

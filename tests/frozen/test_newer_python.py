@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from certificates import make_plain_authority
-from inboxes import Http, Inbox, Smtp
+from samples.certificates import make_plain_authority
+from stand_ins.inboxes import Http, Inbox, Smtp
 
 HOOK = "\nfrom ralnode.api import hookimpl\n@hookimpl\ndef provide_planner(): return None\n"
 WITHOUT_SUCCESSOR = ("ossaudiodev", "spwd")

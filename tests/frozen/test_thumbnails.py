@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 from urllib.request import ProxyHandler, build_opener
 
-from photos import HEIC, encoded, needs_libheif, opened, quarters
+from samples.photos import HEIC, encoded, needs_libheif, opened, quarters
 from waits import LIMIT_SECONDS
 
 

@@ -9,8 +9,8 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
-from helper_processes import wait_while_running
-from spawned_node import LOOPBACK
+from harness.helper_processes import wait_while_running
+from pools.spawned_node import LOOPBACK
 
 needs_cleaner = pytest.mark.skipif(not shutil.which("systemd-tmpfiles"), reason="needs Debian's package systemd")
 
@@ -60,7 +60,7 @@ def test_the_cleaner_leaves_the_files_of_a_running_node(one_file, place):
 @pytest.mark.needs_plugin("watch")
 @pytest.mark.skipif(os.geteuid() != 0, reason="the reader needs root")
 def test_the_reader_keeps_its_files_and_its_confined_child_holds_no_directory(one_file, place):
-    from reader_process import ReaderProcess  # noqa: PLC0415 - the plugin may be absent
+    from services.reader_process import ReaderProcess  # noqa: PLC0415 - the plugin may be absent
 
     from ralnode_watch.reader.client import ReaderConnection  # noqa: PLC0415
 

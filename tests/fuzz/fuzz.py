@@ -4,8 +4,8 @@
     python tests/fuzz/fuzz.py {varint,cid,dag-pb,unixfs,car,dag-cbor,dag-json} [SECONDS] [CORPUS_FOLDER]
     python tests/fuzz/fuzz.py {frames,push,peer-reads,small-files} [SECONDS] [CORPUS_FOLDER]
 
-What must hold is in tests/support/decoders.py, where it begins too; hypothesis asks the same of it in tests/dag/test_fuzz.py.
-The checks of the second line are in tests/support/message_checks.py.
+What must hold is in tests/support/parsers/decoders.py, where it begins too; hypothesis asks the same of it in tests/dag/test_fuzz.py.
+The checks of the second line are in tests/support/parsers/message_checks.py.
 A crash leaves its input beside, and ends with code 77.
 """
 
@@ -19,10 +19,10 @@ sys.path.append(str(Path(__file__).parents[1] / "support"))
 PARSERS = ["ralnode", "ralnode_transport_http", "decoders"]
 
 with atheris.instrument_imports(include=PARSERS):
-    from decoders import CHECKS, seeds
+    from parsers.decoders import CHECKS, seeds
 
     if sys.argv[1:] and sys.argv[1] not in CHECKS:  # instrumenting these imports takes seconds
-        from message_checks import CHECKS, seeds
+        from parsers.message_checks import CHECKS, seeds
 
 
 def main() -> None:

@@ -5,9 +5,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-import message_checks
 import pytest
-from decoders import CHECKS
+from parsers import message_checks
+from parsers.decoders import CHECKS
 
 pytestmark = pytest.mark.release_cases(spare=3)
 

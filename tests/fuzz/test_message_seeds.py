@@ -1,7 +1,7 @@
 """The checks of the parsers of calls and uploads hold near their seeds. This needs no fuzzer."""
 
 import pytest
-from message_checks import CHECKS, seeds
+from parsers.message_checks import CHECKS, seeds
 
 
 @pytest.mark.parametrize("name", CHECKS)

@@ -1,8 +1,8 @@
 """No block of the guide escapes the transcript runner, and the runner notices output that has changed."""
 
 import pytest
-from guide_lab import MACHINES, Lab
-from transcripts import GUIDE, chapters, matches, read_steps
+from services.guide_lab import MACHINES, Lab
+from services.transcripts import GUIDE, chapters, matches, read_steps
 
 
 def test_the_contents_list_every_chapter_and_have_no_steps():

@@ -4,7 +4,7 @@ from dataclasses import replace
 from itertools import accumulate
 
 import pytest
-from usage_days import GB, days_of
+from samples.usage_days import GB, days_of
 
 from ralnode.history.forecast import Forecast, Outlook, forecast
 

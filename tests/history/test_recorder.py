@@ -6,9 +6,9 @@ from datetime import date
 from unittest.mock import AsyncMock
 
 import pytest
-from home_nodes import Home, add, know_each_other
-from page_nodes import page_of
-from usage_days import days_of
+from page.nodes import page_of
+from pools.home_nodes import Home, add, know_each_other
+from samples.usage_days import days_of
 from waits import until
 
 from ralnode.api import EventLine, Health, Instant, StorageError, StorageFullError

@@ -4,7 +4,7 @@ import random
 import zlib
 
 import pytest
-from usage_days import days_of
+from samples.usage_days import days_of
 
 from ralnode.api import EventLine
 from ralnode.history import documents

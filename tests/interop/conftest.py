@@ -9,9 +9,9 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-import interop_content
 import pytest
-from interop_pool import Pool
+from interop import content as interop_content
+from interop.pool import Pool
 
 
 @pytest.fixture(scope="session")

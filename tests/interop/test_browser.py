@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from interop_content import TONE_SECONDS
-from interop_pool import Pool
+from interop.content import TONE_SECONDS
+from interop.pool import Pool
 
 pytestmark = pytest.mark.release(reason="it fills a pool for an outside program; CI runs other such programs")
 

@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from interop_conformance import HOME, Report, put_fixtures, run_suite
-from interop_pool import SingleNode
-from interop_tools import tool
+from interop.conformance import HOME, Report, put_fixtures, run_suite
+from interop.pool import SingleNode
+from interop.tools import tool
 
 pytestmark = pytest.mark.release(reason="it needs a program that CI does not install")
 

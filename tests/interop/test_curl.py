@@ -5,10 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from interop_content import Content
-from interop_pool import Pool
-from interop_recipes import filled, recipe
-from interop_tools import run, tool
+from interop.content import Content
+from interop.pool import Pool
+from interop.recipes import filled, recipe
+from interop.tools import run, tool
 
 pytestmark = pytest.mark.release(reason="it fills a pool for an outside program; CI runs other such programs")
 

@@ -11,10 +11,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from interop_tools import tool
-from lan import Lan, LanUnavailableError
-from lan_nodes import LanNodes, Recipe
-from stock_kubo import StockKubo
+from interop.tools import tool
+from lan.network import Lan, LanUnavailableError
+from lan.nodes import LanNodes, Recipe
+from lan.stock_kubo import StockKubo
 from waits import wait_for
 
 KUBO = 2

@@ -7,10 +7,10 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from interop_content import Content, many_name
-from interop_pool import Pool
-from interop_recipes import recipe
-from interop_tools import TOOLS, run
+from interop.content import Content, many_name
+from interop.pool import Pool
+from interop.recipes import recipe
+from interop.tools import TOOLS, run
 
 pytestmark = pytest.mark.release(reason="it needs a program that CI does not install")
 

@@ -10,13 +10,13 @@ from collections.abc import Iterator
 from pathlib import Path
 from random import Random
 
-import interop_content
 import pytest
-from interop_content import Content
-from interop_kubo import Kubo
-from interop_pool import Pool, SingleNode, our_cids
-from interop_recipes import filled, recipe
-from interop_tools import tool
+from interop import content as interop_content
+from interop.content import Content
+from interop.kubo import Kubo
+from interop.pool import Pool, SingleNode, our_cids
+from interop.recipes import filled, recipe
+from interop.tools import tool
 
 from ralnode.dag import cid as cids
 

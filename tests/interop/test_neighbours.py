@@ -15,12 +15,12 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-import lan_sniffer
 import pytest
-from interop_tools import TOOLS, tool
-from lan import Lan, LanUnavailableError
-from lan_nodes import LanNodes, Recipe
-from stock_kubo import StockKubo
+from interop.tools import TOOLS, tool
+from lan import sniffer as lan_sniffer
+from lan.network import Lan, LanUnavailableError
+from lan.nodes import LanNodes, Recipe
+from lan.stock_kubo import StockKubo
 from waits import wait_for
 
 pytestmark = pytest.mark.release(reason="it needs a program that CI does not install")

@@ -5,8 +5,8 @@ from __future__ import annotations
 import urllib.request
 
 import pytest
-from interop_content import Content
-from interop_pool import Pool
+from interop.content import Content
+from interop.pool import Pool
 
 pytestmark = pytest.mark.release(reason="it fills a pool for an outside program; CI runs other such programs")
 

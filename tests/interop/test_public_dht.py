@@ -7,10 +7,10 @@ import random
 from pathlib import Path
 
 import pytest
-from interop_tools import tool
-from lan import Lan, LanUnavailableError
-from lan_nodes import LanNodes, Recipe
-from stock_kubo import StockKubo
+from interop.tools import tool
+from lan.network import Lan, LanUnavailableError
+from lan.nodes import LanNodes, Recipe
+from lan.stock_kubo import StockKubo
 from waits import wait_for
 
 pytestmark = pytest.mark.release(reason="it fills a pool for an outside program; CI runs other such programs")

@@ -6,10 +6,10 @@ import shlex
 from pathlib import Path
 
 import pytest
-from interop_content import TREE_FILES, Content
-from interop_pool import Pool
-from interop_recipes import filled, recipe
-from interop_tools import run, tool
+from interop.content import TREE_FILES, Content
+from interop.pool import Pool
+from interop.recipes import filled, recipe
+from interop.tools import run, tool
 
 pytestmark = pytest.mark.release(reason="it fills a pool for an outside program; CI runs other such programs")
 

@@ -18,9 +18,9 @@ import boto3
 import pytest
 from boto3.s3.transfer import TransferConfig
 from botocore.config import Config
-from certificates import make_certificate
-from interop_gateways import GatewayPool
-from interop_tools import run, tool
+from interop.gateways import GatewayPool
+from interop.tools import run, tool
+from samples.certificates import make_certificate
 from waits import wait_for
 
 BACKUP_BYTES = 500_000_000

@@ -15,9 +15,9 @@ import boto3
 import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
-from interop_gateways import is_open
-from interop_tools import run, tool
-from releases import FORMAT_2, Machine, Pool, release, write_tree
+from interop.gateways import is_open
+from interop.tools import run, tool
+from releases.installed import FORMAT_2, Machine, Pool, release, write_tree
 from waits import wait_for
 
 pytestmark = pytest.mark.slow

@@ -11,10 +11,10 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-import release_parts
-from mounts import needs_fuse
-from smb_hosts import PASSWORD
-from smb_lab import SUITES, USER, samba_tree, smb_lab
+from harness import release_parts
+from mounting.mounts import needs_fuse
+from smb.hosts import PASSWORD
+from smb.lab import SUITES, USER, samba_tree, smb_lab
 from waits import wait_for
 
 import ralnode

@@ -13,7 +13,7 @@ import boto3
 import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
-from interop_gateways import GatewayPool
+from interop.gateways import GatewayPool
 
 MIB = 1 << 20
 

@@ -17,9 +17,9 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import pytest
-from helper_processes import wait_while_running
-from interop_pool import SingleNode
-from interop_tools import run, tool
+from harness.helper_processes import wait_while_running
+from interop.pool import SingleNode
+from interop.tools import run, tool
 from waits import LIMIT_SECONDS, wait_for
 
 pytestmark = pytest.mark.release(reason="it fills a pool for an outside program; CI runs other such programs")

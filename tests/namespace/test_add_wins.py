@@ -4,7 +4,7 @@ import random
 from contextlib import closing
 
 import pytest
-from name_tables import Tables, content
+from names.name_tables import Tables, content
 
 from ralnode.namespace.model.encodings import ADDED
 from ralnode.namespace.model.rows import DAY_MS

@@ -9,8 +9,8 @@ from dataclasses import replace
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from name_search import find_names
-from name_tables import Node, Tables, content
+from names.name_search import find_names
+from names.name_tables import Node, Tables, content
 
 from ralnode.api import BadNameError, Facts, RalnodeError
 from ralnode.namespace.integrity.checksums import digest_of

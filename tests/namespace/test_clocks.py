@@ -1,10 +1,10 @@
 """No single machine's clock shortens history or alters stored dates."""
 
 import pytest
-from clock_lab import START_MS, WRONG_CLOCKS, YEAR_MS, ClockLab
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from name_tables import content
+from names.clock_lab import START_MS, WRONG_CLOCKS, YEAR_MS, ClockLab
+from names.name_tables import content
 
 from ralnode.api import Instant
 from ralnode.engine.cluster.trusted_time import GAPS_MAX, TrustedTime

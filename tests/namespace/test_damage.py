@@ -17,7 +17,7 @@ from random import Random
 from typing import Any
 
 import pytest
-from damaged_names import NOW, meet, peer, pull, put, rows, start, tree, view, warns
+from names.damaged_names import NOW, meet, peer, pull, put, rows, start, tree, view, warns
 
 from ralnode.api import PeerError
 from ralnode.engine.events import GivenKey

@@ -9,7 +9,7 @@ import threading
 from contextlib import closing
 
 import pytest
-from named_files import file
+from names.named_files import file
 from waits import LIMIT_SECONDS, NEVER_SECONDS, until, watching
 
 from ralnode.api import LocalError

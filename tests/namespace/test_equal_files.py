@@ -5,7 +5,7 @@ from contextlib import closing, contextmanager, suppress
 from random import Random
 
 import pytest
-from name_tables import Tables, content
+from names.name_tables import Tables, content
 
 from ralnode.api import RalnodeError
 from ralnode.namespace.model import content_refs

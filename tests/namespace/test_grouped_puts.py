@@ -3,7 +3,7 @@
 from contextlib import closing
 
 import pytest
-from name_tables import Tables, content
+from names.name_tables import Tables, content
 
 from ralnode.api import OccupiedError
 from ralnode.api.policy import QuotaError

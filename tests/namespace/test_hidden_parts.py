@@ -3,7 +3,7 @@
 from contextlib import closing
 
 import pytest
-from name_tables import Tables, content
+from names.name_tables import Tables, content
 
 from ralnode.files.write.spill import Spill
 from ralnode.namespace.query.queries import ReadTransaction

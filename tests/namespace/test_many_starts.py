@@ -5,7 +5,7 @@ import zlib
 from contextlib import closing
 
 import pytest
-from aged_pool import Past, block_of, content_of
+from pools.aged_pool import Past, block_of, content_of
 
 from ralnode.api import PeerError
 from ralnode.engine.encoding import dagcbor

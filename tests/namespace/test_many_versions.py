@@ -3,8 +3,8 @@
 from contextlib import closing
 
 import pytest
-from name_tables import content
-from rewriting_machines import Pool
+from names.name_tables import content
+from names.rewriting_machines import Pool
 
 from ralnode.namespace.model.add_target import AddTarget
 from ralnode.namespace.query.timeline import deletion

@@ -3,7 +3,7 @@
 import itertools
 
 import pytest
-from name_tables import Tables, content
+from names.name_tables import Tables, content
 
 from ralnode.api.policy import QuotaError
 from ralnode.api.quantities import format_size

@@ -6,8 +6,8 @@ from unittest.mock import patch
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from name_search import find_names
-from name_tables import Tables, content
+from names.name_search import find_names
+from names.name_tables import Tables, content
 
 from ralnode.api import RalnodeError
 from ralnode.api._folders import is_within

@@ -5,7 +5,7 @@ import random
 from contextlib import closing, suppress
 
 import pytest
-from name_tables import Tables, content
+from names.name_tables import Tables, content
 
 from ralnode.api import NotFoundError, OccupiedError
 from ralnode.namespace.model.encodings import HIDDEN

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from name_tables import Tables, content
+from names.name_tables import Tables, content
 
 from ralnode.api import Facts
 from ralnode.api.policy import QuotaError

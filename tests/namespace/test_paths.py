@@ -5,7 +5,7 @@ from contextlib import closing
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from name_tables import Tables, content
+from names.name_tables import Tables, content
 
 from ralnode.api import OccupiedError
 from ralnode.api.filenames import escape_name, escape_target, escape_typed, unescape_name

@@ -12,11 +12,11 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from entrances import Entrances
-from home_nodes import Home, know_each_other, whole
-from mount_protocol import Conversation, converse
-from query_plans import Recorder, scanned_tables
-from releases import http
+from names.query_plans import Recorder, scanned_tables
+from pools.entrances import Entrances
+from pools.home_nodes import Home, know_each_other, whole
+from releases.installed import http
+from releases.mount_protocol import Conversation, converse
 from waits import LIMIT_SECONDS, free_port, until
 
 from ralnode.api import Facts

@@ -3,7 +3,7 @@
 import asyncio
 import threading
 
-from home_nodes import Home
+from pools.home_nodes import Home
 from waits import until, watching
 
 from ralnode.namespace.model.rows import Content, Kind

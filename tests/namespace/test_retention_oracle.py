@@ -6,8 +6,8 @@ from contextlib import closing, suppress
 from types import SimpleNamespace
 
 import pytest
-import retention_oracle
-from rewriting_machines import Pool
+from names import retention_oracle
+from names.rewriting_machines import Pool
 
 from ralnode.api import NotFoundError, OccupiedError, PeerError
 from ralnode.api.policy import QuotaError

@@ -3,7 +3,7 @@
 from contextlib import closing
 from types import SimpleNamespace
 
-from damaged_names import ME, NOW, put, rows, start, token
+from names.damaged_names import ME, NOW, put, rows, start, token
 
 from ralnode.namespace.integrity import loss_wait, salvage
 from ralnode.namespace.integrity.high_water_mark import HighWaterMarkFile

@@ -6,7 +6,7 @@ import sqlite3
 from contextlib import closing
 from pathlib import Path
 
-from damaged_names import NOW, meet, peer, put, start
+from names.damaged_names import NOW, meet, peer, put, start
 
 from ralnode.namespace.model.access_keys import keys_in
 from ralnode.namespace.model.encodings import KEYS, LINKS

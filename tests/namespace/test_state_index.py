@@ -8,7 +8,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from name_tables import content
+from names.name_tables import content
 
 from ralnode.namespace.integrity import salvage
 from ralnode.namespace.integrity.checksums import DamagedError

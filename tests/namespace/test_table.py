@@ -9,7 +9,7 @@ from random import Random
 from typing import Any
 
 import pytest
-from name_search import find_names
+from names.name_search import find_names
 
 from ralnode.api import Facts, NotFoundError, PeerError, RefusedError, UsageError
 from ralnode.engine.encoding import dagcbor

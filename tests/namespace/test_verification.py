@@ -8,7 +8,7 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
-from damaged_names import NOW, content, meet, peer, pull, put, rows, start, tree, warns
+from names.damaged_names import NOW, content, meet, peer, pull, put, rows, start, tree, warns
 
 from ralnode.api import PeerError
 from ralnode.engine.encoding import dagcbor

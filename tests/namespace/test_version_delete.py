@@ -4,7 +4,7 @@ import random
 from contextlib import closing, suppress
 
 import pytest
-from name_tables import Tables, content
+from names.name_tables import Tables, content
 
 from ralnode.api import Facts, OccupiedError, limits
 from ralnode.api.policy import QuotaError

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 
 import pytest
-from lan import Lan, LanUnavailableError
+from lan.network import Lan, LanUnavailableError
 
 
 @pytest.fixture

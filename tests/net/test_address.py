@@ -9,10 +9,10 @@ import sys
 from pathlib import Path
 
 import pytest
-from lan_nodes import LanNodes, Recipe
-from releases import V0_3, release
-from spawned_node import CURRENT
-from status_words import words_of
+from lan.nodes import LanNodes, Recipe
+from pools.spawned_node import CURRENT
+from pools.status_words import words_of
+from releases.installed import V0_3, release
 from waits import LIMIT_SECONDS, wait_for
 
 pytestmark = pytest.mark.slow

@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from lan import Lan
-from lan_nodes import SpawnedLanNode
-from spawned_node import SOURCE
+from lan.network import Lan
+from lan.nodes import SpawnedLanNode
+from pools.spawned_node import SOURCE
 
 from ralnode.identity.join_code import JoinCode
 

@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 import pytest
-from lan import Lan, LanUnavailableError
+from lan.network import Lan, LanUnavailableError
 from waits import wait_for
 
 pytestmark = pytest.mark.release(reason="it tests the simulated LAN, and not the product")
@@ -190,7 +190,7 @@ def processes_with(marker):
 OWNER = """
 import sys
 from pathlib import Path
-from lan import Lan
+from lan.network import Lan
 lan = Lan(2, folder=Path(sys.argv[2]))
 for port in (1, 2):
     lan.spawn(port, ["sh", "-c", 'trap "" TERM INT HUP; while :; do sleep 1; done', sys.argv[1]])

@@ -10,9 +10,9 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from lan import Lan
-from lan_nodes import LanNodes, Recipe
-from releases import V0_2, release
+from lan.network import Lan
+from lan.nodes import LanNodes, Recipe
+from releases.installed import V0_2, release
 from waits import LIMIT_SECONDS
 
 MIB = 1 << 20

@@ -5,8 +5,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from lan_nodes import LanNodes, Recipe
-from spawned_node import CURRENT
+from lan.nodes import LanNodes, Recipe
+from pools.spawned_node import CURRENT
 from waits import LIMIT_SECONDS, wait_for
 
 from ralnode.identity.join_code import JoinCode

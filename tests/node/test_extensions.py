@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import pytest
-from home_nodes import Home
+from pools.home_nodes import Home
 from waits import until
 
 from ralnode.api import Health, NotFoundError, UnavailableError

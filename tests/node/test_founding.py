@@ -3,7 +3,7 @@
 import os
 
 import pytest
-from home_nodes import Home, add, know_each_other
+from pools.home_nodes import Home, add, know_each_other
 from waits import until
 
 from ralnode.api import ConfigError

@@ -5,7 +5,7 @@ import inspect
 from collections import Counter
 
 import pytest
-from home_nodes import Home
+from pools.home_nodes import Home
 from waits import until
 
 from ralnode.api._ticks import seconds_to_tick

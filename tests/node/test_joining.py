@@ -4,7 +4,7 @@ import json
 import os
 
 import pytest
-from home_nodes import Home, add, whole
+from pools.home_nodes import Home, add, whole
 from waits import free_port, until
 
 from ralnode.api import ConfigError, Health, Peer, RalnodeError

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
-import release_parts
+from harness import release_parts
 
 ROOT = Path(__file__).parents[2]
 STAND_IN = """#!/bin/sh

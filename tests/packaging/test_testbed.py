@@ -14,9 +14,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from lan import Lan, LanUnavailableError
-from lan_console import CommandError, Console, command_names, describe_peers
-from lan_nodes import LanNodes, Recipe
+from lan.console import CommandError, Console, command_names, describe_peers
+from lan.network import Lan, LanUnavailableError
+from lan.nodes import LanNodes, Recipe
 from waits import LIMIT_SECONDS, wait_for
 
 ROOT = Path(__file__).parents[2]

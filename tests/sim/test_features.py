@@ -3,9 +3,9 @@
 from dataclasses import replace
 
 import pytest
+from pools.status_words import words_of
 from simulator import liveness
 from simulator.simulation import cluster
-from status_words import words_of
 
 from ralnode.api import Health
 from ralnode.control.commands.plan_preview import activation_warnings

@@ -3,9 +3,9 @@
 from random import Random
 
 import pytest
+from pools.status_words import words_of
 from simulator import liveness
 from simulator.simulation import NodeSpec, cluster
-from status_words import words_of
 
 from ralnode.api import Health
 from ralnode.api.limits import MIB

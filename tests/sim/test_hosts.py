@@ -7,9 +7,9 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
+from pools.status_words import words_of
 from simulator.simulation import OPTIONS, Cluster, NodeSpec, cluster
 from simulator.world import Parts
-from status_words import words_of
 
 from ralnode.api import Health, Held, Plan, View
 from ralnode.api.limits import MIB

@@ -4,10 +4,10 @@ from dataclasses import replace
 from random import Random
 
 import pytest
+from pools.status_words import words_of
 from simulator.chaos_schedule import ChaosSchedule
 from simulator.simulated_node import Lie
 from simulator.simulation import NodeSpec, cluster
-from status_words import words_of
 
 from ralnode.api import Health
 from ralnode.api.problems import LEFT_OUT, LONG_AWAY, NAMES_DAMAGED, PEER_TOO_OLD, SCANNING, UNSTORED, WAITING, Problem

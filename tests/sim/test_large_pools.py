@@ -6,7 +6,7 @@ from random import Random
 import pytest
 from simulator.chaos_schedule import ChaosSchedule
 from simulator.simulation import cluster
-from tables import shrink_limits
+from stand_ins.tables import shrink_limits
 
 from ralnode.engine.cluster.features import FILE_GROUPS, PATH_POLICY
 from ralnode.engine.events import FeatureActivated

@@ -6,9 +6,9 @@ from random import Random
 from types import SimpleNamespace
 
 import pytest
-from simulated_pushes import PushShell
 from simulator.safety import InvariantError
 from simulator.simulation import NodeSpec, cluster
+from stand_ins.simulated_pushes import PushShell
 
 from ralnode.api import Held
 from ralnode.files.push import leases, messages, recipients

@@ -1,12 +1,12 @@
 """What happens to clusters, one thing at a time. Safety is checked after every event, liveness by `settle`."""
 
 import pytest
+from pools.status_words import words_of
 from simulator import liveness
 from simulator.safety import InvariantError
 from simulator.simulated_node import Lie
 from simulator.simulation import Cluster, NodeSpec, cluster
 from simulator.world import Parts
-from status_words import words_of
 
 from ralnode.api import Health, Held, Liveness, Source
 from ralnode.api.limits import MIB

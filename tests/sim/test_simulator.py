@@ -10,7 +10,7 @@ from simulator.safety import TURN_CALLS_MAX, InvariantError
 from simulator.simulated_node import COUNTED_TURNS
 from simulator.simulation import Cluster, NodeSpec, cluster
 from simulator.world import Parts
-from tables import take_plan
+from stand_ins.tables import take_plan
 
 from ralnode.api import (
     Address,

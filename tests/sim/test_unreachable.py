@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 import pytest
+from pools.status_words import words_of
 from simulator.simulation import NodeSpec, cluster
-from status_words import words_of
 
 from ralnode.api import Health
 from ralnode.api.limits import MIB

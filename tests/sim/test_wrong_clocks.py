@@ -3,9 +3,9 @@
 from random import Random
 
 import pytest
+from pools.status_words import words_of
 from simulator.chaos_schedule import ChaosSchedule
 from simulator.simulation import NodeSpec, cluster
-from status_words import words_of
 
 from ralnode.api import Health
 from ralnode.api.problems import CLOCK_WRONG, NAMES_STUCK

@@ -1,5 +1,5 @@
 import pytest
-from releases import Pool
+from releases.installed import Pool
 
 
 @pytest.fixture

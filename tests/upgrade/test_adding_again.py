@@ -3,7 +3,7 @@
 import shutil
 
 import pytest
-from releases import FORMAT_2, release, write_tree
+from releases.installed import FORMAT_2, release, write_tree
 from waits import wait_for
 
 pytestmark = pytest.mark.release

@@ -1,10 +1,10 @@
 """The users, keys, links and attributes that 0.3.0 and later releases stored get the same answers from today's node."""
 
 import pytest
-from mounts import needs_fuse
-from release_data import unpack
-from release_data_0_3 import OBSERVERS
-from releases import V0_3, V0_4, V0_5, Pool
+from mounting.mounts import needs_fuse
+from releases.data import unpack
+from releases.data_0_3 import OBSERVERS
+from releases.installed import V0_3, V0_4, V0_5, Pool
 
 pytestmark = [
     pytest.mark.slow,

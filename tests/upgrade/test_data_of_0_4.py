@@ -4,11 +4,11 @@ import shutil
 import time
 
 import pytest
-from fake_time import clock_in, needs_faketime
-from mounts import needs_fuse
-from release_data import unpack
-from release_data_0_4 import JSON_KEYS, OBSERVERS, observe_sign_ins, use_smart_report
-from releases import V0_4, V0_5, Pool
+from harness.fake_time import clock_in, needs_faketime
+from mounting.mounts import needs_fuse
+from releases.data import unpack
+from releases.data_0_4 import JSON_KEYS, OBSERVERS, observe_sign_ins, use_smart_report
+from releases.installed import V0_4, V0_5, Pool
 
 pytestmark = pytest.mark.slow
 needs_offsite = pytest.mark.needs_plugin("offsite")

@@ -4,13 +4,13 @@ import shutil
 import time
 
 import pytest
-from fake_time import clock_in, needs_faketime
-from home_nodes import Home
-from mounts import needs_fuse
-from release_data import unpack
-from release_data_0_3 import Visitor
-from release_data_0_5 import EXPIRED, OBSERVERS, observe_pool_ids
-from releases import V0_5, Pool
+from harness.fake_time import clock_in, needs_faketime
+from mounting.mounts import needs_fuse
+from pools.home_nodes import Home
+from releases.data import unpack
+from releases.data_0_3 import Visitor
+from releases.data_0_5 import EXPIRED, OBSERVERS, observe_pool_ids
+from releases.installed import V0_5, Pool
 
 from ralnode.blocks.expiry_journal import ExpiryJournal
 from ralnode.dag import cid

@@ -1,7 +1,7 @@
 """Erasing in a pool with a machine of 0.5.0, which cannot delete expired blocks early."""
 
 import pytest
-from releases import V0_5, Pool, release
+from releases.installed import V0_5, Pool, release
 
 
 @pytest.mark.release

@@ -3,8 +3,8 @@
 import random
 
 import pytest
-from releases import FORMAT_2, release
-from status_words import words_of
+from pools.status_words import words_of
+from releases.installed import FORMAT_2, release
 from waits import wait_for
 
 pytestmark = pytest.mark.release

@@ -1,8 +1,8 @@
 """A laptop joins a pool that still has a machine of release 0.2.0."""
 
 import pytest
-from releases import V0_2, release
-from status_words import words_of
+from pools.status_words import words_of
+from releases.installed import V0_2, release
 from waits import wait_for
 
 

@@ -3,8 +3,8 @@
 import os
 
 import pytest
-from releases import V0_3, V0_4, release
-from status_words import words_of
+from pools.status_words import words_of
+from releases.installed import V0_3, V0_4, release
 from waits import wait_for
 
 pytestmark = pytest.mark.release

@@ -4,7 +4,7 @@ import os
 import shutil
 
 import pytest
-from releases import V0_3, release
+from releases.installed import V0_3, release
 from waits import wait_for
 
 from ralnode.api.limits import MIB

@@ -1,7 +1,7 @@
 """A node of an earlier release passes links and their revocation on, and takes none for a key."""
 
 import pytest
-from releases import Pool, release
+from releases.installed import Pool, release
 from waits import wait_for
 
 

@@ -3,7 +3,7 @@
 import os
 
 import pytest
-from releases import Pool, release
+from releases.installed import Pool, release
 from waits import wait_for
 
 from ralnode.api import RalnodeError

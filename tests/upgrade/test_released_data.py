@@ -12,13 +12,10 @@ from functools import cache, partial
 from pathlib import Path
 
 import pytest
-import release_data_0_2
-import release_data_0_3
-import release_data_0_4
-import release_data_0_5
-from home_nodes import Home, add, whole
-from release_data import ALBUM, FILM, NEW_ALBUM, PASSWORD, unpack
-from releases import FORMAT_1, FORMAT_2, RELEASES, V0_2, V0_3, V0_4, V0_5, http, is_since, write_tree
+from pools.home_nodes import Home, add, whole
+from releases import data_0_2, data_0_3, data_0_4, data_0_5
+from releases.data import ALBUM, FILM, NEW_ALBUM, PASSWORD, unpack
+from releases.installed import FORMAT_1, FORMAT_2, RELEASES, V0_2, V0_3, V0_4, V0_5, http, is_since, write_tree
 from waits import wait_for
 
 from ralnode.api import LocalError
@@ -28,11 +25,11 @@ from ralnode_ui_web.accounts import Accounts
 COPIES = {
     FORMAT_1: {"album": 3, "album (": 3, "film.mkv": 3, "notes.txt": 2, "notes (": 2, "paper.pdf": 2},
     FORMAT_2: {"album": 3, "film.mkv": 3, "notes.txt": 2, "pins": 2},
-    V0_2: {"album": 3, "film.mkv": 3, "notes.txt": 2, "pins": 2, **release_data_0_2.COPIES},
+    V0_2: {"album": 3, "film.mkv": 3, "notes.txt": 2, "pins": 2, **data_0_2.COPIES},
 }
-COPIES[V0_3] = COPIES[V0_2] | release_data_0_3.COPIES
-COPIES[V0_4] = COPIES[V0_3] | release_data_0_4.COPIES
-COPIES[V0_5] = COPIES[V0_4] | release_data_0_5.COPIES
+COPIES[V0_3] = COPIES[V0_2] | data_0_3.COPIES
+COPIES[V0_4] = COPIES[V0_3] | data_0_4.COPIES
+COPIES[V0_5] = COPIES[V0_4] | data_0_5.COPIES
 NOT_STORED = {
     "page_url",
     "delay_seconds",
@@ -83,12 +80,12 @@ async def check_all_but_blocks(node, commit, secrets):
         deleted = await node.api.command("log", {"path": "gone.txt"})
         assert 400_000 in [each["size_bytes"] for each in deleted["versions"]]
     if is_since(commit, V0_2):
-        await check_answers(node.api.command, release_data_0_2.COMMANDS, secrets["answers"])
+        await check_answers(node.api.command, data_0_2.COMMANDS, secrets["answers"])
     if is_since(commit, V0_3):
-        await check_answers(node.api.command, release_data_0_3.COMMANDS, secrets["answers_0_3"])
-        assert await node.api.access.authenticate("teen", release_data_0_3.PASSWORDS["teen"])
+        await check_answers(node.api.command, data_0_3.COMMANDS, secrets["answers_0_3"])
+        assert await node.api.access.authenticate("teen", data_0_3.PASSWORDS["teen"])
     if is_since(commit, V0_4):
-        await check_answers(partial(run, node), release_data_0_4.COMMANDS, secrets["answers_0_4"])
+        await check_answers(partial(run, node), data_0_4.COMMANDS, secrets["answers_0_4"])
 
 
 async def check_folder(machine, commit, secrets):
@@ -104,13 +101,13 @@ async def check_folder(machine, commit, secrets):
             await node.api.command("undelete", {"path": "gone.txt"})
             files["gone.txt"] = b"gone" * 100_000
         if is_since(commit, V0_2):
-            files |= release_data_0_2.FILES
+            files |= data_0_2.FILES
         if is_since(commit, V0_3):
-            files |= release_data_0_3.FILES
+            files |= data_0_3.FILES
         if is_since(commit, V0_4):
-            files |= release_data_0_4.FILES
+            files |= data_0_4.FILES
         if is_since(commit, V0_5):
-            files |= release_data_0_5.FILES
+            files |= data_0_5.FILES
         assert {name: await whole(node, name) for name in files} == files
         assert not await node.storage.load_state(b"catalogue/record/")
     with closing(sqlite3.connect(machine.data / "pins.sqlite")) as pins:

@@ -1,7 +1,7 @@
 """A node of 0.3.0 honours the rights that have followed a rename, and its own revocations still hold."""
 
 import pytest
-from releases import V0_3, release
+from releases.installed import V0_3, release
 from waits import wait_for
 
 pytestmark = pytest.mark.release

@@ -9,11 +9,11 @@ from contextlib import contextmanager
 from functools import partial
 
 import pytest
-from aged_pool import past_of
-from mounts import Mount, needs_fuse
-from release_data_0_3 import Visitor
-from releases import CURRENT, FORMAT_1, FORMAT_2, V0_2, V0_3, V0_4, V0_5, release, write_tree
-from status_words import words_of
+from mounting.mounts import Mount, needs_fuse
+from pools.aged_pool import past_of
+from pools.status_words import words_of
+from releases.data_0_3 import Visitor
+from releases.installed import CURRENT, FORMAT_1, FORMAT_2, V0_2, V0_3, V0_4, V0_5, release, write_tree
 from waits import wait_for
 
 from ralnode import __version__

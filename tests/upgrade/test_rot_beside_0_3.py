@@ -3,8 +3,8 @@
 import os
 
 import pytest
-from releases import V0_3, release, write_tree
-from rotting import rot
+from disks.rotting import rot
+from releases.installed import V0_3, release, write_tree
 
 from ralnode.api.limits import MIB
 

@@ -7,10 +7,10 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from mount_clients import MIB, fails_with, opened, patched, write_synced
-from mounts import Mount, describe_tree, needs_fuse, wait_for_tree
-from releases import V0_3, V0_4, V0_5, release
-from spawned_node import CURRENT
+from mounting.clients import MIB, fails_with, opened, patched, write_synced
+from mounting.mounts import Mount, describe_tree, needs_fuse, wait_for_tree
+from pools.spawned_node import CURRENT
+from releases.installed import V0_3, V0_4, V0_5, release
 from waits import LIMIT_SECONDS, wait_for
 
 from ralnode import __version__

@@ -5,7 +5,7 @@ import time
 from contextlib import closing
 
 import pytest
-from releases import V0_2, Pool, release
+from releases.installed import V0_2, Pool, release
 from waits import wait_for
 
 from ralnode.api import UsageError

@@ -4,7 +4,7 @@ import urllib.error
 import urllib.request
 
 import pytest
-from releases import V0_2, release
+from releases.installed import V0_2, release
 from waits import LIMIT_SECONDS, wait_for
 
 pytestmark = pytest.mark.slow

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from home_nodes import Home, add, know_each_other, whole
-from memory_dags import MemoryDag, MemorySource, folder_of
+from pools.home_nodes import Home, add, know_each_other, whole
+from samples.memory_dags import MemoryDag, MemorySource, folder_of
 from waits import until
 
 from ralnode.api import NotFoundError, RalnodeError, RefusedError, UnavailableError, UsageError

@@ -5,9 +5,9 @@ import html
 import shlex
 
 import pytest
-from home_nodes import Home, whole
-from name_tables import content
-from page_client import Client, signed_in
+from names.name_tables import content
+from page.client import Client, signed_in
+from pools.home_nodes import Home, whole
 from waits import LIMIT_SECONDS
 
 from ralnode.api import UnavailableError, UsageError

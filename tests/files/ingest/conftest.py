@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
 
 import pytest
-from described import leaves_of
-from lone_writes import lone_writes
+from names.described import leaves_of
+from stand_ins.lone_writes import lone_writes
 
 from ralnode.api import Held
 from ralnode.api.limits import GIB

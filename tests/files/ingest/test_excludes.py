@@ -5,9 +5,9 @@ import re
 import shutil
 
 import pytest
-from gitignore_cases import CASES, FILES, kept_by_git, write_files
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from samples.gitignore_cases import CASES, FILES, kept_by_git, write_files
 
 from ralnode.api import UsageError
 from ralnode.localfs import excludes

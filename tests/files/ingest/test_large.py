@@ -6,7 +6,7 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from home_nodes import Home, whole
+from pools.home_nodes import Home, whole
 
 from ralnode.api import Held, LocalError, OccupiedError, RefusedError, StorageFullError
 from ralnode.api.quantities import format_size

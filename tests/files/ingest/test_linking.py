@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 
 import pytest
-from described import leaves_of, root_of
+from names.described import leaves_of, root_of
 
 from ralnode.api import Held, LocalError, UsageError
 from ralnode.api.limits import MIB

@@ -8,8 +8,8 @@ import os
 from pathlib import Path
 
 import pytest
-from described import leaves_of, root_of
-from privileges import as_plain_user
+from harness.privileges import as_plain_user
+from names.described import leaves_of, root_of
 from waits import until, watching
 
 from ralnode.api import Held, LocalError, NotFoundError, StorageFullError, UsageError

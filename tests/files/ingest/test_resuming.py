@@ -8,7 +8,7 @@ from pathlib import Path
 
 import cbor2
 import pytest
-from described import root_of
+from names.described import root_of
 
 from ralnode.api import Block, Held, StorageError, UsageError
 from ralnode.api.limits import MIB

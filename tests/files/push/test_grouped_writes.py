@@ -8,8 +8,8 @@ from contextlib import AsyncExitStack
 
 import numpy as np
 import pytest
-from grouped_pools import leaves_of, meet, nodes_with_copies
-from home_nodes import Home, add
+from pools.grouped_pools import leaves_of, meet, nodes_with_copies
+from pools.home_nodes import Home, add
 from waits import NEVER_SECONDS, until
 
 from ralnode.api.limits import KIB, MIB

@@ -8,8 +8,8 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from types import SimpleNamespace
 
 import pytest
-from grouped_pools import leaves_of
-from home_nodes import Home, add, know_each_other, whole
+from pools.grouped_pools import leaves_of
+from pools.home_nodes import Home, add, know_each_other, whole
 from waits import LIMIT_SECONDS, NEVER_SECONDS, until, watching
 
 from ralnode.api import Block, ChangedError, Condition, Held, LocalError

@@ -8,8 +8,8 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from grouped_pools import meet
-from home_nodes import Home
+from pools.grouped_pools import meet
+from pools.home_nodes import Home
 from waits import NEVER_SECONDS, until
 
 from ralnode.api import Held

@@ -9,9 +9,9 @@ import boto3
 import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
-from home_nodes import Home, whole
-from memory_node import MemoryNode
-from webdav_drive import KEYS, SECRET, Drive
+from pools.home_nodes import Home, whole
+from stand_ins.memory_node import MemoryNode
+from stand_ins.webdav_drive import KEYS, SECRET, Drive
 
 from ralnode.api import ChangedError, Facts
 from ralnode.testing.tree_contract import write

@@ -7,14 +7,14 @@ import random
 from urllib.parse import urlsplit
 
 import pytest
-from entrances import signed_for_s3
-from home_nodes import Home, know_each_other, whole
-from interop_gateways import is_open
-from interop_tools import tool
-from page_client import Client
-from page_nodes import page_of, put
+from interop.gateways import is_open
+from interop.tools import tool
+from page.client import Client
+from page.nodes import page_of, put
+from pools.entrances import signed_for_s3
+from pools.home_nodes import Home, know_each_other, whole
+from stand_ins.webdav_drive import sign_in
 from waits import LIMIT_SECONDS, free_port, until
-from webdav_drive import sign_in
 
 from ralnode.api import Facts, UnavailableError
 from ralnode.control.commands.registry import run

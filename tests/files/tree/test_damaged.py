@@ -19,10 +19,10 @@ import zipfile
 from pathlib import Path
 
 import pytest
-from home_nodes import Home, whole
-from memory_dags import file_of, folder_of
-from name_tables import content
-from page_client import Client, signed_in
+from names.name_tables import content
+from page.client import Client, signed_in
+from pools.home_nodes import Home, whole
+from samples.memory_dags import file_of, folder_of
 from waits import until
 
 from ralnode.api import Block, NotFoundError, UsageError

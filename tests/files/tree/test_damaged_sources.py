@@ -6,7 +6,7 @@ import os
 from datetime import UTC, datetime
 
 import pytest
-from home_nodes import Home, whole
+from pools.home_nodes import Home, whole
 
 from ralnode.api import UnavailableError
 from ralnode.files.tree import replacement_guard

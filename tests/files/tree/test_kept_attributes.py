@@ -4,7 +4,7 @@ import stat
 from dataclasses import replace
 
 import pytest
-from home_nodes import Home
+from pools.home_nodes import Home
 
 from ralnode.api import Facts, NotFoundError, RefusedError, UsageError
 from ralnode.files.ingest import AddOptions

@@ -6,7 +6,7 @@ import os
 import tarfile
 
 import pytest
-from home_nodes import Home
+from pools.home_nodes import Home
 
 from ralnode.api import Facts, PeerError
 from ralnode.cli.download_writer import unpack
@@ -39,7 +39,7 @@ def make_files(top):
 @pytest.fixture(params=[pytest.param("watch", marks=pytest.mark.needs_plugin("watch")), "add"])
 async def node(tmp_path, request):
     if request.param == "watch":
-        from watch_lab import watch_lab  # noqa: PLC0415 - the plugin may be absent
+        from pools.watch_lab import watch_lab  # noqa: PLC0415 - the plugin may be absent
 
         async with watch_lab(tmp_path) as lab:
             make_files(lab.path)
@@ -143,7 +143,7 @@ async def test_a_download_reaches_the_disk_with_its_modes(node, tmp_path):
 
 @pytest.mark.needs_plugin("watch")
 async def test_log_distinguishes_new_permissions_from_new_content(tmp_path):
-    from watch_lab import watch_lab  # noqa: PLC0415 - the plugin may be absent
+    from pools.watch_lab import watch_lab  # noqa: PLC0415 - the plugin may be absent
 
     async with watch_lab(tmp_path) as lab:
         for data, mode in ((b"one", 0o644), (None, 0o600), (b"other", 0o640)):

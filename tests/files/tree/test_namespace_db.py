@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from named_files import START, Machine, MakeMachine
+from names.named_files import START, Machine, MakeMachine
 from waits import LIMIT_SECONDS
 
 from ralnode.api import Instant, LocalError, PeerError, RefusedError, UsageError

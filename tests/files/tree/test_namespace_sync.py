@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from named_files import Machine, MakeMachine, file
+from names.named_files import Machine, MakeMachine, file
 from waits import LIMIT_SECONDS, until
 
 from ralnode.api import Address, NodeId, Peer, PeerError

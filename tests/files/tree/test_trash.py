@@ -7,9 +7,9 @@ from types import SimpleNamespace
 
 import numpy as np
 import pytest
-from clock_lab import new_guard
-from name_tables import Tables, content
-from named_files import Machine, MakeMachine
+from names.clock_lab import new_guard
+from names.name_tables import Tables, content
+from names.named_files import Machine, MakeMachine
 
 from ralnode.api import Instant, NodeInfo
 from ralnode.engine.blockmap.block_lists import Leaves

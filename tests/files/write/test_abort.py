@@ -3,7 +3,7 @@
 import os
 
 import pytest
-from home_nodes import Home, add
+from pools.home_nodes import Home, add
 from waits import until
 
 from ralnode.api import Held

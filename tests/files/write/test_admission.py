@@ -4,7 +4,7 @@ import asyncio
 import os
 
 import pytest
-from home_nodes import Home, add, know_each_other, whole
+from pools.home_nodes import Home, add, know_each_other, whole
 from waits import LIMIT_SECONDS, until
 
 from ralnode.api import Content, RefusedError, StorageFullError, UnavailableError

@@ -1,7 +1,7 @@
 """Every way to write meets the same checks of limits, depth and reserved names, and deep paths of 0.2.0 stay usable."""
 
 import pytest
-from home_nodes import Home, add, whole
+from pools.home_nodes import Home, add, whole
 
 from ralnode.api import BadNameError, RefusedError
 

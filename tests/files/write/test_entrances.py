@@ -12,12 +12,12 @@ from contextlib import AsyncExitStack, ExitStack
 from pathlib import Path
 
 import pytest
-from cli_process import Cli
-from entrances import ENTRANCES, USABLE_ENTRANCES, BrokenOffError, Entrances
-from home_nodes import Home
-from mounts import needs_fuse
-from releases import Pool
-from removed_plugins import ABSENT
+from command_line.cli_process import Cli
+from harness.removed_plugins import ABSENT
+from mounting.mounts import needs_fuse
+from pools.entrances import ENTRANCES, USABLE_ENTRANCES, BrokenOffError, Entrances
+from pools.home_nodes import Home
+from releases.installed import Pool
 from waits import LIMIT_SECONDS, free_port, until, wait_for
 
 from ralnode.api import Facts, RalnodeError, StorageFullError, UnavailableError
@@ -218,7 +218,7 @@ def test_the_oldest_trash_gives_way_and_no_more(case, trash_is_old):
 @pytest.mark.release_cases(spare=4)
 def test_a_full_pool_refuses_and_keeps_trash_that_would_not_help(case, trash_is_old, monkeypatch):
     # Parts are judged as they arrive, and the trash could help a small one: here the first is too large already.
-    monkeypatch.setattr("entrances._PART_BYTES", 21 * MB)
+    monkeypatch.setattr("pools.entrances._PART_BYTES", 21 * MB)
     case.set(copies=3)
     case.make_trash(MB)
     with pytest.raises(

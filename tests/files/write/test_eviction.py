@@ -6,7 +6,7 @@ import time
 from types import SimpleNamespace
 
 import pytest
-from home_nodes import Home, add, know_each_other, whole
+from pools.home_nodes import Home, add, know_each_other, whole
 from waits import until, watching
 
 from ralnode.api import StorageFullError

@@ -7,7 +7,7 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from pkgutil import resolve_name
 
 import pytest
-from home_nodes import Home, know_each_other, whole
+from pools.home_nodes import Home, know_each_other, whole
 from waits import until
 
 from ralnode.api import Content, Health, StorageFullError

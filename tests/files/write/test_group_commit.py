@@ -4,7 +4,7 @@ import asyncio
 from functools import partial
 
 import pytest
-from home_nodes import Home, whole
+from pools.home_nodes import Home, whole
 
 from ralnode.api import LocalError, NotFoundError, RefusedError, UsageError, limits
 from ralnode.api.policy import QuotaError

@@ -1,7 +1,7 @@
 """The rows that hold keys and passwords are out of reach of the commands for files."""
 
 import pytest
-from releases import Pool
+from releases.installed import Pool
 
 
 @pytest.mark.slow

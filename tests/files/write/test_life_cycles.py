@@ -4,7 +4,7 @@ import asyncio
 from math import inf
 
 import pytest
-from lone_writes import lone_writes
+from stand_ins.lone_writes import lone_writes
 
 from ralnode.api import RefusedError
 from ralnode.api.limits import GIB

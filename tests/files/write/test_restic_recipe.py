@@ -8,8 +8,8 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from interop_gateways import is_open
-from releases import ROOT, Pool, write_tree
+from interop.gateways import is_open
+from releases.installed import ROOT, Pool, write_tree
 from waits import LIMIT_SECONDS, wait_for
 
 from ralnode.dag import cid

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from home_nodes import Home, add, know_each_other
-from releases import Pool, write_tree
-from rotting import rot
+from disks.rotting import rot
+from pools.home_nodes import Home, add, know_each_other
+from releases.installed import Pool, write_tree
 from waits import until
 
 from ralnode.api import Held

@@ -4,7 +4,7 @@ import asyncio
 import os
 
 import pytest
-from home_nodes import Home, know_each_other
+from pools.home_nodes import Home, know_each_other
 from waits import until
 
 from ralnode.api.limits import MIB

@@ -3,7 +3,7 @@
 import os
 
 import pytest
-from home_nodes import Home, know_each_other, whole
+from pools.home_nodes import Home, know_each_other, whole
 from waits import until
 
 from ralnode.api import NotFoundError, StorageFullError

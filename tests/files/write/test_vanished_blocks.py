@@ -3,7 +3,7 @@
 import os
 
 import pytest
-from home_nodes import Home, whole
+from pools.home_nodes import Home, whole
 
 from ralnode.api import UnavailableError
 from ralnode.dag import cid as cids

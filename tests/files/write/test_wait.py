@@ -3,8 +3,8 @@
 import os
 
 import pytest
-from home_nodes import Home, know_each_other
-from releases import Pool, write_tree
+from pools.home_nodes import Home, know_each_other
+from releases.installed import Pool, write_tree
 from waits import NEVER_SECONDS, until
 
 from ralnode.blocks import finder

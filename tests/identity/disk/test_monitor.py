@@ -11,8 +11,8 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
-from home_nodes import Home, add, whole
-from status_words import words_of
+from pools.home_nodes import Home, add, whole
+from pools.status_words import words_of
 from waits import LIMIT_SECONDS, until
 
 from ralnode.api import LocalError

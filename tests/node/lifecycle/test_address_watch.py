@@ -2,7 +2,7 @@
 
 import errno
 
-from home_nodes import Home
+from pools.home_nodes import Home
 from waits import until
 
 from ralnode.core import limits

@@ -12,8 +12,8 @@ from http.client import HTTPSConnection
 from urllib.parse import urlsplit
 
 import pytest
-from certificates import make_certificate
-from home_nodes import Home
+from pools.home_nodes import Home
+from samples.certificates import make_certificate
 from waits import LIMIT_SECONDS, until
 
 from ralnode.api import ConfigError

@@ -6,7 +6,7 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from home_nodes import Home
+from pools.home_nodes import Home
 
 from ralnode.api import UsageError
 from ralnode.testing.tree_contract import read, write

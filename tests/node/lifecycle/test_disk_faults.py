@@ -4,9 +4,9 @@ import asyncio
 import errno
 
 import pytest
-from failing_disk import FailingDisk, zero_root_page
-from home_nodes import Home, add, know_each_other, whole
-from status_words import words_of
+from disks.failing_disk import FailingDisk, zero_root_page
+from pools.home_nodes import Home, add, know_each_other, whole
+from pools.status_words import words_of
 from waits import until
 
 from ralnode.api import Health, UnavailableError

@@ -1,8 +1,8 @@
 """A node that is full, or beyond its capacity, still reaches its share and frees what was erased."""
 
 import pytest
-from file_systems import Disks, fill
-from home_nodes import Home, add, know_each_other, whole
+from disks.file_systems import Disks, fill
+from pools.home_nodes import Home, add, know_each_other, whole
 from waits import until
 
 from ralnode.api import Health

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
-from home_nodes import Home, whole
+from pools.home_nodes import Home, whole
 from waits import until, watching
 
 from ralnode.api import RefusedError, StorageFullError

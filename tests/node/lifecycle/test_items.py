@@ -13,8 +13,8 @@ from random import Random
 from typing import Any
 
 import pytest
-from home_nodes import Home, add, know_each_other, whole
-from tables import drop
+from pools.home_nodes import Home, add, know_each_other, whole
+from stand_ins.tables import drop
 from waits import LIMIT_SECONDS, until, watching
 
 from ralnode.api import (

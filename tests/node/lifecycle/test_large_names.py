@@ -5,9 +5,9 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from home_nodes import Home, add
-from name_tables import content
-from status_words import words_of
+from names.name_tables import content
+from pools.home_nodes import Home, add
+from pools.status_words import words_of
 from waits import until
 
 from ralnode.api import RefusedError, Usage, limits

@@ -4,8 +4,8 @@ import asyncio
 import random
 
 import pytest
-from home_nodes import Home, add, know_each_other, whole
-from tables import shrink_limits
+from pools.home_nodes import Home, add, know_each_other, whole
+from stand_ins.tables import shrink_limits
 from waits import until
 
 from ralnode.api import Health, RefusedError, limits

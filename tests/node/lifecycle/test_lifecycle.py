@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from spawned_node import SOURCE, SpawnedNode
+from pools.spawned_node import SOURCE, SpawnedNode
 from waits import LIMIT_SECONDS, wait_for
 
 pytestmark = pytest.mark.slow

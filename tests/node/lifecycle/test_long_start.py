@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from home_nodes import Home
+from pools.home_nodes import Home
 from waits import until
 
 from ralnode.api import migrations

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from home_nodes import Home, add, know_each_other, whole
+from pools.home_nodes import Home, add, know_each_other, whole
 from waits import until
 
 from ralnode.api import LocalError

@@ -9,8 +9,8 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from home_nodes import Home, add, faults_of, know_each_other, whole
-from status_words import words_of
+from pools.home_nodes import Home, add, faults_of, know_each_other, whole
+from pools.status_words import words_of
 from waits import LIMIT_SECONDS, until
 
 from ralnode.api import Health, RalnodeError

@@ -1,7 +1,7 @@
 """A plugin, such as the pinning service, asks for content that its machine already shows under that name."""
 
 import pytest
-from home_nodes import Home, add, whole
+from pools.home_nodes import Home, add, whole
 from waits import until
 
 from ralnode.dag import cid

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import cast
 
 import pytest
-from home_nodes import Home
+from pools.home_nodes import Home
 from waits import LIMIT_SECONDS, until
 
 from ralnode.api import (

@@ -9,10 +9,10 @@ from types import ModuleType, SimpleNamespace
 
 import numpy as np
 import pytest
-from grouped_pools import has_settled, leaves_of, nodes_with_copies
-from home_nodes import Home, add, know_each_other, whole
-from rotting import rot
-from status_words import words_of
+from disks.rotting import rot
+from pools.grouped_pools import has_settled, leaves_of, nodes_with_copies
+from pools.home_nodes import Home, add, know_each_other, whole
+from pools.status_words import words_of
 from waits import until, watching
 
 from ralnode.api import Health, NotFoundError, Plan, PluginError, Provider, RefusedError

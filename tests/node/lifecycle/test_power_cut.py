@@ -8,10 +8,10 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from entrances import USABLE_ENTRANCES, Entrances
-from mounts import Mount, needs_fuse
-from power_cut import powered_disk
-from spawned_node import CURRENT, SpawnedNode
+from disks.power_cut import powered_disk
+from mounting.mounts import Mount, needs_fuse
+from pools.entrances import USABLE_ENTRANCES, Entrances
+from pools.spawned_node import CURRENT, SpawnedNode
 from waits import free_port
 
 from ralnode.api import NotFoundError

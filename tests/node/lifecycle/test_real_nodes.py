@@ -5,7 +5,7 @@ import random
 from pathlib import Path
 
 import pytest
-from home_nodes import Home, add, know_each_other, states, whole
+from pools.home_nodes import Home, add, know_each_other, states, whole
 from waits import LIMIT_SECONDS, until
 
 from ralnode.api import Health, Liveness, RefusedError, Source

@@ -4,7 +4,7 @@ import shutil
 from pathlib import Path
 
 import pytest
-from home_nodes import Home, add, know_each_other, states, whole
+from pools.home_nodes import Home, add, know_each_other, states, whole
 from waits import until
 
 from ralnode.engine import engine

@@ -5,9 +5,9 @@ import os
 from contextlib import AsyncExitStack
 
 import pytest
-from home_nodes import Home, add, know_each_other
-from name_tables import content
-from status_words import words_of
+from names.name_tables import content
+from pools.home_nodes import Home, add, know_each_other
+from pools.status_words import words_of
 from waits import until
 
 from ralnode.api import Health

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from home_nodes import Home, add, know_each_other, whole
+from pools.home_nodes import Home, add, know_each_other, whole
 from waits import until
 
 from ralnode.api import Health

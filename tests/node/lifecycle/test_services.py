@@ -3,7 +3,7 @@
 import sys
 
 import pytest
-from home_nodes import Home, add, whole
+from pools.home_nodes import Home, add, whole
 from waits import until
 
 from ralnode.api import NotFoundError, PluginError, RalnodeError, RefusedError, UnavailableError, UsageError

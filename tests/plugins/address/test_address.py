@@ -9,9 +9,9 @@ from types import SimpleNamespace
 from urllib.parse import urlsplit
 
 import pytest
-from home_nodes import Home, add, know_each_other
-from page_client import Client
-from status_words import words_of
+from page.client import Client
+from pools.home_nodes import Home, add, know_each_other
+from pools.status_words import words_of
 from waits import free_port, until
 
 from ralnode.api import NotFoundError, PeerError, RefusedError, _acceptor

@@ -1,3 +1,3 @@
 """Fixtures that run the command line as a process."""
 
-from cli_process import cli, new_node, node, program  # noqa: F401
+from command_line.cli_process import cli, new_node, node, program  # noqa: F401

@@ -15,7 +15,7 @@ import pytest
 from waits import wait_for
 
 if TYPE_CHECKING:
-    from cli_process import Cli
+    from command_line.cli_process import Cli
 else:
     Cli = Any
 

@@ -10,7 +10,7 @@ from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
-from memory_dags import MemoryDag, file_of, folder_of
+from samples.memory_dags import MemoryDag, file_of, folder_of
 
 from ralnode.dag import cid as cids
 from ralnode.dag import pb

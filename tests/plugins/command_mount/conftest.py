@@ -4,8 +4,8 @@ import re
 from typing import NamedTuple
 
 import pytest
-from mounts import Mount
-from releases import Pool
+from mounting.mounts import Mount
+from releases.installed import Pool
 
 
 class Home(NamedTuple):

@@ -6,10 +6,10 @@ import stat
 import subprocess
 
 import pytest
-from memory_dags import file_of
-from mount_clients import RawMount, a_moment_ago, contents, fails_with, snapshot
-from mounts import Mount, needs_fuse
-from releases import Pool
+from mounting.clients import RawMount, a_moment_ago, contents, fails_with, snapshot
+from mounting.mounts import Mount, needs_fuse
+from releases.installed import Pool
+from samples.memory_dags import file_of
 
 from ralnode_command_mount import messages
 from ralnode_command_mount.messages import Attributes

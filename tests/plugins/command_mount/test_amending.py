@@ -3,7 +3,7 @@
 import stat
 
 import pytest
-from home_nodes import Home
+from pools.home_nodes import Home
 
 from ralnode.namespace.model.amendments import origins_of
 from ralnode.namespace.retention.mount_history import MountHistory

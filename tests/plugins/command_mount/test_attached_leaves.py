@@ -8,8 +8,8 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
-from home_nodes import Home
-from releases import Pool
+from pools.home_nodes import Home
+from releases.installed import Pool
 from waits import until
 
 from ralnode.api import Held, StorageFullError, UnavailableError

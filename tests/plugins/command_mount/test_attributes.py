@@ -9,8 +9,8 @@ from dataclasses import replace
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from mount_clients import fails_with
-from name_tables import Tables, content
+from mounting.clients import fails_with
+from names.name_tables import Tables, content
 
 from ralnode.api import Facts
 from ralnode.internal.posix_facts import facts_with

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from mounts import needs_fuse
+from mounting.mounts import needs_fuse
 
 from ralnode.api import LocalError, NotFoundError, RefusedError, UnavailableError
 from ralnode.cli.main import main

@@ -5,7 +5,7 @@ import os
 import stat
 
 import pytest
-from mount_clients import MIB, fails_with
+from mounting.clients import MIB, fails_with
 
 from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeRefusal, Reply

@@ -9,12 +9,12 @@ import sys
 from contextlib import ExitStack, closing, contextmanager
 
 import pytest
-import range_copies
-from mount_clients import MIB, RawMount, fails_with, opened, patched, wait_for_copies
-from mounts import Mount, needs_fuse
-from range_copies import copy_range
-from releases import Pool
-from rotting import rot
+from disks.rotting import rot
+from mounting import range_copies
+from mounting.clients import MIB, RawMount, fails_with, opened, patched, wait_for_copies
+from mounting.mounts import Mount, needs_fuse
+from mounting.range_copies import copy_range
+from releases.installed import Pool
 from waits import wait_for
 
 from ralnode.dag import cid

@@ -2,7 +2,7 @@
 
 import stat
 
-from home_nodes import Home
+from pools.home_nodes import Home
 
 from ralnode.namespace.retention.mount_history import MountHistory
 from ralnode_command_mount.messages import Attributes, Make, SetAttributes

@@ -4,7 +4,7 @@ import asyncio
 import os
 
 import pytest
-from home_nodes import Home
+from pools.home_nodes import Home
 
 from ralnode.api import StorageFullError
 from ralnode.namespace.retention.mount_history import MountHistory

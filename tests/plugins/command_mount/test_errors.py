@@ -5,7 +5,7 @@ import os
 import subprocess
 
 import pytest
-from mount_clients import (
+from mounting.clients import (
     MIB,
     a_moment_ago,
     contents,
@@ -16,8 +16,8 @@ from mount_clients import (
     wait_for_content,
     write_synced,
 )
-from mounts import Mount, needs_fuse
-from releases import Pool
+from mounting.mounts import Mount, needs_fuse
+from releases.installed import Pool
 from waits import wait_for
 
 pytestmark = [pytest.mark.slow, needs_fuse]

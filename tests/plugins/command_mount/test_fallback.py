@@ -9,9 +9,9 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from helper_processes import wait_while_running
-from mounts import Mount, needs_fuse
-from releases import V0_2, Pool, release, write_tree
+from harness.helper_processes import wait_while_running
+from mounting.mounts import Mount, needs_fuse
+from releases.installed import V0_2, Pool, release, write_tree
 from waits import wait_for
 
 from ralnode_command_mount.rclone.cache import Cache

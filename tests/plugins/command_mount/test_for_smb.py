@@ -7,8 +7,8 @@ import subprocess
 import time
 
 import pytest
-from mount_clients import MIB, RawMount, a_moment_ago, fails_with, opened, snapshot
-from mounts import Mount, needs_fuse
+from mounting.clients import MIB, RawMount, a_moment_ago, fails_with, opened, snapshot
+from mounting.mounts import Mount, needs_fuse
 from waits import LIMIT_SECONDS, wait_for
 
 from ralnode_command_mount import messages

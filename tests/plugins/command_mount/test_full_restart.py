@@ -7,10 +7,10 @@ import subprocess
 import sys
 
 import pytest
-from file_systems import Disks
-from mount_clients import MIB
-from mounts import Mount, needs_fuse
-from releases import Pool
+from disks.file_systems import Disks
+from mounting.clients import MIB
+from mounting.mounts import Mount, needs_fuse
+from releases.installed import Pool
 
 pytestmark = [pytest.mark.slow, needs_fuse]
 

@@ -11,9 +11,9 @@ from typing import get_args, get_origin, get_type_hints
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from memory_dags import file_of
-from mount_clients import MIB, RawMount
-from releases import Pool
+from mounting.clients import MIB, RawMount
+from releases.installed import Pool
+from samples.memory_dags import file_of
 
 from ralnode.api import PeerError
 from ralnode.control.protocol.jsonable import to_jsonable

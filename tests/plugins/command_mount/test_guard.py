@@ -6,9 +6,9 @@ import stat
 from types import SimpleNamespace
 
 import pytest
-from mount_clients import contents, fails_with
-from mounts import needs_fuse
-from smb_hosts import make_host
+from mounting.clients import contents, fails_with
+from mounting.mounts import needs_fuse
+from smb.hosts import make_host
 
 from ralnode.api import RefusedError
 from ralnode.cli.main import main

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 import pytest
-from mount_clients import (
+from mounting.clients import (
     MIB,
     RawMount,
     a_moment_ago,
@@ -20,7 +20,7 @@ from mount_clients import (
     wait_for_copies,
     write_synced,
 )
-from mounts import Mount, describe_tree, needs_fuse
+from mounting.mounts import Mount, describe_tree, needs_fuse
 
 from ralnode.cli.main import main
 from ralnode_command_mount import messages

@@ -4,7 +4,7 @@ import asyncio
 from functools import partial
 
 import pytest
-from home_nodes import Home, add
+from pools.home_nodes import Home, add
 from waits import until
 
 from ralnode.files.write.draft_transaction import RetryableDraftTransaction

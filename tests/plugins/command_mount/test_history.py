@@ -5,7 +5,7 @@ import os
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from mount_clients import (
+from mounting.clients import (
     MIB,
     a_moment_ago,
     contents,
@@ -17,8 +17,8 @@ from mount_clients import (
     wait_for_copies,
     write_synced,
 )
-from mounts import Mount, needs_fuse
-from releases import Pool
+from mounting.mounts import Mount, needs_fuse
+from releases.installed import Pool
 from waits import wait_for
 
 from ralnode.api import RefusedError

@@ -3,9 +3,9 @@
 import stat
 
 import pytest
-from memory_dags import file_of, folder_of
-from mount_clients import RawMount
-from releases import Pool
+from mounting.clients import RawMount
+from releases.installed import Pool
+from samples.memory_dags import file_of, folder_of
 
 from ralnode_command_mount.messages import Attributes, Hello, List, Make, Remove, Rename, SetAttributes
 

@@ -8,8 +8,8 @@ import subprocess
 import time
 
 import pytest
-from mounts import Mount, needs_fuse
-from releases import Pool
+from mounting.mounts import Mount, needs_fuse
+from releases.installed import Pool
 from waits import wait_for
 
 pytestmark = [pytest.mark.slow, needs_fuse]

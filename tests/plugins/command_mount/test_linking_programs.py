@@ -5,9 +5,9 @@ import shutil
 import subprocess
 
 import pytest
-from mount_clients import MIB, contents
-from mounts import Mount, describe_tree, differences, needs_fuse
-from releases import Pool
+from mounting.clients import MIB, contents
+from mounting.mounts import Mount, describe_tree, differences, needs_fuse
+from releases.installed import Pool
 from waits import LIMIT_SECONDS
 
 pytestmark = [pytest.mark.slow, needs_fuse]

@@ -8,9 +8,9 @@ from contextlib import closing, suppress
 from functools import partial
 
 import pytest
-from home_nodes import Home
-from mount_clients import fails_with
-from releases import Pool
+from mounting.clients import fails_with
+from pools.home_nodes import Home
+from releases.installed import Pool
 from waits import LIMIT_SECONDS, NEVER_SECONDS
 
 from ralnode.api import Facts, RalnodeError

@@ -3,12 +3,12 @@
 import errno
 import os
 
-import cli_fork
 import pytest
-from home_nodes import Home
-from mount_clients import RawMount, fails_with
-from mounts import Mount, needs_fuse
-from releases import Pool
+from command_line import cli_fork
+from mounting.clients import RawMount, fails_with
+from mounting.mounts import Mount, needs_fuse
+from pools.home_nodes import Home
+from releases.installed import Pool
 
 from ralnode.cli.main import main
 from ralnode_command_mount import messages

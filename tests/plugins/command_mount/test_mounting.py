@@ -11,8 +11,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
+from stand_ins.webdav_drive import SECRET, Drive
 from waits import LIMIT_SECONDS, until
-from webdav_drive import SECRET, Drive
 
 from ralnode.api import Item, UnavailableError
 from ralnode_command_mount.client.presentation import Presentation

@@ -5,9 +5,9 @@ import os
 import signal
 
 import pytest
-from home_nodes import Home
-from mount_clients import MIB, opened, versions, wait_for_content
-from mounts import needs_fuse
+from mounting.clients import MIB, opened, versions, wait_for_content
+from mounting.mounts import needs_fuse
+from pools.home_nodes import Home
 from waits import wait_for
 
 from ralnode.api import UnavailableError

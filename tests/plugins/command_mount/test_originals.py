@@ -10,7 +10,7 @@ import time
 from dataclasses import replace
 
 import pytest
-from home_nodes import Home
+from pools.home_nodes import Home
 
 from ralnode.dag.build import make_leaf
 from ralnode.dag.profile import V1_2025

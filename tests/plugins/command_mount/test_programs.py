@@ -10,9 +10,9 @@ from contextlib import closing
 from random import Random
 
 import pytest
-from mounts import describe_tree, differences, needs_fuse, wait_for_tree
-from random_file_operations import MIB, apply_in_step
-from releases import write_tree
+from mounting.mounts import describe_tree, differences, needs_fuse, wait_for_tree
+from mounting.random_file_operations import MIB, apply_in_step
+from releases.installed import write_tree
 from waits import LIMIT_SECONDS
 
 pytestmark = [pytest.mark.slow, needs_fuse]

@@ -5,10 +5,10 @@ import re
 from pathlib import Path
 
 import pytest
-from interop_recipes import DOCS, recipe
-from mounts import needs_fuse
-from recipe_machines import RecipeMachine
-from releases import ROOT, Pool, write_tree
+from interop.recipes import DOCS, recipe
+from mounting.mounts import needs_fuse
+from mounting.recipe_machines import RecipeMachine
+from releases.installed import ROOT, Pool, write_tree
 from waits import wait_for
 
 pytestmark = [pytest.mark.slow, needs_fuse, pytest.mark.skipif(os.geteuid() != 0, reason="these units run as root")]

@@ -5,10 +5,10 @@ import stat
 from contextlib import contextmanager
 
 import pytest
-from home_nodes import Home
-from mount_clients import MIB, RawMount, opened, write_synced
-from mounts import Mount, needs_fuse
-from releases import Pool
+from mounting.clients import MIB, RawMount, opened, write_synced
+from mounting.mounts import Mount, needs_fuse
+from pools.home_nodes import Home
+from releases.installed import Pool
 
 from ralnode.namespace.model.renamed_paths import note_rename
 from ralnode_command_mount import messages

@@ -7,9 +7,9 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from mount_clients import MIB, fails_with, opened, patched, wait_for_copies, write_synced
-from mounts import Mount, needs_fuse
-from releases import Pool
+from mounting.clients import MIB, fails_with, opened, patched, wait_for_copies, write_synced
+from mounting.mounts import Mount, needs_fuse
+from releases.installed import Pool
 from waits import wait_for
 
 pytestmark = [pytest.mark.release, needs_fuse]

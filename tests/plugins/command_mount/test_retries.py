@@ -14,11 +14,11 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from helper_processes import wait_while_running
-from mount_clients import MIB, RawMount, contents, fails_with, opened, versions
-from mounts import Mount, needs_fuse
-from releases import Pool
-from status_words import words_of
+from harness.helper_processes import wait_while_running
+from mounting.clients import MIB, RawMount, contents, fails_with, opened, versions
+from mounting.mounts import Mount, needs_fuse
+from pools.status_words import words_of
+from releases.installed import Pool
 from waits import wait_for
 
 from ralnode_command_mount import messages

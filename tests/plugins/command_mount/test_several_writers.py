@@ -6,9 +6,9 @@ import stat
 from pathlib import Path
 
 import pytest
-from mount_clients import contents, opened, versions, write_synced
-from mounts import Mount, needs_fuse
-from releases import Pool
+from mounting.clients import contents, opened, versions, write_synced
+from mounting.mounts import Mount, needs_fuse
+from releases.installed import Pool
 from waits import wait_for
 
 pytestmark = [pytest.mark.slow, needs_fuse]

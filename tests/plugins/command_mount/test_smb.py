@@ -11,7 +11,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from smb_hosts import RELEASED_SECTION, describe_host, make_host, unit_command, write_program
+from smb.hosts import RELEASED_SECTION, describe_host, make_host, unit_command, write_program
 
 from ralnode.api import LocalError, PeerError
 from ralnode.cli.main import main

@@ -9,10 +9,10 @@ from contextlib import contextmanager
 from itertools import count
 
 import pytest
-import smb_client as smb
-from mount_clients import MIB, a_moment_ago, versions
-from mounts import needs_fuse
-from smb_lab import SUITES, samba_tree, smb_lab
+from mounting.clients import MIB, a_moment_ago, versions
+from mounting.mounts import needs_fuse
+from smb import client as smb
+from smb.lab import SUITES, samba_tree, smb_lab
 from waits import wait_for
 
 pytestmark = [pytest.mark.release, needs_fuse]

@@ -4,7 +4,7 @@ import pwd
 from dataclasses import replace
 
 import pytest
-from typed_names import TWINS
+from samples.typed_names import TWINS
 
 from ralnode.access import nt_hashes
 from ralnode.access.user_names import normalize_name

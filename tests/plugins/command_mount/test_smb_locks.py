@@ -8,11 +8,11 @@ import re
 import struct
 
 import pytest
-from mounts import Mount, needs_fuse
-from releases import Pool
-from smb_client import ALL_RIGHTS, READ_WRITE, SmbClient, SmbError
-from smb_hosts import PASSWORD, RELEASED_SECTION, needs_samba
-from smb_machines import SmbMachine
+from mounting.mounts import Mount, needs_fuse
+from releases.installed import Pool
+from smb.client import ALL_RIGHTS, READ_WRITE, SmbClient, SmbError
+from smb.hosts import PASSWORD, RELEASED_SECTION, needs_samba
+from smb.machines import SmbMachine
 
 pytestmark = [pytest.mark.slow, needs_fuse, needs_samba]
 

@@ -1,8 +1,8 @@
 """The pool keeps an NT hash only for a serving machine's key, and only for the user's current password."""
 
 import pytest
-from home_nodes import Home, know_each_other
-from household import PASSWORD, household
+from pools.home_nodes import Home, know_each_other
+from pools.household import PASSWORD, household
 from waits import until
 
 from ralnode.access import nt_hashes, passwords

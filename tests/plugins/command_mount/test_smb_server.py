@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from helper_processes import wait_while_running
-from mounts import Mount, needs_fuse
-from releases import Pool
-from smb_hosts import Samba, describe_host, make_host, needs_samba, unit_command
+from harness.helper_processes import wait_while_running
+from mounting.mounts import Mount, needs_fuse
+from releases.installed import Pool
+from smb.hosts import Samba, describe_host, make_host, needs_samba, unit_command
 from waits import wait_for
 
 from ralnode.cli.main import main

@@ -4,13 +4,13 @@ import re
 import shlex
 
 import pytest
-from guide_lab import run_in_terminal
-from mounts import needs_fuse
-from releases import Pool
-from smb_hosts import PASSWORD, SMBD, needs_samba
-from smb_machines import SmbMachine
-from spawned_node import SOURCE
-from typed_names import SPELLINGS
+from mounting.mounts import needs_fuse
+from pools.spawned_node import SOURCE
+from releases.installed import Pool
+from samples.typed_names import SPELLINGS
+from services.guide_lab import run_in_terminal
+from smb.hosts import PASSWORD, SMBD, needs_samba
+from smb.machines import SmbMachine
 from waits import wait_for
 
 pytestmark = [pytest.mark.release(reason="Samba is an outside program"), needs_fuse, needs_samba]

@@ -8,10 +8,10 @@ import signal
 from contextlib import contextmanager
 
 import pytest
-from mounts import Mount, needs_fuse
-from releases import Pool
-from smb_hosts import PASSWORD, needs_samba
-from smb_machines import HELPER, POOL_MOUNT, SmbMachine
+from mounting.mounts import Mount, needs_fuse
+from releases.installed import Pool
+from smb.hosts import PASSWORD, needs_samba
+from smb.machines import HELPER, POOL_MOUNT, SmbMachine
 from waits import wait_for
 
 pytestmark = [pytest.mark.release, needs_fuse, needs_samba]

@@ -4,8 +4,8 @@ import os
 import shutil
 
 import pytest
-from mounts import Mount, needs_fuse
-from releases import Pool
+from mounting.mounts import Mount, needs_fuse
+from releases.installed import Pool
 from waits import wait_for
 
 pytestmark = [pytest.mark.slow, needs_fuse]

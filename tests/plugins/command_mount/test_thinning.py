@@ -1,7 +1,7 @@
 """The rule that bounds a mount's history, on real tables and a clock that the test sets."""
 
 import pytest
-from name_tables import Tables, content
+from names.name_tables import Tables, content
 
 from ralnode.api import Facts
 from ralnode.api.policy import QuotaError

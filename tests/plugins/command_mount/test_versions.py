@@ -7,8 +7,7 @@ import sqlite3
 from contextlib import closing
 
 import pytest
-from memory_dags import file_of, folder_of
-from mount_clients import (
+from mounting.clients import (
     MIB,
     RawMount,
     a_moment_ago,
@@ -23,7 +22,8 @@ from mount_clients import (
     wait_until_known,
     write_synced,
 )
-from mounts import needs_fuse
+from mounting.mounts import needs_fuse
+from samples.memory_dags import file_of, folder_of
 from waits import wait_for
 
 from ralnode.dag import cid

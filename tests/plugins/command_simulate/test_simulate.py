@@ -12,7 +12,7 @@ from ralnode.api import UnavailableError
 from ralnode.cli.main import main
 
 if TYPE_CHECKING:
-    from cli_process import Cli, CliNode
+    from command_line.cli_process import Cli, CliNode
 else:
     Cli = CliNode = Any
 

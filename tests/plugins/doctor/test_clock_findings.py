@@ -5,7 +5,7 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
-from page_status import node, status
+from page.status import node, status
 
 from ralnode.api import UnavailableError
 from ralnode.api.checks import Level

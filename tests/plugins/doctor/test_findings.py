@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 import pytest
-from judged_pool import ANN, BOB, ME, NODES, Pool
-from page_status import node, status
+from page.status import node, status
+from stand_ins.judged_pool import ANN, BOB, ME, NODES, Pool
 
 from ralnode.api import Instant, Liveness
 from ralnode.api._status_text import with_remarks

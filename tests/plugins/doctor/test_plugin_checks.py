@@ -4,7 +4,7 @@ import sys
 from dataclasses import replace
 
 import pytest
-from page_status import node, status
+from page.status import node, status
 
 from ralnode.api.checks import Finding, Level
 from ralnode.api.problems import Problem

@@ -7,7 +7,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from reader_process import ANNA, NODE, ReaderProcess
+from services.reader_process import ANNA, NODE, ReaderProcess
 
 from ralnode.api.checks import Level
 from ralnode.internal import reader_protocol as protocol

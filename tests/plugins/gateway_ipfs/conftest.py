@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 
 import pytest
-from memory_node import MemoryNode
+from stand_ins.memory_node import MemoryNode
 from waits import LIMIT_SECONDS
 
 from ralnode.dag import cid as cids

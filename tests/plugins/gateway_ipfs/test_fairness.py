@@ -5,7 +5,7 @@ import contextlib
 import socket
 
 import pytest
-from certificates import make_certificate
+from samples.certificates import make_certificate
 
 from ralnode.api.serve import CONNECTIONS_PER_CLIENT_MAX
 from ralnode.dag import cid as cids

@@ -7,7 +7,7 @@ import socket
 from contextlib import asynccontextmanager
 
 import pytest
-from cli_process import new_node, program  # noqa: F401
+from command_line.cli_process import new_node, program  # noqa: F401
 from waits import free_port, in_background, until
 
 from ralnode.core.config.parsing import parse

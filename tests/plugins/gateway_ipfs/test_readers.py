@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import AsyncIterator
 
 import pytest
-from certificates import make_certificate
+from samples.certificates import make_certificate
 from waits import LIMIT_SECONDS, NEVER_SECONDS, free_port, in_background, until
 
 from ralnode.api.lan import own_addresses

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from home_nodes import Home
+from pools.home_nodes import Home
 from waits import free_port, until
 
 from ralnode.api import NotFoundError

@@ -11,7 +11,7 @@ from pathlib import Path
 from urllib.request import urlopen
 
 import pytest
-from certificates import make_certificate
+from samples.certificates import make_certificate
 from waits import LIMIT_SECONDS, free_port, in_background, until
 
 from ralnode.api import lanserver

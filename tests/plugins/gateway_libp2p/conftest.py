@@ -3,7 +3,7 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 
 import pytest
-from libp2p_lab import Lab
+from stand_ins.libp2p_lab import Lab
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import Any
 
 import pytest
-from libp2p_lab import Lab
+from stand_ins.libp2p_lab import Lab
 from waits import LIMIT_SECONDS, NEVER_SECONDS, until, watching
 
 from ralnode.api import UnavailableError

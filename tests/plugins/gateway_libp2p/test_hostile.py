@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
-from libp2p_lab import Lab, Running, identity
+from stand_ins.libp2p_lab import Lab, Running, identity
 from waits import LIMIT_SECONDS, NEVER_SECONDS, until
 
 from ralnode.api import StorageError, UnavailableError

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 import pytest
-from libp2p_lab import Lab, identity
+from stand_ins.libp2p_lab import Lab, identity
 from waits import free_port, until
 
 from ralnode.api import ConfigError

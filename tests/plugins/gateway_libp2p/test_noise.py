@@ -6,7 +6,7 @@ from hashlib import sha256
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
-from libp2p_lab import identity
+from stand_ins.libp2p_lab import identity
 
 from ralnode_gateway_libp2p.connection import LocalPeer
 from ralnode_gateway_libp2p.fields import WireError

@@ -6,8 +6,8 @@ import asyncio
 from pathlib import Path
 
 import pytest
-from home_nodes import Home, add
-from libp2p_lab import Lab
+from pools.home_nodes import Home, add
+from stand_ins.libp2p_lab import Lab
 from waits import until
 
 from ralnode.dag import cid as cids

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from memory_node import MemoryNode
+from stand_ins.memory_node import MemoryNode
 from waits import LIMIT_SECONDS, until
 
 from ralnode_gateway_pinning import worker

@@ -13,8 +13,8 @@ from typing import Any
 import boto3
 import pytest
 from botocore.config import Config
-from certificates import make_certificate
-from memory_node import MemoryNode
+from samples.certificates import make_certificate
+from stand_ins.memory_node import MemoryNode
 from starlette.responses import Response
 from waits import NEVER_SECONDS, free_port
 

@@ -9,7 +9,7 @@ import random
 import pytest
 from boto3.s3.transfer import TransferConfig
 from botocore.exceptions import ClientError
-from home_nodes import Home
+from pools.home_nodes import Home
 
 MIB = 1 << 20
 

@@ -9,7 +9,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
-from home_nodes import Home
+from pools.home_nodes import Home
 from waits import LIMIT_SECONDS, NEVER_SECONDS, until
 
 from ralnode.blocks.reader import RecentFiles

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 from botocore.exceptions import ClientError
-from home_nodes import Home, know_each_other
+from pools.home_nodes import Home, know_each_other
 from waits import until
 
 from ralnode.api import Facts

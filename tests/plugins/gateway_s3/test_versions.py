@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 from botocore.exceptions import ClientError
-from home_nodes import Home
+from pools.home_nodes import Home
 
 from ralnode.api import limits
 

@@ -2,8 +2,8 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
+from stand_ins.webdav_drive import Drive
 from waits import free_port
-from webdav_drive import Drive
 
 from ralnode_gateway_webdav.options import WebdavOptions
 

@@ -1,9 +1,9 @@
 """Real clients and proxies send requests that are unusual but valid."""
 
 import pytest
-from home_nodes import Home
-from household import household
-from webdav_drive import Drive
+from pools.home_nodes import Home
+from pools.household import household
+from stand_ins.webdav_drive import Drive
 
 TYPE = "{DAV:}getcontenttype"
 BYTES = "application/octet-stream"

@@ -8,8 +8,8 @@ from random import Random
 from xml.etree import ElementTree
 
 import pytest
+from stand_ins.webdav_drive import Drive, sign_in
 from waits import LIMIT_SECONDS
-from webdav_drive import Drive, sign_in
 
 from ralnode.api import NotFoundError, UnavailableError
 

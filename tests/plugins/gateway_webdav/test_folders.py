@@ -4,7 +4,7 @@ from dataclasses import replace
 from xml.etree import ElementTree
 
 import pytest
-from webdav_drive import Drive
+from stand_ins.webdav_drive import Drive
 
 from ralnode.api import Facts
 from ralnode_gateway_webdav import read_methods

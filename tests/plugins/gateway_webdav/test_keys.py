@@ -5,8 +5,8 @@ import socket
 from pathlib import Path
 
 import pytest
+from stand_ins.webdav_drive import Drive, sign_in
 from waits import in_background, until
-from webdav_drive import Drive, sign_in
 
 from ralnode.api import ConfigError
 from ralnode_gateway_webdav.options import WebdavOptions

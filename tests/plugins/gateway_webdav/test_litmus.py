@@ -6,7 +6,7 @@ import shutil
 from pathlib import Path
 
 import pytest
-from webdav_drive import SECRET, Drive
+from stand_ins.webdav_drive import SECRET, Drive
 
 pytestmark = pytest.mark.slow
 

@@ -3,7 +3,7 @@
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from webdav_drive import Answer, Drive
+from stand_ins.webdav_drive import Answer, Drive
 
 from ralnode_gateway_webdav import locks
 from ralnode_gateway_webdav.call import State, StateList, read_if

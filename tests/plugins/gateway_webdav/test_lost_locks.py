@@ -6,9 +6,9 @@ from contextlib import AsyncExitStack
 from dataclasses import replace
 
 import pytest
-from home_nodes import Home
+from pools.home_nodes import Home
+from stand_ins.webdav_drive import Drive
 from waits import free_port
-from webdav_drive import Drive
 
 from ralnode.api import Facts
 from ralnode_gateway_webdav import claims

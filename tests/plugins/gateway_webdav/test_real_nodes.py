@@ -5,9 +5,9 @@ import random
 from pathlib import Path
 
 import pytest
-from home_nodes import Home, know_each_other
+from pools.home_nodes import Home, know_each_other
+from stand_ins.webdav_drive import request
 from waits import until
-from webdav_drive import request
 
 from ralnode.api import Health
 

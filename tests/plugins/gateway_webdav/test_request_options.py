@@ -5,7 +5,7 @@ import hashlib
 import zlib
 
 import pytest
-from webdav_drive import Drive
+from stand_ins.webdav_drive import Drive
 
 from ralnode_gateway_webdav.lock_tokens import Terms
 from ralnode_gateway_webdav.locks import Locks

@@ -1,7 +1,7 @@
 """Names are listed as written, found by any spelling, and never replaced by accident."""
 
 import pytest
-from webdav_drive import SECRET, Drive
+from stand_ins.webdav_drive import SECRET, Drive
 
 from ralnode.api import ProgramKey
 

@@ -3,7 +3,7 @@
 from functools import partial
 
 import pytest
-from webdav_drive import Drive
+from stand_ins.webdav_drive import Drive
 
 LOCK = '<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope><locktype><write/></locktype></lockinfo>'
 PATCH = '<propertyupdate xmlns="DAV:"><set><prop><a xmlns="x:">1</a></prop></set></propertyupdate>'

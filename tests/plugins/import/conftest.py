@@ -13,9 +13,9 @@ from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
-from cli_process import cli, new_node, node, program  # noqa: F401
-from lone_writes import lone_writes
-from memory_dags import MemoryClient, MemoryDag, depth_first, file_of, folder_of
+from command_line.cli_process import cli, new_node, node, program  # noqa: F401
+from samples.memory_dags import MemoryClient, MemoryDag, depth_first, file_of, folder_of
+from stand_ins.lone_writes import lone_writes
 
 from ralnode.api import BlockClient
 from ralnode.api.httpaddress import GatewayAddress

@@ -4,8 +4,8 @@ import asyncio
 import random
 
 import pytest
-from lone_writes import lone_writes
-from memory_dags import MemorySource
+from samples.memory_dags import MemorySource
+from stand_ins.lone_writes import lone_writes
 from waits import until
 
 from ralnode.api import RefusedError, UnavailableError, UsageError

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
-from certificates import make_certificate
+from samples.certificates import make_certificate
 from waits import LIMIT_SECONDS, NEVER_SECONDS
 
 from ralnode.api import (

@@ -10,7 +10,7 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
-from page_status import node
+from page.status import node
 
 from ralnode.api import Liveness, NotFoundError, RefusedError, UnavailableError, UsageError
 from ralnode.api._joining import NOT_JOINED

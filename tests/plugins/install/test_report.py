@@ -6,8 +6,8 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from cli_process import CliNode
-from spawned_node import SOURCE
+from command_line.cli_process import CliNode
+from pools.spawned_node import SOURCE
 
 from ralnode.api.quantities import format_size
 from ralnode.cli.main import main

@@ -7,10 +7,10 @@ import shlex
 import subprocess
 
 import pytest
-from interop_recipes import filled, recipe
-from mounts import Mount
-from offsite_repository import Repository, is_unfinished, needs_tools
-from releases import Pool, write_tree
+from interop.offsite_repository import Repository, is_unfinished, needs_tools
+from interop.recipes import filled, recipe
+from mounting.mounts import Mount
+from releases.installed import Pool, write_tree
 from waits import free_port, wait_for
 
 from ralnode_offsite.folder_settings import SCRIPT_NAME

@@ -7,9 +7,9 @@ from functools import partial
 from types import SimpleNamespace
 
 import pytest
-from household import PASSWORD, basic
-from page_client import Client
-from releases import V0_3, Pool, release
+from page.client import Client
+from pools.household import PASSWORD, basic
+from releases.installed import V0_3, Pool, release
 from waits import free_port, wait_for
 
 from ralnode.api import ClusterStatus, RefusedError, UnavailableError

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 from functools import partial
 
 import pytest
-from name_tables import Tables
+from names.name_tables import Tables
 
 from ralnode.namespace.model.pool_settings import write_settings
 from ralnode.namespace.query.queries import ReadTransaction

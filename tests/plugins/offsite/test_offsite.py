@@ -12,13 +12,13 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from helper_processes import wait_while_running
-from interop_recipes import filled, recipe
-from mounts import describe_tree, differences
-from page_status import node, status
-from releases import FORMAT_2, ROOT, Pool, release, write_tree
-from restic_keys import PASSWORD, lower_key_cost, make_repository
-from status_words import words_of
+from harness.helper_processes import wait_while_running
+from interop.recipes import filled, recipe
+from interop.restic_keys import PASSWORD, lower_key_cost, make_repository
+from mounting.mounts import describe_tree, differences
+from page.status import node, status
+from pools.status_words import words_of
+from releases.installed import FORMAT_2, ROOT, Pool, release, write_tree
 from waits import wait_for
 
 from ralnode.api import Health, LocalError

@@ -3,7 +3,7 @@
 from contextlib import closing
 from functools import partial
 
-from name_tables import Tables
+from names.name_tables import Tables
 
 from ralnode_offsite.pool_ids import _adopt
 

@@ -9,10 +9,10 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from helper_processes import wait_while_running
-from mounts import Mount, describe_tree, differences
-from offsite_repository import Repository, is_unfinished, needs_tools
-from releases import V0_2, V0_3, Pool, release, write_tree
+from harness.helper_processes import wait_while_running
+from interop.offsite_repository import Repository, is_unfinished, needs_tools
+from mounting.mounts import Mount, describe_tree, differences
+from releases.installed import V0_2, V0_3, Pool, release, write_tree
 from waits import wait_for
 
 from ralnode_offsite.folder_settings import SCRIPT_NAME

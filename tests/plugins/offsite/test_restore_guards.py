@@ -6,8 +6,8 @@ import stat
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from releases import V0_3, Pool, release
-from status_words import words_of
+from pools.status_words import words_of
+from releases.installed import V0_3, Pool, release
 from waits import wait_for
 
 from ralnode.api import ClusterStatus, RalnodeError, RefusedError, UsageError

@@ -3,8 +3,8 @@
 import json
 
 import pytest
-from offsite_repository import Repository, needs_tools
-from releases import Pool
+from interop.offsite_repository import Repository, needs_tools
+from releases.installed import Pool
 from waits import wait_for
 
 from ralnode.api.problems import NAMES_IN_DOUBT

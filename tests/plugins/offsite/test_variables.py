@@ -8,8 +8,8 @@ from pathlib import Path
 from unittest import mock
 
 import pytest
-from offsite_repository import Repository, needs_tools
-from releases import ROOT, Pool, write_tree
+from interop.offsite_repository import Repository, needs_tools
+from releases.installed import ROOT, Pool, write_tree
 
 from ralnode.api import ConfigError
 from ralnode_offsite.env_file import parse_env_file

@@ -2,7 +2,7 @@
 
 import numpy as np
 import pytest
-from planned_pool import PlannedPool
+from stand_ins.planned_pool import PlannedPool
 
 from ralnode.engine.blockmap import shards
 from ralnode_planner_rendezvous import points

@@ -4,7 +4,7 @@ import hashlib
 
 import numpy as np
 import pytest
-from planned_pool import PlannedPool
+from stand_ins.planned_pool import PlannedPool
 
 from ralnode.api import PlanNode, View
 from ralnode.api.mixing import mixed

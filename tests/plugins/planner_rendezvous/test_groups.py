@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from planned_pool import PlannedPool, moved_count
+from stand_ins.planned_pool import PlannedPool, moved_count
 
 from ralnode.api import View
 from ralnode.api.limits import GROUP_COUNT, MIB

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
-from cli_process import cli, new_node, node, program  # noqa: F401
+from command_line.cli_process import cli, new_node, node, program  # noqa: F401
 
 Answer = Callable[[BaseHTTPRequestHandler], None]
 

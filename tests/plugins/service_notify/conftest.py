@@ -1,6 +1,6 @@
 import pytest
-from cli_process import cli, new_node, node, program  # noqa: F401
-from inboxes import Http, Inbox
+from command_line.cli_process import cli, new_node, node, program  # noqa: F401
+from stand_ins.inboxes import Http, Inbox
 
 
 @pytest.fixture

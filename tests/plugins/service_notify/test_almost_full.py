@@ -3,7 +3,7 @@
 from dataclasses import replace
 from types import SimpleNamespace
 
-from judged_pool import ANN, BOB, ME, NODES, Pool
+from stand_ins.judged_pool import ANN, BOB, ME, NODES, Pool
 
 from ralnode.api._room import writable_bytes
 from ralnode.api.safety import is_safe

@@ -6,8 +6,8 @@ import urllib.error
 import urllib.request
 
 import pytest
-from certificates import make_certificate
-from inboxes import Http, Inbox
+from samples.certificates import make_certificate
+from stand_ins.inboxes import Http, Inbox
 from waits import wait_for
 
 pytestmark = pytest.mark.slow

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from page_status import NOW_MS, node, status
+from page.status import NOW_MS, node, status
 
 from ralnode.api import Health, Liveness
 from ralnode.api.laptop import LaptopReport

@@ -5,7 +5,7 @@ import urllib.parse
 from http.client import HTTPConnection
 
 import pytest
-from releases import FORMAT_2, Pool, release
+from releases.installed import FORMAT_2, Pool, release
 from waits import LIMIT_SECONDS, wait_for
 
 pytestmark = pytest.mark.slow

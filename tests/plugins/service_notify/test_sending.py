@@ -9,8 +9,8 @@ import ssl
 import threading
 
 import pytest
-from certificates import make_certificate
-from inboxes import Http, Inbox, Request, Smtp
+from samples.certificates import make_certificate
+from stand_ins.inboxes import Http, Inbox, Request, Smtp
 
 from ralnode.api import UsageError, trust
 from ralnode_service_notify import relay, sending

@@ -4,8 +4,8 @@ import asyncio
 from contextlib import suppress
 
 import pytest
-from home_nodes import Home, know_each_other
-from inboxes import Inbox, Smtp
+from pools.home_nodes import Home, know_each_other
+from stand_ins.inboxes import Inbox, Smtp
 from waits import LIMIT_SECONDS, until
 
 from ralnode.api import Facts, LocalError, RalnodeError, UsageError

@@ -1,7 +1,7 @@
 """The fixtures of the smart plugin's tests."""
 
 import pytest
-from smart_machine import SmartMachine
+from disks.smart_machine import SmartMachine
 
 
 @pytest.fixture

@@ -3,10 +3,10 @@
 from dataclasses import replace
 
 import pytest
-from home_nodes import Home, faults_of
-from page_nodes import page_of
-from smart_machine import PROGRAM, ata, nvme
-from status_words import words_of
+from disks.smart_machine import PROGRAM, ata, nvme
+from page.nodes import page_of
+from pools.home_nodes import Home, faults_of
+from pools.status_words import words_of
 from waits import until
 
 from ralnode.api import Health, LocalError

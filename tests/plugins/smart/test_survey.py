@@ -1,7 +1,7 @@
 """Which disks root asks, and what it makes of their answers."""
 
 import pytest
-from smart_machine import PROGRAM, ata, attribute, nvme
+from disks.smart_machine import PROGRAM, ata, attribute, nvme
 
 from ralnode.internal.devices import entry_of
 from ralnode.internal.layout import DISK_HEAD

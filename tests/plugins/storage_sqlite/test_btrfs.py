@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from file_systems import Disks, used_bytes
+from disks.file_systems import Disks, used_bytes
 from waits import LIMIT_SECONDS
 
 from ralnode.api import Block, StorageFullError

@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from power_cut import PoweredDisk, powered_disk
+from disks.power_cut import PoweredDisk, powered_disk
 from waits import LIMIT_SECONDS
 
 from ralnode.api import Held

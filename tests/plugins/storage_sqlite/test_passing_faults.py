@@ -8,7 +8,7 @@ from contextlib import closing
 from itertools import product
 
 import pytest
-from failing_disk import FailingDisk, zero_root_page
+from disks.failing_disk import FailingDisk, zero_root_page
 from waits import until, watching
 
 from ralnode.api import Held, StorageError, StorageFullError

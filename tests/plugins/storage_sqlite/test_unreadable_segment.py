@@ -4,7 +4,7 @@ import errno
 import os
 
 import pytest
-from failing_disk import FailingDisk
+from disks.failing_disk import FailingDisk
 from waits import until
 
 from ralnode.api import Held, StorageError

@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from power_cut import PoweredDisk, powered_disk
-from releases import V0_3, release
+from disks.power_cut import PoweredDisk, powered_disk
+from releases.installed import V0_3, release
 
 from ralnode.api import Block, Held
 from ralnode.testing.store_under_test import keys_of, make_blocks

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
-from page_client import Web
+from page.client import Web
 
 from ralnode.access import passwords
 

@@ -9,8 +9,8 @@ from urllib.parse import quote, unquote
 
 import pytest
 from markupsafe import escape
-from page_client import Web
-from page_status import node, status
+from page.client import Web
+from page.status import node, status
 
 ATTIC, CELLAR = "12D3KooWattic", "12D3KooWcellar"
 

@@ -3,9 +3,9 @@
 import json
 from urllib.parse import urlsplit
 
-from home_nodes import whole
-from page_client import Client
-from page_nodes import running
+from page.client import Client
+from page.nodes import running
+from pools.home_nodes import whole
 
 from ralnode.control.commands.registry import run
 

@@ -7,7 +7,7 @@ import logging
 from urllib.parse import quote, urlencode
 
 import pytest
-from page_client import Client, Web
+from page.client import Client, Web
 
 pytestmark = pytest.mark.slow
 

@@ -13,7 +13,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from photos import HEIC, needs_libheif
+from samples.photos import HEIC, needs_libheif
 
 from ralnode_ui_web import confinement
 

@@ -4,8 +4,8 @@ import html
 import re
 
 import pytest
-from home_nodes import Home, know_each_other
-from household import PASSWORD, household
+from pools.home_nodes import Home, know_each_other
+from pools.household import PASSWORD, household
 from waits import until
 
 from ralnode.access import nt_hashes

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator
 from urllib.parse import unquote
 
 import pytest
-from page_client import FakeFile, FakeFolder, Web
+from page.client import FakeFile, FakeFolder, Web
 
 from ralnode.api import UnavailableError
 from ralnode.dag import cid

@@ -6,8 +6,8 @@ import json
 from dataclasses import asdict, replace
 
 import pytest
-from page_client import Web
-from page_status import status
+from page.client import Web
+from page.status import status
 
 from ralnode.api import EventLine
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from page_client import Client, Web
+from page.client import Client, Web
 from waits import LIMIT_SECONDS
 
 from ralnode.api import serve

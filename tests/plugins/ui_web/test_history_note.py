@@ -1,6 +1,6 @@
 """A file's page states the rule by which its earlier versions are kept."""
 
-from page_nodes import page_of, put, running
+from page.nodes import page_of, put, running
 
 from ralnode.control.commands.registry import run
 

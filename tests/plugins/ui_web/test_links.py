@@ -14,8 +14,8 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import pytest
-from page_client import Answer, Client
-from page_nodes import href, page_of, put, running, share
+from page.client import Answer, Client
+from page.nodes import href, page_of, put, running, share
 from starlette.requests import Request
 from waits import LIMIT_SECONDS
 

@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from page_status import ScriptedNode, page_of, status
+from page.status import ScriptedNode, page_of, status
 from waits import LIMIT_SECONDS
 
 from ralnode.api import ClusterStatus, EventLine, Liveness

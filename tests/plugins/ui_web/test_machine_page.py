@@ -7,10 +7,10 @@ from unittest.mock import AsyncMock
 from urllib.parse import urlsplit
 
 import pytest
-from page_client import Client, signed_in
-from page_nodes import page_of, running
-from page_status import entry, status
-from spawned_node import CURRENT, LOOPBACK, SpawnedNode
+from page.client import Client, signed_in
+from page.nodes import page_of, running
+from page.status import entry, status
+from pools.spawned_node import CURRENT, LOOPBACK, SpawnedNode
 from waits import wait_for
 
 from ralnode.api import RefusedError, UnavailableError, UsageError

@@ -5,8 +5,8 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from manual_crawl import crawl_manual
-from page_status import node, status
+from page.manual_crawl import crawl_manual
+from page.status import node, status
 
 import ralnode_ui_web
 from ralnode.api import Health

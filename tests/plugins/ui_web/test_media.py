@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 
 import pytest
-from page_client import FakeFile, FakeFolder, Web
+from page.client import FakeFile, FakeFolder, Web
 
 from ralnode.api import qr
 from ralnode_ui_web.bounds import SMALL_PICTURE_BYTES_MAX

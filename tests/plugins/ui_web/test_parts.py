@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from page_status import NOW_MS, entry, node, sorted_lines, status
+from page.status import NOW_MS, entry, node, sorted_lines, status
 
 from ralnode.api import CheckStatus, EventLine, Health, Liveness, PlanChange
 from ralnode.api.laptop import LaptopReport

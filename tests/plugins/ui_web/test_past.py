@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from page_client import Web
-from page_nodes import page_of, running
-from page_status import status
+from page.client import Web
+from page.nodes import page_of, running
+from page.status import status
 
 
 async def test_a_day_beyond_the_calendar_is_refused(tmp_path: Path) -> None:

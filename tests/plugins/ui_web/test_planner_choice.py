@@ -1,8 +1,8 @@
 """An administrator chooses the pool's planner on the page, after the same preview as on the command line."""
 
 import pytest
-from home_nodes import Home
-from page_nodes import page_of, put
+from page.nodes import page_of, put
+from pools.home_nodes import Home
 from waits import until
 
 IDLE = """

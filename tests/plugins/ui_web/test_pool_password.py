@@ -4,7 +4,7 @@ import json
 from dataclasses import replace
 
 import pytest
-from page_client import Web
+from page.client import Web
 from waits import until
 
 from ralnode.api import LocalError

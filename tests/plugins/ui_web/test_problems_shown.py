@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from page_status import node, status
+from page.status import node, status
 
 from ralnode.api import Health
 from ralnode.api.problems import CLOCK_WRONG, LEFT_OUT, READ_ONLY, UNREADABLE, Problem

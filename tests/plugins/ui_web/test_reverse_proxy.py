@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 from markupsafe import escape
-from page_client import Web
+from page.client import Web
 
 from ralnode.internal.reverse_proxy import ProxyHeaders, is_proxied, prefix_of
 from ralnode_gateway_webdav.options import WebdavOptions

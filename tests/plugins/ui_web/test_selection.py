@@ -9,8 +9,8 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
-from page_client import Answer, Client
-from page_nodes import href, page_of, put, running, share
+from page.client import Answer, Client
+from page.nodes import href, page_of, put, running, share
 
 from ralnode.api import Facts
 from ralnode.namespace.model.rows import Content, Kind, encode_facts

@@ -12,8 +12,8 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from certificates import make_certificate
-from page_client import Client, Web, signed_in
+from page.client import Client, Web, signed_in
+from samples.certificates import make_certificate
 from waits import LIMIT_SECONDS, NEVER_SECONDS
 
 from ralnode.access import passwords

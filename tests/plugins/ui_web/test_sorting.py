@@ -9,8 +9,8 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from page_client import Answer
-from page_nodes import href, page_of, put, running, share
+from page.client import Answer
+from page.nodes import href, page_of, put, running, share
 
 from ralnode.api import Facts
 from ralnode.control.commands.registry import run

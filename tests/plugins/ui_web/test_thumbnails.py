@@ -17,9 +17,9 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from page_client import FakeFile, Web
-from photos import HEIC, PICTURES, QUARTERS, colours, encoded, needs_libheif, opened, quarters
+from page.client import FakeFile, Web
 from PIL import ExifTags, Image, ImageCms, PngImagePlugin
+from samples.photos import HEIC, PICTURES, QUARTERS, colours, encoded, needs_libheif, opened, quarters
 from waits import until, watching
 
 from ralnode.api.checks import Level

@@ -14,8 +14,8 @@ from urllib.parse import urlencode
 
 import pytest
 from markupsafe import escape
-from page_client import Client
-from page_nodes import page_of, running
+from page.client import Client
+from page.nodes import page_of, running
 from waits import LIMIT_SECONDS, until
 
 from ralnode.api import Content, Facts

@@ -7,7 +7,7 @@ import random
 from collections.abc import AsyncIterator, Iterator
 
 import pytest
-from page_client import Client, Web
+from page.client import Client, Web
 
 from ralnode.api import Facts, UsageError
 from ralnode.testing.memory_tree import MemoryTree

@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 import pytest
-from page_status import status
-from usage_days import days_of, usage_answer
+from page.status import status
+from samples.usage_days import days_of, usage_answer
 
 from ralnode.api import EventLine
 from ralnode_ui_web.repairs import repairs

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from page_status import ScriptedNode, entry, node, status
+from page.status import ScriptedNode, entry, node, status
 from waits import LIMIT_SECONDS
 
 from ralnode.api import ClusterStatus, Context, EventLine, Health, Liveness, LocalError, Metric, Settings

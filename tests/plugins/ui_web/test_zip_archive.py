@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from interop_tools import tool
-from page_client import FakeFile, FakeFolder
+from interop.tools import tool
+from page.client import FakeFile, FakeFolder
 
 from ralnode.api import RefusedError, UnavailableError
 from ralnode_ui_web.zip_archive import Member, write_zip
@@ -68,7 +68,7 @@ def unzip(*arguments: str | Path) -> bytes:
 def stream_to_java(path: Path) -> dict[str, int]:
     """Return the size of each member, as Java's streaming reader finds it. That reader also checks the content."""
     with path.open("rb") as archive:
-        source = Path(__file__).parents[2] / "support" / "Clients.java"
+        source = Path(__file__).parents[2] / "support/interop/Clients.java"
         lines = subprocess.check_output([tool("java"), source, "zip"], stdin=archive).decode().splitlines()
     return {name: int(size) for size, _, name in (line.partition(" ") for line in lines)}
 

@@ -4,7 +4,7 @@ import os
 from contextlib import closing
 
 import pytest
-from name_tables import Tables, content
+from names.name_tables import Tables, content
 
 from ralnode.files.ingest.file_index import IndexEntry, Presence
 from ralnode.localfs.model import FILE, Stamp

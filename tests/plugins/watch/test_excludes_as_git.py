@@ -3,7 +3,7 @@
 import shutil
 
 import pytest
-from gitignore_cases import CASES, FILES, kept_by_git, write_files
+from samples.gitignore_cases import CASES, FILES, kept_by_git, write_files
 
 
 @pytest.mark.slow

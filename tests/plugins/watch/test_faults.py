@@ -6,9 +6,9 @@ import random
 import threading
 
 import pytest
-from home_nodes import states, whole
+from pools.home_nodes import states, whole
+from pools.watch_lab import watch_lab
 from waits import until, watching
-from watch_lab import watch_lab
 
 from ralnode.engine.blockmap.block_rows import LINKED
 from ralnode.files.ingest.file_index import Presence

@@ -6,8 +6,8 @@ from dataclasses import asdict, replace
 from pathlib import Path
 
 import pytest
-from reader_process import ANNA, NODE, OTTO, ReaderProcess, write_as
-from released_acls import grant, grant_tree
+from releases.released_acls import grant, grant_tree
+from services.reader_process import ANNA, NODE, OTTO, ReaderProcess, write_as
 
 from ralnode.api import LocalError
 from ralnode.internal import access, acl, data_folder_dropin

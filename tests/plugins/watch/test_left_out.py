@@ -6,8 +6,8 @@ import random
 import shutil
 
 import pytest
+from pools.watch_lab import watch_lab
 from waits import in_background, until
-from watch_lab import watch_lab
 
 from ralnode.engine.blockmap.block_rows import LINKED
 from ralnode_watch.folder import FolderWatcher

@@ -8,8 +8,8 @@ from urllib.parse import urljoin
 from urllib.request import urlopen
 
 import pytest
-from cli_process import CliNode
-from status_words import words_of
+from command_line.cli_process import CliNode
+from pools.status_words import words_of
 
 from ralnode.api.left_out import FolderSummary, LeftOutFile
 from ralnode_watch.left_out_command import Machine, _lines

@@ -10,9 +10,9 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass
 
 import pytest
-from home_nodes import Home, states
+from pools.home_nodes import Home, states
+from pools.watch_lab import Lab
 from waits import until
-from watch_lab import Lab
 
 from ralnode.engine.blockmap.block_rows import LINKED
 from ralnode.localfs.birth_time import birth_ns

@@ -3,8 +3,8 @@
 import json
 import random
 
+from pools.watch_lab import watch_lab
 from waits import until
-from watch_lab import watch_lab
 
 from ralnode.engine.blockmap.block_rows import LINKED
 from ralnode.internal.folder_list import FILE, WatchedFolder, read_folders, write_folders

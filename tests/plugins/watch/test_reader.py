@@ -11,10 +11,10 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from home_nodes import Home, know_each_other
-from reader_process import ANNA, NODE, OTTO, ReaderProcess, write_as
+from pools.home_nodes import Home, know_each_other
+from pools.watch_lab import Lab, watch_lab
+from services.reader_process import ANNA, NODE, OTTO, ReaderProcess, write_as
 from waits import until, wait_for
-from watch_lab import Lab, watch_lab
 
 from ralnode.api import RefusedError
 from ralnode.api.problems import WATCH_FAILED

@@ -6,9 +6,9 @@ import shutil
 import sys
 
 import pytest
-from releases import FORMAT_2, Pool, release, write_tree
-from spawned_node import CURRENT
-from status_words import words_of
+from pools.spawned_node import CURRENT
+from pools.status_words import words_of
+from releases.installed import FORMAT_2, Pool, release, write_tree
 from waits import wait_for
 
 from ralnode.api import RalnodeError, RefusedError

@@ -5,9 +5,9 @@ import random
 from contextlib import AsyncExitStack, suppress
 
 import pytest
-from home_nodes import Home
+from pools.home_nodes import Home
+from pools.watch_lab import Lab, watch_lab
 from waits import until
-from watch_lab import Lab, watch_lab
 
 from ralnode.api import RalnodeError
 from ralnode.files.ingest import file_index

@@ -4,9 +4,9 @@ import os
 import shutil
 
 import pytest
-from home_nodes import Home
+from pools.home_nodes import Home
+from pools.watch_lab import Lab, watch_lab
 from waits import until
-from watch_lab import Lab, watch_lab
 
 
 async def test_an_edit_in_place_or_by_rename_is_a_version(lab):

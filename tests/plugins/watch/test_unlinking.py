@@ -1,7 +1,7 @@
 """A node forgets its links into a folder before it loses access to that folder."""
 
 import pytest
-from home_nodes import Home, add, know_each_other, whole
+from pools.home_nodes import Home, add, know_each_other, whole
 from waits import until
 
 from ralnode.engine.blockmap.block_rows import LINKED

@@ -5,11 +5,11 @@ import errno
 import json
 
 import pytest
-from home_nodes import Home, know_each_other
 from inotify_simple import Event, flags
+from pools.home_nodes import Home, know_each_other
+from pools.watch_lab import Lab
 from starlette.requests import Request
 from waits import until
-from watch_lab import Lab
 
 from ralnode.api import Health
 from ralnode.api.safety import is_safe

@@ -12,8 +12,8 @@ from collections import Counter
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
-from entrances import ENTRANCES
-from releases import release
+from pools.entrances import ENTRANCES
+from releases.installed import release
 
 from chaos import shim
 from chaos.faults import FAULTS, UPGRADE

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
-from spawned_node import CURRENT
+from pools.spawned_node import CURRENT
 
 from chaos import clocks, damage
 from chaos.nodes import DISK_TIMEOUT_SECONDS

@@ -8,7 +8,7 @@ import sys
 from itertools import count
 from pathlib import Path
 
-from spawned_node import end_all
+from pools.spawned_node import end_all
 
 from chaos.auditor import COPIES, GREEN, is_green, is_in_doubt
 from chaos.ledger import ABSENT, Change, digest_of

@@ -6,9 +6,9 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
 from http.client import HTTPException
 
-from releases import FORMAT_2, V0_2, V0_3, Machine, release
-from spawned_node import CURRENT
-from unix_http import UnixConnection
+from command_line.unix_http import UnixConnection
+from pools.spawned_node import CURRENT
+from releases.installed import FORMAT_2, V0_2, V0_3, Machine, release
 
 from chaos.folders import DataFolder
 from chaos.shim import Disk, Shim

@@ -16,9 +16,9 @@ from itertools import count
 from pathlib import Path
 
 import pytest
-from entrances import Entrances
-from mounts import Mount
-from releases import Machine, Pool
+from mounting.mounts import Mount
+from pools.entrances import Entrances
+from releases.installed import Machine, Pool
 from waits import LIMIT_SECONDS, free_port, wait_for, wait_until_settled
 
 from chaos import shim, writeback

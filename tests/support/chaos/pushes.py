@@ -7,7 +7,7 @@ import os
 import threading
 from itertools import product
 
-from memory_dags import file_of
+from samples.memory_dags import file_of
 from waits import wait_for
 
 from chaos.ledger import ABSENT, Change, digest_of

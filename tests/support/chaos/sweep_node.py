@@ -21,8 +21,8 @@ limits.USAGE_SECONDS_MIN = 0.05
 limits.USAGE_SECONDS_MAX = limits.SAVE_RETRY_SECONDS = 0.25
 limits.PROBE_SECONDS = limits.FAULT_SECONDS = 0.25
 
-from spawned_node import SpawnedNode  # noqa: E402
-from unix_http import UnixConnection  # noqa: E402
+from command_line.unix_http import UnixConnection  # noqa: E402
+from pools.spawned_node import SpawnedNode  # noqa: E402
 from waits import free_port, wait_for  # noqa: E402
 
 from ralnode.cli.context import load_plugins  # noqa: E402

@@ -6,10 +6,10 @@ from dataclasses import asdict
 from http.client import HTTPConnection, HTTPException
 from itertools import count
 
-from interop_gateways import is_open
-from releases import write_tree
+from interop.gateways import is_open
+from releases.installed import write_tree
+from stand_ins.webdav_drive import sign_in
 from waits import wait_for
-from webdav_drive import sign_in
 
 from ralnode.api import NotFoundError, RalnodeError, UnavailableError
 from ralnode.cli.upload_frames import count_upload, pack

@@ -18,7 +18,7 @@ from functools import partial
 from pathlib import Path
 from random import Random
 
-import private_network
+from harness import private_network
 from waits import wait_for
 
 from chaos import damage, originals, pushes

@@ -8,10 +8,10 @@ from http.client import HTTPException
 from itertools import count
 from random import Random
 
-from entrances import USABLE_ENTRANCES, Entrances
-from memory_dags import file_of
+from pools.entrances import USABLE_ENTRANCES, Entrances
+from samples.memory_dags import file_of
+from stand_ins.webdav_drive import sign_in
 from waits import LIMIT_SECONDS, wait_for
-from webdav_drive import sign_in
 
 from chaos import originals
 from chaos.auditor import COPIES

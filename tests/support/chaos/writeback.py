@@ -5,7 +5,7 @@ process, and the next fsync succeeds. Only when the cache is dropped do the old 
 to again is saved as a whole. A failed fsync of a folder loses nothing in this model.
 
 A power cut also loses every page that was written since its file's last fsync. The names and sizes of files outlast it
-in this model; power_cut.py has a real file system for those.
+in this model; disks/power_cut.py has a real file system for those.
 """
 
 import struct

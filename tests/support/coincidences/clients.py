@@ -15,7 +15,7 @@ import time
 from email.utils import formatdate
 from urllib.parse import quote, urlencode
 
-from page_nodes import page_of
+from page.nodes import page_of
 
 from ralnode.control.protocol.jsonable import to_jsonable
 from ralnode_command_mount import messages

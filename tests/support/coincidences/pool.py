@@ -11,8 +11,8 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from itertools import permutations
 from unittest.mock import patch
 
-from home_nodes import Home, know_each_other
-from household import household
+from pools.home_nodes import Home, know_each_other
+from pools.household import household
 from waits import LIMIT_SECONDS, until
 
 from ralnode.api import PeerError, RalnodeError

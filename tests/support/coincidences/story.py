@@ -9,7 +9,7 @@ import re
 import time
 from contextlib import AsyncExitStack, suppress
 
-from home_nodes import whole
+from pools.home_nodes import whole
 
 from coincidences import clients
 from coincidences.ledger import DAY, EMPTY, HOUR, MINUTE, Ledger, Step

@@ -5,8 +5,8 @@ This is no phase of a round, because it restarts `attic` and leaves the other st
 
 import subprocess
 
-from offsite_repository import Repository
-from releases import Machine
+from interop.offsite_repository import Repository
+from releases.installed import Machine
 
 from chaos.folders import DataFolder
 from chaos.ledger import ABSENT

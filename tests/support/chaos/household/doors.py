@@ -13,8 +13,8 @@ from contextlib import closing, suppress
 from enum import StrEnum
 from urllib.parse import urlencode
 
-from entrances import signed_for_s3
-from webdav_drive import sign_in
+from pools.entrances import signed_for_s3
+from stand_ins.webdav_drive import sign_in
 
 from chaos.ledger import digest_of, is_within
 
@@ -241,7 +241,7 @@ def mount_refusal(mount, path, error):
 
 
 class Smb:
-    """A user's smbclient. It reaches only `node`, on whose `smb_machines.SmbMachine` SMB is enabled."""
+    """A user's smbclient. It reaches only `node`, on whose `smb.machines.SmbMachine` SMB is enabled."""
 
     name = "smb"
 

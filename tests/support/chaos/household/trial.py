@@ -9,10 +9,10 @@ from contextlib import suppress
 from itertools import count
 from random import Random
 
-from aged_pool import past_of
-from mounts import Mount
-from smb_machines import SmbMachine
-from spawned_node import end_all
+from mounting.mounts import Mount
+from pools.aged_pool import past_of
+from pools.spawned_node import end_all
+from smb.machines import SmbMachine
 
 from chaos.auditor import COPIES, Complaint, is_green, is_in_doubt
 from chaos.clocks import History

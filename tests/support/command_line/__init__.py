@@ -1,0 +1,1 @@
+"""Runs ralnode's commands, and talks to the control socket."""

@@ -1,0 +1,1 @@
+"""Real mounts, and programs that use them."""

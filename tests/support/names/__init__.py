@@ -1,0 +1,1 @@
+"""Real tables of names without the rest of a node."""

@@ -1,0 +1,1 @@
+"""Properties that parsers must have for any input, which Hypothesis and the fuzzer both check."""

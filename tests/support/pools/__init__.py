@@ -1,0 +1,1 @@
+"""Real nodes and pools of them. `fixtures` has the two usual ways to start one."""

@@ -1,0 +1,1 @@
+"""Earlier releases, and the scripts that record their data and interfaces."""

@@ -1,0 +1,1 @@
+"""Made-up inputs, such as files, pictures, names and certificates."""
