@@ -17,7 +17,8 @@ import typer
 from command_line.command_tree import load_all_commands, unknown_words
 from interop.gateways import is_open
 from interop.recipes import DOCS, filled, recipe
-from releases.installed import ROOT, Pool, write_tree
+from pools.spawned_pool import Pool, write_tree
+from releases.installed import ROOT
 from waits import wait_for
 
 from ralnode.cli.arguments import split_line

@@ -3,7 +3,7 @@
 import pytest
 from mounting.mounts import needs_fuse
 from pools.household import PASSWORD
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 from smb.hosts import needs_samba
 from smb.machines import SmbMachine
 

@@ -4,7 +4,7 @@ from contextlib import closing
 
 import pytest
 from pools.aged_pool import Past, block_of, content_of, past_of
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 
 from ralnode.files.ingest.file_index import FileIndex, Presence
 from ralnode.namespace.model.rows import DAY_MS, encode_mtime_facts

@@ -22,7 +22,7 @@ from pairs import Figure, options, report, sized
 from ralnode.api.limits import GIB, MIB
 
 sys.path.append(str(Path(__file__).parents[1] / "support"))
-from releases.installed import Machine, Pool
+from pools.spawned_pool import Machine, Pool
 from waits import is_settled, wait_for
 
 FILM_COUNT, FILM_BYTES = sized((36, 16 * MIB), (12, 2 * MIB))

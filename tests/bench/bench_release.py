@@ -26,7 +26,8 @@ from interop.gateways import is_open
 from measured import cpu_seconds
 from mounting.mounts import Mount
 from pools.spawned_node import SOURCE
-from releases.installed import RELEASES, Pool, release, write_tree
+from pools.spawned_pool import Pool, write_tree
+from releases.installed import RELEASES, release
 from s3_load import Endpoint
 from waits import wait_for
 

@@ -33,7 +33,8 @@ from chaos import shim
 from chaos.folders import DataFolder
 from harness import private_network
 from mounting.mounts import Mount
-from releases.installed import V0_3, V0_4, Machine, write_tree
+from pools.spawned_pool import Machine, write_tree
+from releases.installed import V0_3, V0_4
 
 START_COUNTS = sized((6000, 60_000), (60, 600))
 VERSION_COUNT = sized(8640, 50)

@@ -20,7 +20,8 @@ sys.path.append(str(Path(__file__).parents[1] / "support"))
 from interop.gateways import is_open
 from pools.aged_pool import PastOnDisk, past_of
 from pools.spawned_node import SOURCE, end_all
-from releases.installed import V0_3, Pool, release
+from pools.spawned_pool import Pool
+from releases.installed import V0_3, release
 from s3_load import Endpoint
 from waits import is_settled, wait_for
 

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from pools.entrances import Entrances
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 
 FILE_COUNT, FILE_BYTES, CLIENT_COUNT = 200, 4096, 4
 PATIENT = 'second_copy_wait = "30s"'

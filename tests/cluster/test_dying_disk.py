@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 from disks.file_systems import Disks
+from pools.spawned_pool import Pool
 from pools.status_words import words_of
-from releases.installed import Pool
 from waits import wait_for
 
 from ralnode.api import RalnodeError

@@ -4,7 +4,7 @@ import os
 
 import pytest
 from mounting.mounts import Mount, needs_fuse
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 
 pytestmark = needs_fuse
 

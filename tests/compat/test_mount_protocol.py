@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from pools.home_nodes import Home
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 from releases.mount_protocol import Conversation, converse
 
 from ralnode.control.protocol.jsonable import to_jsonable

@@ -5,7 +5,8 @@ import asyncio
 import pytest
 from page.client import Client
 from pools.household import PASSWORD
-from releases.installed import V0_4, Pool, release
+from pools.spawned_pool import Pool
+from releases.installed import V0_4, release
 from waits import wait_for
 
 pytestmark = pytest.mark.slow

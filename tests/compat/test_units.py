@@ -19,7 +19,8 @@ from disks.smart_machine import SmartMachine
 from interop.restic_keys import PASSWORD, make_repository
 from mounting.mounts import needs_fuse
 from pools.spawned_node import CURRENT
-from releases.installed import V0_4, V0_5, Pool, is_since
+from pools.spawned_pool import Pool
+from releases.installed import V0_4, V0_5, is_since
 from services.reader_process import ANNA, ReaderProcess, write_as
 from stand_ins.inboxes import Http, Inbox
 from waits import wait_for

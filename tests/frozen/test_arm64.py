@@ -7,7 +7,7 @@ from random import Random
 from urllib.request import ProxyHandler, build_opener
 
 import pytest
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 from samples.photos import encoded, quarters
 from waits import LIMIT_SECONDS
 

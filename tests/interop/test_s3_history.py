@@ -17,7 +17,8 @@ from botocore.config import Config
 from botocore.exceptions import ClientError
 from interop.gateways import is_open
 from interop.tools import run, tool
-from releases.installed import FORMAT_2, Machine, Pool, release, write_tree
+from pools.spawned_pool import Machine, Pool, write_tree
+from releases.installed import FORMAT_2, release
 from waits import wait_for
 
 pytestmark = pytest.mark.slow

@@ -15,7 +15,7 @@ import pytest
 from names.query_plans import Recorder, scanned_tables
 from pools.entrances import Entrances
 from pools.home_nodes import Home, know_each_other, whole
-from releases.installed import http
+from pools.spawned_pool import http
 from releases.mount_protocol import Conversation, converse
 from waits import LIMIT_SECONDS, free_port, until
 

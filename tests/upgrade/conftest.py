@@ -1,5 +1,5 @@
 import pytest
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 
 
 @pytest.fixture

@@ -3,7 +3,8 @@
 import shutil
 
 import pytest
-from releases.installed import FORMAT_2, release, write_tree
+from pools.spawned_pool import write_tree
+from releases.installed import FORMAT_2, release
 from waits import wait_for
 
 pytestmark = pytest.mark.release

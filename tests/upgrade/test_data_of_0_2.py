@@ -5,9 +5,10 @@ from urllib.error import HTTPError
 from urllib.request import ProxyHandler, build_opener
 
 import pytest
+from pools.spawned_pool import Pool, write_tree
 from releases.data import unpack
 from releases.data_0_2 import CAMERA, DOCS, MODES, ask_s3, await_s3
-from releases.installed import V0_2, V0_3, V0_4, V0_5, Pool, write_tree
+from releases.installed import V0_2, V0_3, V0_4, V0_5
 from waits import LIMIT_SECONDS, wait_for
 
 from ralnode.api import RalnodeError

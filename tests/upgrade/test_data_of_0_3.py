@@ -2,9 +2,10 @@
 
 import pytest
 from mounting.mounts import needs_fuse
+from pools.spawned_pool import Pool
 from releases.data import unpack
 from releases.data_0_3 import OBSERVERS
-from releases.installed import V0_3, V0_4, V0_5, Pool
+from releases.installed import V0_3, V0_4, V0_5
 
 pytestmark = [
     pytest.mark.slow,

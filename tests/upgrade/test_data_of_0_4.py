@@ -6,9 +6,10 @@ import time
 import pytest
 from harness.fake_time import clock_in, needs_faketime
 from mounting.mounts import needs_fuse
+from pools.spawned_pool import Pool
 from releases.data import unpack
 from releases.data_0_4 import JSON_KEYS, OBSERVERS, observe_sign_ins, use_smart_report
-from releases.installed import V0_4, V0_5, Pool
+from releases.installed import V0_4, V0_5
 
 pytestmark = pytest.mark.slow
 needs_offsite = pytest.mark.needs_plugin("offsite")

@@ -7,10 +7,11 @@ import pytest
 from harness.fake_time import clock_in, needs_faketime
 from mounting.mounts import needs_fuse
 from pools.home_nodes import Home
+from pools.spawned_pool import Pool
 from releases.data import unpack
 from releases.data_0_3 import Visitor
 from releases.data_0_5 import EXPIRED, OBSERVERS, observe_pool_ids
-from releases.installed import V0_5, Pool
+from releases.installed import V0_5
 
 from ralnode.blocks.expiry_journal import ExpiryJournal
 from ralnode.dag import cid

@@ -1,7 +1,8 @@
 """Erasing in a pool with a machine of 0.5.0, which cannot delete expired blocks early."""
 
 import pytest
-from releases.installed import V0_5, Pool, release
+from pools.spawned_pool import Pool
+from releases.installed import V0_5, release
 
 
 @pytest.mark.release

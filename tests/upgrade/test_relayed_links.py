@@ -1,7 +1,8 @@
 """A node of an earlier release passes links and their revocation on, and takes none for a key."""
 
 import pytest
-from releases.installed import Pool, release
+from pools.spawned_pool import Pool
+from releases.installed import release
 from waits import wait_for
 
 

@@ -3,7 +3,8 @@
 import os
 
 import pytest
-from releases.installed import Pool, release
+from pools.spawned_pool import Pool
+from releases.installed import release
 from waits import wait_for
 
 from ralnode.api import RalnodeError

@@ -13,9 +13,10 @@ from pathlib import Path
 
 import pytest
 from pools.home_nodes import Home, add, whole
+from pools.spawned_pool import http, write_tree
 from releases import data_0_2, data_0_3, data_0_4, data_0_5
 from releases.data import ALBUM, FILM, NEW_ALBUM, PASSWORD, unpack
-from releases.installed import FORMAT_1, FORMAT_2, RELEASES, V0_2, V0_3, V0_4, V0_5, http, is_since, write_tree
+from releases.installed import FORMAT_1, FORMAT_2, RELEASES, V0_2, V0_3, V0_4, V0_5, is_since
 from waits import wait_for
 
 from ralnode.api import LocalError

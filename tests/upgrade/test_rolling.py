@@ -11,9 +11,11 @@ from functools import partial
 import pytest
 from mounting.mounts import Mount, needs_fuse
 from pools.aged_pool import past_of
+from pools.spawned_node import CURRENT
+from pools.spawned_pool import write_tree
 from pools.status_words import words_of
 from releases.data_0_3 import Visitor
-from releases.installed import CURRENT, FORMAT_1, FORMAT_2, V0_2, V0_3, V0_4, V0_5, release, write_tree
+from releases.installed import FORMAT_1, FORMAT_2, V0_2, V0_3, V0_4, V0_5, release
 from waits import wait_for
 
 from ralnode import __version__

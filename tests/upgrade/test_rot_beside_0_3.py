@@ -4,7 +4,8 @@ import os
 
 import pytest
 from disks.rotting import rot
-from releases.installed import V0_3, release, write_tree
+from pools.spawned_pool import write_tree
+from releases.installed import V0_3, release
 
 from ralnode.api.limits import MIB
 

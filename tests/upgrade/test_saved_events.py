@@ -5,7 +5,8 @@ import time
 from contextlib import closing
 
 import pytest
-from releases.installed import V0_2, Pool, release
+from pools.spawned_pool import Pool
+from releases.installed import V0_2, release
 from waits import wait_for
 
 from ralnode.api import UsageError

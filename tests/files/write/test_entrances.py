@@ -17,7 +17,7 @@ from harness.removed_plugins import ABSENT
 from mounting.mounts import needs_fuse
 from pools.entrances import ENTRANCES, USABLE_ENTRANCES, BrokenOffError, Entrances
 from pools.home_nodes import Home
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 from waits import LIMIT_SECONDS, free_port, until, wait_for
 
 from ralnode.api import Facts, RalnodeError, StorageFullError, UnavailableError

@@ -1,7 +1,7 @@
 """The rows that hold keys and passwords are out of reach of the commands for files."""
 
 import pytest
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 
 
 @pytest.mark.slow

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 from interop.gateways import is_open
-from releases.installed import ROOT, Pool, write_tree
+from pools.spawned_pool import Pool, write_tree
+from releases.installed import ROOT
 from waits import LIMIT_SECONDS, wait_for
 
 from ralnode.dag import cid

@@ -13,7 +13,7 @@ import numpy as np
 import pytest
 from disks.rotting import rot
 from pools.home_nodes import Home, add, know_each_other
-from releases.installed import Pool, write_tree
+from pools.spawned_pool import Pool, write_tree
 from waits import until
 
 from ralnode.api import Held

@@ -4,7 +4,7 @@ import os
 
 import pytest
 from pools.home_nodes import Home, know_each_other
-from releases.installed import Pool, write_tree
+from pools.spawned_pool import Pool, write_tree
 from waits import NEVER_SECONDS, until
 
 from ralnode.blocks import finder

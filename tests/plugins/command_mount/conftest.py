@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 import pytest
 from mounting.mounts import Mount
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 
 
 class Home(NamedTuple):

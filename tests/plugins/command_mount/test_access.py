@@ -8,7 +8,7 @@ import subprocess
 import pytest
 from mounting.clients import RawMount, a_moment_ago, contents, fails_with, snapshot
 from mounting.mounts import Mount, needs_fuse
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 from samples.memory_dags import file_of
 
 from ralnode_command_mount import messages

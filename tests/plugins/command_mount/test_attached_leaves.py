@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 from pools.home_nodes import Home
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 from waits import until
 
 from ralnode.api import Held, StorageFullError, UnavailableError

@@ -14,7 +14,7 @@ from mounting import range_copies
 from mounting.clients import MIB, RawMount, fails_with, opened, patched, wait_for_copies
 from mounting.mounts import Mount, needs_fuse
 from mounting.range_copies import copy_range
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 from waits import wait_for
 
 from ralnode.dag import cid

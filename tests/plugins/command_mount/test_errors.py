@@ -17,7 +17,7 @@ from mounting.clients import (
     write_synced,
 )
 from mounting.mounts import Mount, needs_fuse
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 from waits import wait_for
 
 pytestmark = [pytest.mark.slow, needs_fuse]

@@ -11,7 +11,8 @@ from pathlib import Path
 import pytest
 from harness.helper_processes import wait_while_running
 from mounting.mounts import Mount, needs_fuse
-from releases.installed import V0_2, Pool, release, write_tree
+from pools.spawned_pool import Pool, write_tree
+from releases.installed import V0_2, release
 from waits import wait_for
 
 from ralnode_command_mount.rclone.cache import Cache

@@ -10,7 +10,7 @@ import pytest
 from disks.file_systems import Disks
 from mounting.clients import MIB
 from mounting.mounts import Mount, needs_fuse
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 
 pytestmark = [pytest.mark.slow, needs_fuse]
 

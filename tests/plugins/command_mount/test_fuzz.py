@@ -12,7 +12,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from mounting.clients import MIB, RawMount
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 from samples.memory_dags import file_of
 
 from ralnode.api import PeerError

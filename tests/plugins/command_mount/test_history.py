@@ -18,7 +18,7 @@ from mounting.clients import (
     write_synced,
 )
 from mounting.mounts import Mount, needs_fuse
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 from waits import wait_for
 
 from ralnode.api import RefusedError

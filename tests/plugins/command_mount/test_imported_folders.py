@@ -4,7 +4,7 @@ import stat
 
 import pytest
 from mounting.clients import RawMount
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 from samples.memory_dags import file_of, folder_of
 
 from ralnode_command_mount.messages import Attributes, Hello, List, Make, Remove, Rename, SetAttributes

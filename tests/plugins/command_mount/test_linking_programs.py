@@ -7,7 +7,7 @@ import subprocess
 import pytest
 from mounting.clients import MIB, contents
 from mounting.mounts import Mount, describe_tree, differences, needs_fuse
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 from waits import LIMIT_SECONDS
 
 pytestmark = [pytest.mark.slow, needs_fuse]

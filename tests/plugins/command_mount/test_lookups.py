@@ -10,7 +10,7 @@ from functools import partial
 import pytest
 from mounting.clients import fails_with
 from pools.home_nodes import Home
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 from waits import LIMIT_SECONDS, NEVER_SECONDS
 
 from ralnode.api import Facts, RalnodeError

@@ -8,7 +8,7 @@ from command_line import cli_fork
 from mounting.clients import RawMount, fails_with
 from mounting.mounts import Mount, needs_fuse
 from pools.home_nodes import Home
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 
 from ralnode.cli.main import main
 from ralnode_command_mount import messages

@@ -12,7 +12,7 @@ from random import Random
 import pytest
 from mounting.mounts import describe_tree, differences, needs_fuse, wait_for_tree
 from mounting.random_file_operations import MIB, apply_in_step
-from releases.installed import write_tree
+from pools.spawned_pool import write_tree
 from waits import LIMIT_SECONDS
 
 pytestmark = [pytest.mark.slow, needs_fuse]

@@ -8,7 +8,8 @@ import pytest
 from interop.recipes import DOCS, recipe
 from mounting.mounts import needs_fuse
 from mounting.recipe_machines import RecipeMachine
-from releases.installed import ROOT, Pool, write_tree
+from pools.spawned_pool import Pool, write_tree
+from releases.installed import ROOT
 from waits import wait_for
 
 pytestmark = [pytest.mark.slow, needs_fuse, pytest.mark.skipif(os.geteuid() != 0, reason="these units run as root")]

@@ -8,7 +8,7 @@ import pytest
 from mounting.clients import MIB, RawMount, opened, write_synced
 from mounting.mounts import Mount, needs_fuse
 from pools.home_nodes import Home
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 
 from ralnode.namespace.model.renamed_paths import note_rename
 from ralnode_command_mount import messages

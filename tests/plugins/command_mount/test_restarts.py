@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from mounting.clients import MIB, fails_with, opened, patched, wait_for_copies, write_synced
 from mounting.mounts import Mount, needs_fuse
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 from waits import wait_for
 
 pytestmark = [pytest.mark.release, needs_fuse]

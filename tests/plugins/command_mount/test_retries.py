@@ -17,8 +17,8 @@ import pytest
 from harness.helper_processes import wait_while_running
 from mounting.clients import MIB, RawMount, contents, fails_with, opened, versions
 from mounting.mounts import Mount, needs_fuse
+from pools.spawned_pool import Pool
 from pools.status_words import words_of
-from releases.installed import Pool
 from waits import wait_for
 
 from ralnode_command_mount import messages

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from mounting.clients import contents, opened, versions, write_synced
 from mounting.mounts import Mount, needs_fuse
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 from waits import wait_for
 
 pytestmark = [pytest.mark.slow, needs_fuse]

@@ -9,7 +9,7 @@ import struct
 
 import pytest
 from mounting.mounts import Mount, needs_fuse
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 from smb.client import ALL_RIGHTS, READ_WRITE, SmbClient, SmbError
 from smb.hosts import PASSWORD, RELEASED_SECTION, needs_samba
 from smb.machines import SmbMachine

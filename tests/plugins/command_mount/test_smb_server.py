@@ -16,7 +16,7 @@ from typing import NamedTuple
 import pytest
 from harness.helper_processes import wait_while_running
 from mounting.mounts import Mount, needs_fuse
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 from smb.hosts import Samba, describe_host, make_host, needs_samba, unit_command
 from waits import wait_for
 

@@ -6,7 +6,7 @@ import shlex
 import pytest
 from mounting.mounts import needs_fuse
 from pools.spawned_node import SOURCE
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 from samples.typed_names import SPELLINGS
 from services.guide_lab import run_in_terminal
 from smb.hosts import PASSWORD, SMBD, needs_samba

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 import pytest
 from mounting.mounts import Mount, needs_fuse
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 from smb.hosts import PASSWORD, needs_samba
 from smb.machines import HELPER, POOL_MOUNT, SmbMachine
 from waits import wait_for

@@ -10,7 +10,7 @@ import pytest
 from interop.offsite_repository import Repository, is_unfinished, needs_tools
 from interop.recipes import filled, recipe
 from mounting.mounts import Mount
-from releases.installed import Pool, write_tree
+from pools.spawned_pool import Pool, write_tree
 from waits import free_port, wait_for
 
 from ralnode_offsite.folder_settings import SCRIPT_NAME

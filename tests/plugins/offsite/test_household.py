@@ -9,7 +9,8 @@ from types import SimpleNamespace
 import pytest
 from page.client import Client
 from pools.household import PASSWORD, basic
-from releases.installed import V0_3, Pool, release
+from pools.spawned_pool import Pool
+from releases.installed import V0_3, release
 from waits import free_port, wait_for
 
 from ralnode.api import ClusterStatus, RefusedError, UnavailableError

@@ -17,8 +17,9 @@ from interop.recipes import filled, recipe
 from interop.restic_keys import PASSWORD, lower_key_cost, make_repository
 from mounting.mounts import describe_tree, differences
 from page.status import node, status
+from pools.spawned_pool import Pool, write_tree
 from pools.status_words import words_of
-from releases.installed import FORMAT_2, ROOT, Pool, release, write_tree
+from releases.installed import FORMAT_2, ROOT, release
 from waits import wait_for
 
 from ralnode.api import Health, LocalError

@@ -12,7 +12,8 @@ import pytest
 from harness.helper_processes import wait_while_running
 from interop.offsite_repository import Repository, is_unfinished, needs_tools
 from mounting.mounts import Mount, describe_tree, differences
-from releases.installed import V0_2, V0_3, Pool, release, write_tree
+from pools.spawned_pool import Pool, write_tree
+from releases.installed import V0_2, V0_3, release
 from waits import wait_for
 
 from ralnode_offsite.folder_settings import SCRIPT_NAME

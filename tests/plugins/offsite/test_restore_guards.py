@@ -6,8 +6,9 @@ import stat
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from pools.spawned_pool import Pool
 from pools.status_words import words_of
-from releases.installed import V0_3, Pool, release
+from releases.installed import V0_3, release
 from waits import wait_for
 
 from ralnode.api import ClusterStatus, RalnodeError, RefusedError, UsageError

@@ -4,7 +4,7 @@ import json
 
 import pytest
 from interop.offsite_repository import Repository, needs_tools
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 from waits import wait_for
 
 from ralnode.api.problems import NAMES_IN_DOUBT

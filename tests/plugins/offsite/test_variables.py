@@ -9,7 +9,8 @@ from unittest import mock
 
 import pytest
 from interop.offsite_repository import Repository, needs_tools
-from releases.installed import ROOT, Pool, write_tree
+from pools.spawned_pool import Pool, write_tree
+from releases.installed import ROOT
 
 from ralnode.api import ConfigError
 from ralnode_offsite.env_file import parse_env_file

@@ -5,7 +5,8 @@ import urllib.parse
 from http.client import HTTPConnection
 
 import pytest
-from releases.installed import FORMAT_2, Pool, release
+from pools.spawned_pool import Pool
+from releases.installed import FORMAT_2, release
 from waits import LIMIT_SECONDS, wait_for
 
 pytestmark = pytest.mark.slow

@@ -7,8 +7,9 @@ import sys
 
 import pytest
 from pools.spawned_node import CURRENT
+from pools.spawned_pool import Pool, write_tree
 from pools.status_words import words_of
-from releases.installed import FORMAT_2, Pool, release, write_tree
+from releases.installed import FORMAT_2, release
 from waits import wait_for
 
 from ralnode.api import RalnodeError, RefusedError

@@ -8,7 +8,8 @@ from http.client import HTTPException
 
 from command_line.unix_http import UnixConnection
 from pools.spawned_node import CURRENT
-from releases.installed import FORMAT_2, V0_2, V0_3, Machine, release
+from pools.spawned_pool import Machine
+from releases.installed import FORMAT_2, V0_2, V0_3, release
 
 from chaos.folders import DataFolder
 from chaos.shim import Disk, Shim

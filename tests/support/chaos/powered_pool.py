@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 from mounting.mounts import Mount
 from pools.entrances import Entrances
-from releases.installed import Machine, Pool
+from pools.spawned_pool import Machine, Pool
 from waits import LIMIT_SECONDS, free_port, wait_for, wait_until_settled
 
 from chaos import shim, writeback

@@ -7,7 +7,7 @@ from http.client import HTTPConnection, HTTPException
 from itertools import count
 
 from interop.gateways import is_open
-from releases.installed import write_tree
+from pools.spawned_pool import write_tree
 from stand_ins.webdav_drive import sign_in
 from waits import wait_for
 

@@ -12,7 +12,7 @@ import subprocess
 
 import pytest
 from command_line import cli_fork
-from releases.installed import write_tree
+from pools.spawned_pool import write_tree
 from waits import LIMIT_SECONDS
 
 from interop.restic_keys import PASSWORD, make_repository

@@ -11,10 +11,11 @@ import tarfile
 from pathlib import Path
 
 from harness import private_network
+from pools.spawned_pool import Pool, http
 from waits import wait_for
 
 from releases import data_0_2, data_0_3, data_0_4, data_0_5
-from releases.installed import FORMAT_1, ROOT, V0_2, V0_3, V0_4, V0_5, Pool, http, is_since, release
+from releases.installed import FORMAT_1, ROOT, V0_2, V0_3, V0_4, V0_5, is_since, release
 
 DATA = ROOT / "tests/upgrade/data"
 PASSWORD = "correct horse battery"

@@ -13,10 +13,10 @@ from datetime import UTC, datetime
 from urllib.parse import parse_qsl, urlsplit
 
 from interop.gateways import is_open
+from pools.spawned_pool import write_tree
 from waits import wait_for
 
 from ralnode_gateway_s3.signature import UNSIGNED, Claim, Signed, Signer, canonical_request
-from releases.installed import write_tree
 
 ODD_NAME = os.fsdecode(b"caf\xe9.txt")
 """A name that is not UTF-8."""

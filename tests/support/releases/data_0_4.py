@@ -15,12 +15,12 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from mounting.mounts import Mount, describe_tree
+from pools.spawned_pool import Pool
 from waits import LIMIT_SECONDS, wait_for
 
 from ralnode.access import nt_hashes
 from releases.data_0_2 import ask_s3, await_s3
 from releases.data_0_3 import Visitor
-from releases.installed import Pool
 from releases.mount_protocol import Conversation
 from releases.script_surface import shape
 

@@ -15,9 +15,8 @@ from http.client import HTTPConnection
 from urllib.parse import urlencode
 
 from interop.gateways import is_open
+from pools.spawned_pool import http
 from waits import LIMIT_SECONDS, wait_for
-
-from releases.installed import http
 
 COPIES = {"office": 2}
 FILES = {

@@ -12,9 +12,10 @@ import socket
 import stat
 import struct
 
+from pools.spawned_pool import Pool
 from waits import LIMIT_SECONDS
 
-from releases.installed import V0_3, Pool, release
+from releases.installed import V0_3, release
 
 MIB = 1 << 20
 _HEADER = struct.Struct("<III")

@@ -10,7 +10,7 @@ from typing import NamedTuple
 import pytest
 from interop.tools import TOOLS
 from mounting.mounts import Mount
-from releases.installed import Pool
+from pools.spawned_pool import Pool
 
 from ralnode_command_mount.client.file_numbers import NUMBERS_VARIABLE
 from ralnode_command_mount.client.presentation import SMB_VARIABLE

@@ -6,7 +6,7 @@ This is no phase of a round, because it restarts `attic` and leaves the other st
 import subprocess
 
 from interop.offsite_repository import Repository
-from releases.installed import Machine
+from pools.spawned_pool import Machine
 
 from chaos.folders import DataFolder
 from chaos.ledger import ABSENT
