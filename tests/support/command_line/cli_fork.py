@@ -16,11 +16,12 @@ import importlib
 import json
 import os
 import pkgutil
+import signal
 import socket
 import subprocess
 import sys
 import threading
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 replaced_programs = []
@@ -33,6 +34,9 @@ _SUPPORTED_OPTIONS = {"cwd", "env", "stdin", "stdout", "stderr", "text", "encodi
 _PR_SET_CHILD_SUBREAPER = 36
 _REQUEST_BYTES_MAX = 1 << 17
 _REQUEST_LOCK = threading.Lock()
+_MEASURES_COVERAGE = "COVERAGE_PROCESS_CONFIG" in os.environ
+_SAVE_AND_DIE = signal.SIGRTMIN
+_SAVING_SECONDS_MAX = 10
 
 
 def popen(args, **options):
@@ -96,6 +100,14 @@ class _Fork(subprocess.Popen):
         self._child_created = True
         self._close_pipe_fds(*pipes)
 
+    def send_signal(self, number):
+        """Send a signal. While coverage is measured, the fork may save its data before SIGKILL ends it."""
+        if number == signal.SIGKILL and _MEASURES_COVERAGE:
+            super().send_signal(_SAVE_AND_DIE)
+            with suppress(subprocess.TimeoutExpired):
+                self.wait(_SAVING_SECONDS_MAX)
+        super().send_signal(number)
+
 
 @contextmanager
 def _adopting_orphans():
@@ -149,6 +161,18 @@ def _import_submodules(package):
     for found in pkgutil.iter_modules(getattr(package, "__path__", [])):
         if found.name not in ("__main__", "testing", "thumbnail_worker"):
             _import_submodules(importlib.import_module(f"{package.__name__}.{found.name}"))
+
+
+def _prepare_coverage():
+    """Save what the imports have reached, so that no fork repeats it, and let forks handle `_SAVE_AND_DIE`."""
+    from coverage import Coverage  # noqa: PLC0415
+
+    def save_and_die(*_):
+        Coverage.current().save()
+        os.kill(os.getpid(), signal.SIGKILL)
+
+    Coverage.current().save()
+    signal.signal(_SAVE_AND_DIE, save_and_die)
 
 
 def _serve():
@@ -206,5 +230,7 @@ def _apply_request(request, streams):
 
 if __name__ == "__main__":
     entry = _import_product()
+    if _MEASURES_COVERAGE:
+        _prepare_coverage()
     _apply_request(*_serve())
     entry()
