@@ -42,7 +42,13 @@ async def noise(size_bytes):
 
 
 async def put(node, path, size_bytes):
-    await node.tree.put(path, [await node.tree.stage(noise(size_bytes), path=path, size_bytes=size_bytes)])
+    """Upload a file as the gateways do. Refused content is discarded, since it would otherwise keep its room for a day."""
+    staged = await node.tree.stage(noise(size_bytes), path=path, size_bytes=size_bytes)
+    try:
+        await node.tree.put(path, [staged])
+    except StorageFullError:
+        await node.tree.forget(staged)
+        raise
 
 
 async def fill(node, folder, sizes):
