@@ -17,6 +17,7 @@ from ralnode.api import LocalError
 from ralnode.cli import system
 
 SYSFS = Path("/sys")
+_FSTAB: Final = Path("/etc/fstab")
 _ZPOOL_SECONDS: Final = 60.0
 """The longest wait for `zpool`, which can hang while a pool is suspended."""
 
@@ -82,7 +83,7 @@ def _zfs_disks(pool: str) -> frozenset[str]:
 
 def is_in_fstab(point: Path) -> bool:
     """Tell whether fstab names this mount point now. systemd knows the file only as it was at its last reload."""
-    return system.run(["findmnt", "--fstab", "--mountpoint", point]).returncode == 0
+    return system.run(["findmnt", "--fstab", "--tab-file", _FSTAB, "--mountpoint", point]).returncode == 0
 
 
 def disks_below(entry: Path) -> frozenset[str]:

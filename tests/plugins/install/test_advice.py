@@ -19,7 +19,7 @@ from ralnode_install.plan import Plan
 def fstab(tmp_path, monkeypatch):
     """Return an fstab that systemd has not read yet."""
     monkeypatch.setattr(units, "systemctl", lambda *_arguments, **_options: "")
-    monkeypatch.setenv("LIBMOUNT_FSTAB", str(tmp_path / "fstab"))
+    monkeypatch.setattr("ralnode.internal.devices._FSTAB", tmp_path / "fstab")
     (tmp_path / "disk 2").mkdir()
     return tmp_path / "fstab"
 
