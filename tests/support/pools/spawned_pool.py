@@ -33,6 +33,10 @@ def _entries_of(status):
     return status["entries"] if "entries" in status else status["sources"]
 
 
+def _count_online(status):
+    return sum(node["liveness"] == "alive" for node in status["nodes"])
+
+
 class Machine(SpawnedNode):
     """A node's folder, ports and configuration, which all stay when its program changes."""
 
@@ -153,13 +157,23 @@ class Pool:
         self.members += [made] if joins else []
         return made
 
+    def wait_until_connected(self):
+        """Wait until each running member sees exactly the running members online, and agrees with them on the plan."""
+        running = [machine for machine in self.members if machine.is_running]
+
+        def is_connected(machine):
+            status = machine.status()
+            return status["plan_agreement"] and _count_online(status) == len(running)
+
+        wait_for(lambda: all(map(is_connected, running)))
+
     def settle(self, count):
         """Wait until exactly the running members are online, and each calls this many top-level names safe."""
         running = [machine for machine in self.members if machine.is_running]
 
         def is_settled(machine):
             status = machine.status()
-            online = sum(node["liveness"] == "alive" for node in status["nodes"])
+            online = _count_online(status)
             name_count = len(_entries_of(status))
             found = status["health"], status["plan_agreement"], status["deficit_bytes"], online, name_count
             return found == ("healthy", True, 0, len(running), count)
