@@ -1,24 +1,25 @@
-"""Settings for every run: tiers, removed plugins, the order of files, a private network, and the summary of skips."""
+"""Settings for every run: tiers, removed plugins, the order of files, the number of workers, and the summary of skips."""
 
 import gc
 import math
 import os
 import signal
 from collections import Counter
-from collections.abc import Generator
+from collections.abc import Generator, Sequence
 from pathlib import Path
 from typing import Any
 
 import pytest
 import waits
 from command_line import cli_fork
-from harness import private_network, release_parts, removed_plugins, tiers
+from harness import release_parts, removed_plugins, tiers
 from hypothesis import HealthCheck, given, settings, strategies
 from pools import spawned_node
 
-pytest_plugins = ["stand_ins.block_bench", "names.named_files"]  # fixtures that several folders of tests share
+pytest_plugins = ["harness.isolation", "pools.fixtures", "stand_ins.block_bench", "names.named_files"]
 
 CPU_SECONDS_BEFORE = pytest.StashKey[float]()
+WORKERS_MAX = 8
 FOLDERS_WITH_REAL_STARTS = ("bench", "frozen", "upgrade")
 
 settings.register_profile("any machine", deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -30,7 +31,6 @@ if (
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--private-network", action="store_true", help="give each test process its own network (root)")
     parser.addoption("--tier", action="append", choices=tiers.TIERS, help="run only this tier; may be repeated")
     parser.addoption("--part", choices=release_parts.NAMES, help="run only the tests of this part of the release check")
     parser.addoption(
@@ -83,13 +83,26 @@ class FailuresAtOnce:
                 terminal.write_line(crash.message[:2000])
 
 
-def pytest_sessionstart(session: pytest.Session) -> None:
-    if not session.config.getoption("--private-network"):
-        return
-    if not private_network.is_permitted():
-        print("no private network without root and iproute2: the tests share this machine's")
-    elif not session.config.pluginmanager.has_plugin("dsession"):  # xdist's controller runs no tests
-        private_network.enter()
+def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
+    """Use no workers for a single file, or with `-s`. Otherwise use two for each core, since many tests wait for nodes."""
+    paths = _given_paths(config)
+    is_one_file = len(paths) == 1 and all(path.is_file() for path in paths)
+    if is_one_file or config.getoption("capture") == "no":
+        return 0
+    return min(2 * len(os.sched_getaffinity(0)), WORKERS_MAX)
+
+
+def _given_paths(config: pytest.Config) -> set[Path]:
+    return {(config.invocation_params.dir / argument.partition("::")[0]).resolve() for argument in config.args}
+
+
+def _wanted_tiers(config: pytest.Config) -> Sequence[str]:
+    """Return the tiers to run. The whole suite takes hours, so a run that chooses no tests gets only the quick tier."""
+    if given := config.getoption("--tier"):
+        return given
+    is_whole_suite = any(tiers.TESTS.resolve().is_relative_to(path) for path in _given_paths(config))
+    has_selection = any(config.getoption(name) for name in ("--part", "markexpr"))
+    return ["quick"] if is_whole_suite and not has_selection else tiers.TIERS
 
 
 @settings(database=None)
@@ -120,9 +133,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if unable := set(filter(removed_plugins.item_needs_absent_plugin, items)):
         config.hook.pytest_deselected(items=list(unable))
         items[:] = [item for item in items if item not in unable]
-    if wanted := config.getoption("--tier"):
-        config.hook.pytest_deselected(items=[item for item in items if tiers.tier_of(item) not in wanted])
-        items[:] = [item for item in items if tiers.tier_of(item) in wanted]
+    wanted = _wanted_tiers(config)
+    config.hook.pytest_deselected(items=[item for item in items if tiers.tier_of(item) not in wanted])
+    items[:] = [item for item in items if tiers.tier_of(item) in wanted]
     if part := config.getoption("--part"):
         config.hook.pytest_deselected(items=[item for item in items if part not in release_parts.parts_of(item)])
         items[:] = [item for item in items if part in release_parts.parts_of(item)]
@@ -172,3 +185,6 @@ def pytest_terminal_summary(terminalreporter: Any) -> None:
         terminalreporter.line("no test was skipped")
     for reason, count in reasons.most_common():
         terminalreporter.line(f"{count} skipped: {reason}")
+    config = terminalreporter.config
+    if not config.getoption("--tier") and "slow" not in _wanted_tiers(config):
+        terminalreporter.line("Only the quick tier was selected. For other tests, give their path or `--tier slow`.")

@@ -24,10 +24,11 @@ case "$0 $*" in *$FAILING*) echo "the stand-in fails" && eval "$MEANWHILE" && ex
 PROGRAMS = [
     *(f".venv{suffix}/bin/python" for suffix in ("", "-3.11", "-3.12", "-3.13", "-3.14")),
     *(f".venv/bin/{name}" for name in ("ruff", "lint-imports", "mypy")),
-    *(f"packaging/{name}" for name in ("build", "deb", "deb-test", "systemd-test", "install")),
+    *(f"packaging/{name}" for name in ("build", "deb", "deb-test", "systemd-test", "install", "as-user")),
 ]
 TOOLS = """
 uname() { echo x86_64; }
+id() { echo "${USER_ID:-0}"; }
 python_of() { echo python; }
 install_packages() { packaging/install "$1"; }
 install_basic_tools() { packaging/install basic; }
@@ -106,9 +107,14 @@ def test_the_benchmarks_get_the_programs_that_they_are_compared_with(check):
 def test_the_quick_check_installs_nothing_and_keeps_its_times(check, tmp_path):
     done, calls = check("-x")
     assert done.returncode == 0
-    assert "tests.xml -m not slow -x\n" in calls
+    assert "tests.xml -x\n" in calls
     assert "packaging/" not in calls
     assert (tmp_path / "build/check/latest/steps.txt").read_text().count("passed") == 3
+
+
+def test_root_lets_an_ordinary_user_run_the_quick_tier_of_ci_and_runs_the_slow_tier_itself(check):
+    assert re.findall(r"as-user .*--tier (\w+)", check("--all")[1]) == ["quick"]
+    assert "as-user" not in check("--all", USER_ID="1000")[1]
 
 
 def test_a_path_runs_all_its_tests(check):

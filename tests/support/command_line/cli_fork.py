@@ -24,8 +24,12 @@ import threading
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from harness.host_guard import NEEDS_ISOLATION, HostGuard
+
 replaced_programs = []
 """The beginnings of the command lines that a fork may run. tests/conftest.py sets them for each test."""
+guard = None
+"""The `HostGuard` of the test process, which each fork installs too."""
 
 _SERVER_ENVIRONMENT = dict(os.environ)
 _PREFIXES_READ_AT_START = ("LD_", "PYTHON", "LANG", "LC_", "TZ", "TMPDIR")
@@ -37,6 +41,8 @@ _REQUEST_LOCK = threading.Lock()
 _MEASURES_COVERAGE = "COVERAGE_PROCESS_CONFIG" in os.environ
 _SAVE_AND_DIE = signal.SIGRTMIN
 _SAVING_SECONDS_MAX = 10
+_STOPPED_BY_GUARD = 113
+"""The exit code of a fork whose test must be skipped."""
 
 
 def popen(args, **options):
@@ -86,7 +92,9 @@ class _Fork(subprocess.Popen):
             "cwd": str(Path(cwd or ".").absolute()),
             "env": {name: os.fspath(value) for name, value in (os.environ if env is None else env).items()},
             "start_new_session": start_new_session,
+            "guard": vars(guard),
         }
+        self._has_skipped_test = False
         super().__init__(arguments, **options)
 
     def _execute_child(self, *parameters):
@@ -99,6 +107,21 @@ class _Fork(subprocess.Popen):
             self.pid = int(server.recv(32))
         self._child_created = True
         self._close_pipe_fds(*pipes)
+
+    def poll(self):
+        return self._skip_if_stopped(super().poll())
+
+    def wait(self, timeout=None):
+        return self._skip_if_stopped(super().wait(timeout))
+
+    def _skip_if_stopped(self, exit_code):
+        """Return the exit code, or skip the test if the guard has ended the fork. It skips once, so that clean-up works."""
+        if exit_code == _STOPPED_BY_GUARD and not self._has_skipped_test:
+            import pytest  # noqa: PLC0415
+
+            self._has_skipped_test = True
+            pytest.skip(NEEDS_ISOLATION)
+        return exit_code
 
     def send_signal(self, number):
         """Send a signal. While coverage is measured, the fork may save its data before SIGKILL ends it."""
@@ -133,9 +156,12 @@ def _server(_cache_key):
     The interpreter ends when its socket is closed.
     """
     ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
-    command = [sys.executable, "-P", __file__]
+    command = [sys.executable, "-m", __name__]
+    support = Path(__file__).parents[1]
     with theirs:
-        process = subprocess.Popen(command, stdin=theirs, stdout=subprocess.DEVNULL, cwd="/", env=_SERVER_ENVIRONMENT)
+        process = subprocess.Popen(
+            command, stdin=theirs, stdout=subprocess.DEVNULL, cwd=support, env=_SERVER_ENVIRONMENT
+        )
     atexit.register(process.wait)
     atexit.register(ours.close)
     return ours
@@ -226,9 +252,11 @@ def _apply_request(request, streams):
     os.environ.clear()
     os.environ.update(request["env"])
     sys.argv[1:] = request["arguments"]
+    HostGuard(**request["guard"]).install(skip=lambda _reason: os._exit(_STOPPED_BY_GUARD))
 
 
 if __name__ == "__main__":
+    del sys.path[0]  # the product must not find the modules of the tests
     entry = _import_product()
     if _MEASURES_COVERAGE:
         _prepare_coverage()

@@ -2,6 +2,7 @@
 
 import fcntl
 import os
+import shutil
 import subprocess
 import sys
 import zlib
@@ -27,7 +28,8 @@ def release(commit):
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not ((folder / "installed").exists() and (folder / "bin/python").exists()):
             archive = cache / f"{commit}.tar"
-            if subprocess.run(["git", "-C", ROOT, "archive", "--prefix=ralnode/", "-o", archive, commit]).returncode:
+            command = ["git", "-C", ROOT, "archive", "--prefix=ralnode/", "-o", archive, commit]
+            if not shutil.which("git") or subprocess.run(command).returncode:
                 pytest.skip(f"release {commit} is not in this checkout's history (git fetch --unshallow)")
             subprocess.run([sys.executable, "-m", "venv", "--clear", folder], check=True)
             with machine_network():
