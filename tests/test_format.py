@@ -22,6 +22,8 @@ from ralnode.namespace.write.batch import WriteBatch
 from ralnode.testing.content import content
 from ralnode_storage_sqlite.carfile import HEADER
 
+pytestmark = pytest.mark.slow
+
 LARGE = Profile("large", chunk_bytes=MIB, max_links=1024)
 
 
@@ -47,7 +49,6 @@ def tree(folder: Path) -> dict[str, bytes | str | None]:
     return found
 
 
-@pytest.mark.slow
 async def test_the_script_of_the_page_reads_a_pulled_disk(tmp_path: Path) -> None:
     photos = tmp_path / "photos"
     (photos / "2026 été").mkdir(parents=True)
@@ -149,7 +150,6 @@ def test_damage_costs_only_the_blocks_that_no_other_disk_has(tmp_path: Path) -> 
     assert files_in(tmp_path / "out") == {name: files[name] for name in "bcdefg"}
 
 
-@pytest.mark.slow
 def test_a_record_is_found_wherever_the_window_of_the_scan_ends(tmp_path: Path) -> None:
     for shift in (0, 1, 3, 4, 5, 39):
         disks, out = Disks(tmp_path / str(shift), 1), tmp_path / str(shift) / "out"
@@ -161,7 +161,6 @@ def test_a_record_is_found_wherever_the_window_of_the_scan_ends(tmp_path: Path) 
         assert (out / "edge").read_bytes() == b"edge"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("chunk_bytes", "count"), [(MIB, 128), (1024, 32_768)])
 def test_the_script_holds_no_content_and_reads_each_byte_twice(tmp_path: Path, chunk_bytes: int, count: int) -> None:
     disks, profile = Disks(tmp_path, 2), Profile("test", chunk_bytes=chunk_bytes, max_links=1024)

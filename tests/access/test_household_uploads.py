@@ -12,6 +12,8 @@ from ralnode.api import UnavailableError
 from ralnode_ui_web import upload_slots, upload_views
 from ralnode_ui_web.upload_slots import UploadSlots
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def ann(house):

@@ -5,6 +5,8 @@ from pools.household import PASSWORD
 
 from ralnode.api.policy import QuotaError
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("entrance", ["page", "webdav"])
 async def test_a_user_at_the_quota_can_upload_after_deleting(house, entrance):

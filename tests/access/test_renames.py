@@ -9,6 +9,8 @@ from ralnode.access.shares import report_shares
 from ralnode.api.policy import QuotaError
 from ralnode_ui_web.confined_node import ConfinedNode
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def family(house):

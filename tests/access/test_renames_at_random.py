@@ -134,6 +134,7 @@ def meet(machines):
         one.check()
 
 
+@pytest.mark.slow
 @pytest.mark.release_cases(spare=8)
 @pytest.mark.parametrize("seed", range(96))
 def test_a_revocation_holds_and_no_other_right_is_lost(seed):

@@ -12,6 +12,8 @@ from ralnode.namespace.model.access_keys import add_key, keys_in, remove_key
 from ralnode.namespace.model.table import FILE
 from ralnode.namespace.model.users import delete_user, user_grant, users_in, write_user
 
+pytestmark = pytest.mark.slow
+
 GUEST = User("2e", "guest", user_grant((), (), is_admin=False), "hash")
 
 

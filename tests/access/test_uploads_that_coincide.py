@@ -17,6 +17,8 @@ from ralnode.localfs import dag_assembly
 from ralnode.namespace.model.table import Table
 from ralnode_ui_web import upload_receipts
 
+pytestmark = pytest.mark.slow
+
 PATH = "family/plan.txt"
 OLD, NEW = (random.Random(seed).randbytes(MIB + 1) for seed in (1, 2))
 
@@ -112,7 +114,6 @@ async def test_an_unreadable_upload_is_not_needed_once_somebody_has_changed_its_
     assert await is_there_for_a_successor(upload, answer)
 
 
-@pytest.mark.slow
 async def test_an_upload_is_needed_by_a_node_that_never_heard_of_it_although_it_has_equal_bytes(tmp_path):
     async with running(tmp_path, "attic") as attic, running(tmp_path, "cellar") as cellar:
         here, there = await page_of(attic), await page_of(cellar)
@@ -151,7 +152,6 @@ async def test_a_forgotten_upload_is_sent_again_and_changes_nothing(house, ann, 
     assert await names(house) == ["other"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("upload_id", ["page", ""])
 async def test_only_the_upload_that_made_a_checkpoint_resumes_there(house, ann, monkeypatch, upload_id):
     async def offset_of(upload):

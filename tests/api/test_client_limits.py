@@ -41,6 +41,7 @@ async def test_each_device_has_its_own_limit_on_connections(family):
     assert admitted_count([family.format(1)] * 50 + [family.format(2)]) == CONNECTIONS_PER_CLIENT_MAX + 1
 
 
+@pytest.mark.slow
 async def test_a_device_that_changes_its_address_gets_a_bounded_number_of_connections():
     assert admitted_count([*(f"2001:db8::{number}" for number in range(250)), "2001:db8:1::1"]) == 200 + 1
 
@@ -52,6 +53,7 @@ def test_one_device_that_guesses_does_not_lock_out_its_household(family):
     assert all(limit.take(family.format(device), 0) for device in range(2, 10))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_signed_in", [False, True])
 def test_a_device_that_changes_its_address_gets_a_bounded_number_of_attempts(has_signed_in):
     limit = AttemptLimit()

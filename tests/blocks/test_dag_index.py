@@ -156,6 +156,7 @@ async def test_single_block_source_has_no_interior_to_miss(storage: MemoryStorag
 # --- serving --------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 async def test_blocks_are_served_in_groups_of_bounded_size_and_those_not_here_are_left_out(
     storage: MemoryStorage,
 ) -> None:

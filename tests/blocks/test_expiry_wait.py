@@ -114,6 +114,7 @@ async def test_a_lone_machine_that_is_mostly_off_counts_its_running_time(alone):
     assert running_hours + 2 >= 30 * 24
 
 
+@pytest.mark.slow
 async def test_an_absent_member_holds_up_the_deletion_and_the_disk_rests_meanwhile(three):
     _, b, c = three.lab.nodes
     await three.run(HOUR_MS, b, c)

@@ -319,6 +319,7 @@ async def test_a_silent_holder_is_waited_for_when_nobody_else_has_it(cluster: Cl
     assert await reading == FILM
 
 
+@pytest.mark.slow
 async def test_what_the_planned_owner_lacks_comes_from_the_next_one_then_the_author_then_anybody(
     cluster: Cluster,
 ) -> None:
@@ -338,6 +339,7 @@ async def test_what_the_planned_owner_lacks_comes_from_the_next_one_then_the_aut
         assert bool(transport.have_request_count) == has_to_ask
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("author", [None, BOB])
 async def test_an_interior_node_that_is_lost_here_comes_from_any_peer(cluster: Cluster, author: NodeId | None) -> None:
     """The plan assigns interior nodes to no peer, and have requests do not cover them."""

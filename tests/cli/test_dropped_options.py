@@ -65,6 +65,7 @@ def test_lists_and_equal_values_may_be_repeated(line):
     assert main(line.split()) == 69  # no node runs
 
 
+@pytest.mark.slow
 def test_no_option_of_any_command_drops_the_first_of_two_values_without_a_word(monkeypatch, capsys):
     def single_options(command, words):
         for each in command.params:
@@ -105,6 +106,7 @@ def test_the_unit_of_a_mount_names_the_same_node(tmp_path, capsys):
     assert f"--node attic --socket {tmp_path}/s --config {tmp_path}/c\n" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 async def test_the_node_refuses_an_expiry_for_a_key_that_cannot_expire(tmp_path):
     async with Home(tmp_path).node("pi", "100 MB") as node:
         params = {"action": "add", "name": "guest", "scopes": ["read"]}

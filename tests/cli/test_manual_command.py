@@ -78,6 +78,7 @@ def test_a_section_has_its_subsections_and_ends_before_the_next(manual):
     assert headings == ["ralnode address", "ralnode address off", "ralnode address set"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("query", ["“time machine”", "Time Machine?", "`time`, machine."])
 def test_a_search_ignores_the_punctuation_around_words(manual, query):
     assert manual("-s", query) == manual("-s", "time machine")
@@ -127,6 +128,7 @@ def test_a_table_that_is_too_wide_becomes_a_list():
     assert narrow == ["Job: list", "  - Command:", "    `ralnode ls --deleted photos`"]
 
 
+@pytest.mark.slow
 def test_a_terminal_gets_the_pager_and_styles_only_where_they_work(on_terminal, tmp_path):
     shown, less = tmp_path / "shown", tmp_path / "less"
     less.write_text(f'#!/bin/sh\n(echo "$LESS"; cat) >{shown}\n')
@@ -141,6 +143,7 @@ def test_a_terminal_gets_the_pager_and_styles_only_where_they_work(on_terminal, 
     assert on_terminal("smb", PAGER="false", LINES="5000") == shown.read_text()
 
 
+@pytest.mark.slow
 def test_leaving_the_pager_early_is_no_error_but_a_missing_pager_is(on_terminal):
     assert on_terminal("commands", PAGER="true") == ""
     assert "Set PAGER" in on_terminal("smb", PAGER="/no/such/pager", code=74)

@@ -3,6 +3,7 @@
 import subprocess
 import sys
 
+import pytest
 from command_line.cli_process import CliNode
 from pools.spawned_node import SOURCE
 
@@ -28,6 +29,7 @@ UNWANTED = {
 """The further modules that each command line must not load. The lines run in this order in one process."""
 
 
+@pytest.mark.slow
 def test_short_commands_load_only_what_they_use(tmp_path):
     node = CliNode(SOURCE, tmp_path, "--capacity", "100MB").start()
     try:

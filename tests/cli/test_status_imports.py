@@ -26,6 +26,7 @@ UNWANTED = (
 )  # fmt: skip
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flags", [[], ["--json"]])
 async def test_status_loads_no_heavy_library_and_no_other_command(tmp_path, flags):
     async with Home(tmp_path).node("attic") as node:

@@ -32,6 +32,7 @@ def test_help_lists_every_command_with_its_summary(cli: Cli) -> None:
     assert cli.ok("-h").out == cli.ok().out == result.out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("line", "needed"), [(["--help"], []), (["--version"], ["sqlite3"]), ([], [])])
 def test_help_imports_nothing_heavy(line: list[str], needed: list[str], tmp_path: Path) -> None:
     script = f"import sys; from ralnode.cli.main import main; main({line!r}); print(sorted(set({HEAVY!r}) & set(sys.modules)))"

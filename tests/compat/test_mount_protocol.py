@@ -67,6 +67,7 @@ def test_every_request_and_field_is_recorded_or_belongs_to_a_feature():
     assert ADDITIONS.keys() == set(messages.FEATURES)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("of_mount", "of_node", "agreed"),
     [(("a", "b"), ("b", "c"), ("b",)), (("a",), (), ()), ((), ("a",), ())],

@@ -35,6 +35,8 @@ from ralnode.dag import cid, pb, varint
 from ralnode.dag.car import CarReader, encode_header, encode_section
 from ralnode.dag.profile import V1_2025, choose
 
+pytestmark = pytest.mark.slow
+
 T = TypeVar("T")
 MIB = 1 << 20
 
@@ -340,7 +342,6 @@ async def test_what_does_not_fit_is_refused_before_anything_is_stored(
     assert node.storage.usage() == before
 
 
-@pytest.mark.slow
 async def test_an_upload_that_breaks_off_publishes_nothing_and_goes_on_later(
     client: NodeClient, node: ControlNode, tmp_path: Path
 ) -> None:
@@ -411,7 +412,6 @@ async def test_a_malformed_upload_is_refused_and_publishes_nothing(
     assert list(node.engine.content_set.all()) == before
 
 
-@pytest.mark.slow
 async def test_a_slow_disk_slows_the_client(client: NodeClient, node: ControlNode, tmp_path: Path) -> None:
     node.storage.capacity_bytes = 10**9
     release, put, sent = asyncio.Event(), node.storage.put, 0
@@ -534,7 +534,6 @@ def bad_cars() -> dict[str, bytes]:
     }
 
 
-@pytest.mark.slow_cases(spare=2)
 @pytest.mark.parametrize("name", list(bad_cars()))
 @pytest.mark.needs_plugin("import")
 async def test_a_bad_car_is_refused_and_publishes_nothing(

@@ -93,6 +93,7 @@ def open_count() -> int:
     return len(list(Path("/proc/self/fd").iterdir()))
 
 
+@pytest.mark.slow
 async def test_a_lent_tree_becomes_the_same_as_a_sent_one_and_is_not_sent(
     client: NodeClient, control_socket: Path, tmp_path: Path
 ) -> None:

@@ -20,6 +20,7 @@ SAMPLE = [
 ]
 
 
+@pytest.mark.slow
 @given(st.lists(st.integers(1, 40), max_size=60))
 def test_frames_come_out_whole_however_the_bytes_are_cut(cuts: list[int]) -> None:
     data = b"".join(map(frames.encode, SAMPLE))

@@ -17,6 +17,8 @@ from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.events import BlocksListed
 from tests.control.conftest import FILM, listed
 
+pytestmark = pytest.mark.slow
+
 if TYPE_CHECKING:
     from tests.control.conftest import ControlNode, Wire
 else:

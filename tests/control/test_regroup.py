@@ -18,6 +18,8 @@ from ralnode.identity.join_code import JoinCode
 from ralnode_doctor import groups
 from ralnode_doctor.finding import Target
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def old_home(tmp_path):

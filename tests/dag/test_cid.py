@@ -52,6 +52,7 @@ def test_what_is_no_cid_is_refused(text: str) -> None:
         cids.parse(text)
 
 
+@pytest.mark.slow
 @given(st.text(max_size=80))
 def test_no_text_breaks_the_parser(text: str) -> None:
     try:
@@ -99,6 +100,7 @@ def test_codec_is_known_without_decoding() -> None:
     assert cids.codec_of(cids.make(cids.DAG_CBOR, b"")) == cids.DAG_CBOR
 
 
+@pytest.mark.slow
 @given(st.binary(min_size=32, max_size=32))
 def test_peer_id_holds_the_key(node_id: bytes) -> None:
     text = cids.peer_id(node_id)

@@ -67,7 +67,7 @@ def finish(walk: Walk, blocks: Blocks) -> None:
         pytest.fail("the walk does not end")
 
 
-@pytest.mark.slow_cases(spare=2)
+@pytest.mark.slow
 @pytest.mark.release_cases(spare=3)
 @pytest.mark.parametrize("profile", [RAW, WRAPPED], ids=lambda profile: profile.name)
 @pytest.mark.parametrize("seed", range(8))

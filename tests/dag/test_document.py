@@ -142,6 +142,7 @@ def test_a_link_may_be_of_any_version() -> None:
     assert dagjson.decode(json.dumps({"/": cids.to_text(old)}).encode()) == Link(old)
 
 
+@pytest.mark.slow
 def test_the_links_of_a_document_of_any_size_are_found() -> None:
     count = VALUES_MAX + 1
     block = b"\x82\x9a" + count.to_bytes(4, "big") + b"\x80" * count + b"\xd8\x2a\x58\x25\x00" + LEAF

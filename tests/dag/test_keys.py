@@ -16,6 +16,7 @@ def key(number: int) -> bytes:
     return cids.make(cids.RAW, b"%d" % number)
 
 
+@pytest.mark.slow
 @given(st.lists(st.one_of(st.integers(0, 5), st.just(-1)), max_size=30))
 def test_packed_list_is_a_list_of_keys(numbers: list[int]) -> None:
     plain = [LONG if number < 0 else key(number) for number in numbers]

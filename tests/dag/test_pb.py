@@ -30,16 +30,19 @@ def nameless(link: Link) -> bytes:
     return b"\x12" + varint.encode(len(body)) + body
 
 
+@pytest.mark.slow
 @given(st.lists(links, max_size=20), st.binary(max_size=20))
 def test_decode_gives_back_what_was_encoded(listed: list[Link], data: bytes) -> None:
     assert pb.decode(pb.encode(listed, data)) == (listed, data)
 
 
+@pytest.mark.slow
 @given(st.lists(links, max_size=20), st.binary(max_size=20))
 def test_columns_say_the_same_as_the_reference(listed: list[Link], data: bytes) -> None:
     same_as_reference(pb.encode(listed, data))
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.builds(Link, st.just(RAW_A), st.just(b""), st.integers(1, 5)), max_size=12),
     st.binary(max_size=9),

@@ -161,6 +161,7 @@ def test_hostile_hamt_is_refused(fault: str) -> None:
         listed(blocks, find(blocks, root, ""))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "profile", [*PROFILES, Profile("wide", chunk_bytes=1, max_links=1000)], ids=lambda profile: profile.name
 )

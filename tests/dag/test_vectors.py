@@ -33,7 +33,7 @@ DIRECTORIES = [
 ]
 
 
-@pytest.mark.slow_cases(spare=2)
+@pytest.mark.slow
 @pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize(("profile", "seed", "size", "expected"), FILES)
 def test_file_has_the_cid_of_the_vector(profile: Profile, seed: str, size: int, expected: str) -> None:
@@ -94,6 +94,7 @@ def test_nested_folder_has_the_cid_of_the_specification() -> None:
     assert cids.to_text(build_tree({}, tree).cid) == "bafybeietjm63oynimmv5yyqay33nui4y4wx6u3peezwetxgiwvfmelutzu"
 
 
+@pytest.mark.slow
 def test_proof_of_concept_cuts_at_256_kib_with_raw_leaves_under_cid_v1() -> None:
     blocks: dict[bytes, bytes] = {}
     build_file(blocks, content("poc", 256 * KIB * 175), POC_TOOL)

@@ -100,6 +100,7 @@ def test_interior_nodes_alone_give_the_same_numbering(profile: Profile) -> None:
     assert (list(again.leaves), list(again.interior)) == (list(whole.leaves), list(whole.interior))
 
 
+@pytest.mark.slow
 def test_leaves_of_a_large_v0_file_are_not_asked_for() -> None:
     blocks: Blocks = {}
     built = build_file(blocks, content("v0", 200 * 256 * KIB), V0_2015)
@@ -246,6 +247,7 @@ def test_more_interior_nodes_than_the_record_says_are_refused() -> None:
         run(enumerate_dag(built.cid, Bounds(1000, 2)), blocks.get)
 
 
+@pytest.mark.slow
 def test_large_nodes_on_a_deep_path_do_not_fill_the_memory() -> None:
     blocks: Blocks = {}
     raw, tsize, _ = leaf(blocks, b"x")

@@ -125,6 +125,7 @@ def test_news_heard_of_a_node_before_it_is_known_to_live_are_kept(sides: tuple[S
     assert ann.rounds.due(200.0, ann.exchange.has_updates) == [bob.asked]
 
 
+@pytest.mark.slow
 def test_a_message_has_no_more_records_than_can_be_verified_in_a_moment(sides: tuple[Side, Side]) -> None:
     ann, bob = sides
     for number in range(500):

@@ -337,6 +337,7 @@ def test_a_file_that_came_again_meanwhile_keeps_its_blocks() -> None:
     assert not len(table.take_unused(is_erased=True))
 
 
+@pytest.mark.slow
 @given(st.lists(st.sampled_from([ABSENT, CACHED, LINKED, COPY]), min_size=1, max_size=5))
 def test_of_files_that_were_written_here_the_last_one_knows_how_a_block_is_held(states: list[int]) -> None:
     table = BlockTable()
@@ -346,6 +347,7 @@ def test_of_files_that_were_written_here_the_last_one_knows_how_a_block_is_held(
     assert table.all_rows().held.tolist() == states[-1:]
 
 
+@pytest.mark.slow
 def test_a_sweep_ends_although_a_file_goes_before_each_of_its_steps(monkeypatch) -> None:
     shrink_limits(monkeypatch)
     table = BlockTable()

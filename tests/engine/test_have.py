@@ -26,6 +26,7 @@ QUESTION = dagcbor.decode(encode_request(HaveRequest(KEYS, {ANN: 7})))
 ANSWER = dagcbor.decode(encode_response(HaveResponse(np.ones(9, bool), np.ones(9, bool))))
 
 
+@pytest.mark.slow
 @given(
     st.sets(numbers), st.none() | st.dictionaries(st.binary(min_size=36, max_size=36), numbers.filter(bool), max_size=9)
 )
@@ -36,6 +37,7 @@ def test_a_have_request_survives_encoding(keys: set[int], seen: dict[bytes, int]
     assert (found.keys.tolist(), found.version_vector) == (sorted(keys), seen)
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.booleans(), st.booleans())), st.booleans())
 def test_an_answer_survives(flags: list[tuple[bool, bool]], is_behind: bool) -> None:
     copies, there = np.array(flags, bool).reshape(-1, 2).T

@@ -1,5 +1,6 @@
 """The hybrid logical clock: always forward, near the wall time, deaf to clocks that are far ahead."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -45,6 +46,7 @@ def test_a_machine_that_begins_in_1970_does_not_date_below_what_it_knows() -> No
     assert clock.tick(0) > clock_at(NOW)
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.booleans(), st.integers(0, CLOCK_AHEAD_MS_MAX)), max_size=50))
 def test_ticks_are_strictly_ascending_whatever_is_heard(steps: list[tuple[bool, int]]) -> None:
     clock, last = HybridClock(), 0

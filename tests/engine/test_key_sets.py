@@ -1,6 +1,7 @@
 """Sets of keys, against Python's own."""
 
 import numpy as np
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -13,6 +14,7 @@ def keys(numbers: list[int]) -> np.ndarray:
     return np.array(numbers, np.uint64)
 
 
+@pytest.mark.slow
 @given(some, some)
 def test_they_are_sets(one: list[int], other: list[int]) -> None:
     those = distinct(keys(other))

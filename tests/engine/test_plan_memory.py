@@ -13,6 +13,8 @@ from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.placement.plan_computation import Task, place
 from ralnode_planner_rendezvous.planner import RendezvousPlanner
 
+pytestmark = pytest.mark.slow
+
 SHARD_ROWS = 16_384
 FILE_BLOCKS = 4000
 FILE_COUNT = 50

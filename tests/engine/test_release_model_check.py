@@ -25,6 +25,8 @@ from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.replication.have import HaveRequest, HaveResponse
 from ralnode.engine.replication.release import ReplicaReleaser
 
+pytestmark = pytest.mark.slow
+
 S = TypeVar("S", bound=Hashable)
 Steps: TypeAlias = Iterator[tuple[str, S]]
 STATES_MAX = 500_000
@@ -182,7 +184,6 @@ class Cluster:
         return way_to(((Node(COPY),) * len(self.ids), losses), self.steps, is_bad)
 
 
-@pytest.mark.slow_cases(spare=2)
 @pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize(
     ("node_count", "copies", "losses"), [(3, 1, 0), (3, 2, 0), (3, 2, 1), (4, 1, 0), (4, 2, 0), (4, 2, 1), (4, 3, 1)]
@@ -274,13 +275,11 @@ def way_to_loss(copies: int, broken: str = "") -> list[str] | None:
     )
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("copies", [1, 2])
 def test_a_block_of_a_removed_file_stays_when_another_file_has_it(copies: int) -> None:
     assert way_to_loss(copies) is None
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "broken", ["anybody vouches", "nobody waits for interior nodes", "an add overlooks what is leaving"]
 )

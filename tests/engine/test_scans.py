@@ -37,6 +37,7 @@ def table(monkeypatch):
     return table
 
 
+@pytest.mark.slow
 @given(st.lists(st.sampled_from([7, 7, 7, 1 << 20, (1 << 32) - 1]), max_size=600))
 def test_a_column_has_the_same_values_in_either_form(values):
     assert plain(sparse_if_smaller(np.array(values, np.uint32))).tolist() == values

@@ -35,6 +35,7 @@ def test_what_is_the_same_here_is_not_read_again() -> None:
     assert decode_sync(encode_sync(BODY), lambda: PackedDigest({})).digest == BODY.digest
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.binary(min_size=32, max_size=32), numbers, max_size=20))
 def test_a_digest_survives(digest: dict[bytes, int]) -> None:
     assert unpack_digest(pack_digest(digest)) == digest

@@ -4,6 +4,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from random import Random
 
+import pytest
+
 from ralnode.api import Address, NodeId, Peer
 from ralnode.engine.cluster.sync_scheduler import RoundOptions, SyncScheduler
 
@@ -108,6 +110,7 @@ def test_regular_rounds_reach_everybody_in_time() -> None:
     assert len(seen) == 5
 
 
+@pytest.mark.slow
 def test_hints_are_bounded() -> None:
     r = rounds()
     for i in range(5000):

@@ -22,6 +22,7 @@ def built(steps):
     return vector, {writer: counters for writer, counters in model.items() if counters.seen}
 
 
+@pytest.mark.slow
 @given(st.lists(CHANGES, max_size=4))
 def test_a_vector_does_not_depend_on_how_it_came_about(steps):
     vector, model = built(steps)
@@ -34,6 +35,7 @@ def test_a_vector_does_not_depend_on_how_it_came_about(steps):
         assert total == sum(number for writer, number in seen.items() if writer.startswith(node)) > 0
 
 
+@pytest.mark.slow
 @given(CHANGES, CHANGES, CHANGES)
 def test_two_vectors_compare_as_their_writers_do(common, first, second):
     shared = EMPTY_VECTOR.updated(common)

@@ -17,6 +17,8 @@ from ralnode.namespace.retention.holds import find_holds
 from ralnode.namespace.write.add_wins import note_added
 from ralnode.namespace.write.restore import restore_deleted
 
+pytestmark = pytest.mark.slow
+
 OLD, EDIT, FOLDER = content("old"), content("edit"), Content(Kind.FOLDER)
 
 

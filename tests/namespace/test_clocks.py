@@ -363,6 +363,7 @@ def test_two_nodes_of_one_host_and_machines_in_1970_outvote_nobody():
             assert [bool(node.fault) for node in lab.nodes] == [True, True, False]
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.integers(0, DAY_MS), st.integers(2000, YEAR_MS)), max_size=20), st.integers(1, 9 * DAY_MS))
 def test_no_date_counts_as_older_than_the_running_time_since(spans, duration_ms):
     now = Instant(0.0, START_MS)
@@ -419,6 +420,7 @@ def test_only_a_machine_that_has_the_old_files_ends_the_wait_for_a_lost_list(at_
         assert not a.files.is_lost
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_set_right", [False, True])
 @pytest.mark.parametrize("offset_ms", [-3 * HOUR_MS, -8 * 60_000, -4 * 60_000, 4 * 60_000])
 def test_a_short_keep_allows_for_the_difference_between_the_clocks(offset_ms, is_set_right):

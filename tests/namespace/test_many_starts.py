@@ -18,6 +18,8 @@ from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.sync import delta_encoder
 from ralnode.namespace.sync.delta import SHORT_FORM, _frames
 
+pytestmark = pytest.mark.slow
+
 NOW = 1_800_000_000_000
 ATTIC, BARN = b"a" * 32, b"b" * 32
 

@@ -14,6 +14,8 @@ from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.write.former_names import drop_former, former_bytes, paths_worth_pruning
 from ralnode.namespace.write.version_delete import add_deletion, delete_versions
 
+pytestmark = pytest.mark.slow
+
 QUOTA = 30_000
 EMPTY = content("empty", 0)
 

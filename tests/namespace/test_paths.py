@@ -33,6 +33,7 @@ def add_folder(node, *paths, origin="here", **options):
     node.change(lambda w: add(w, files, AddTarget("d", origin, **options)))
 
 
+@pytest.mark.slow
 @given(st.lists(st.sampled_from(PIECES), max_size=9).map(b"".join))
 def test_escaping_is_reversible_also_for_names_that_look_escaped(raw):
     for _ in range(3):

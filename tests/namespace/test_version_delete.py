@@ -64,7 +64,7 @@ def current(node):
     return row.content.root if row else b""
 
 
-@pytest.mark.slow_cases(spare=2)
+@pytest.mark.slow
 @pytest.mark.release_cases(spare=3)
 @pytest.mark.parametrize("seed", range(30))
 def test_a_timeline_is_a_list_and_the_owner_keeps_every_moment(pool, seed):
@@ -93,7 +93,7 @@ def test_a_timeline_is_a_list_and_the_owner_keeps_every_moment(pool, seed):
     assert [each[3] for each in steps(node)] == [root]
 
 
-@pytest.mark.slow_cases(spare=2)
+@pytest.mark.slow
 @pytest.mark.release_cases(spare=3)
 @pytest.mark.parametrize("seed", range(30))
 def test_machines_that_were_apart_agree_and_can_empty_the_timeline(pool, seed):

@@ -78,6 +78,7 @@ async def test_a_real_node_is_at_risk_if_a_configured_folder_lacks_its_plugin(ho
         await assert_status_names(node, "watch")
 
 
+@pytest.mark.slow
 async def test_a_real_node_is_at_risk_if_a_recorded_feature_lacks_its_plugin(home_without_extensions):
     async with home_without_extensions.node("attic") as node:
         assert not node.problems.current()

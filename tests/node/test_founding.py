@@ -13,6 +13,8 @@ from ralnode.identity.join_code import JoinCode
 from ralnode.node import assembly
 from ralnode.node.join_command import store
 
+pytestmark = pytest.mark.slow
+
 
 def has_groups(node):
     return FILE_GROUPS in node.engine.active_features

@@ -98,6 +98,7 @@ def summary_of(part, done):
     return " ".join(re.search(rf"^{part} (.*\n(    .*\n)*)", done.stdout, re.M)[1].split())
 
 
+@pytest.mark.slow
 def test_the_benchmarks_get_the_programs_that_they_are_compared_with(check):
     done, calls = check("--release", "--part", "benchmarks")
     assert done.returncode == 0

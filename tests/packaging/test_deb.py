@@ -52,6 +52,7 @@ def test_the_configuration_as_installed_changes_nothing(config: str, tmp_path: P
     assert (installed.node, installed.use, installed.warnings) == (bare.node, bare.use, ())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("section", "cls"), [("node", NodeOptions), ("use", UseOptions)])
 def test_every_option_of_the_node_stands_in_the_configuration(section: str, cls: type, config: str) -> None:
     words = uncommented(config)[section]

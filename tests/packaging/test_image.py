@@ -86,6 +86,7 @@ def test_the_same_program_gives_the_same_image(small: bytes, tmp_path: Path) -> 
     assert make(tmp_path, ["b", "a"]) == small
 
 
+@pytest.mark.slow
 def test_every_blob_has_the_digest_that_names_it(small: bytes) -> None:
     image = Image.read(small)
     blobs = {name: data for name, data in image.files.items() if name.startswith("blobs/")}

@@ -11,6 +11,8 @@ from ralnode.api import Health, Held
 from ralnode.engine import events as ev
 from ralnode.engine.replication import have
 
+pytestmark = pytest.mark.slow
+
 
 class Burst:
     """A settled pool in which n0 makes five changes a second, as on a hard disk."""

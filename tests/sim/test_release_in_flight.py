@@ -2,12 +2,14 @@
 
 from dataclasses import replace
 
+import pytest
 from simulator.simulation import NodeSpec, cluster
 from simulator.world import Parts, Timings
 
 from ralnode.api.limits import MIB
 
 
+@pytest.mark.slow
 def test_a_file_that_wants_more_copies_while_one_is_being_released_gets_them_afterwards(parts: Parts) -> None:
     c = cluster(1, [NodeSpec(512 * MIB)] * 2, parts, timings=Timings(save_seconds=0.2))
     c.run(15)

@@ -77,6 +77,7 @@ def play(seed: int, parts: Parts, *, may_group: bool = True) -> None:
         ) from error
 
 
+@pytest.mark.slow
 @pytest.mark.release_cases(spare=3)
 @pytest.mark.parametrize("seed", regressions())
 def test_seeds_that_failed_once_hold(seed: int, parts: Parts) -> None:

@@ -7,6 +7,8 @@ from simulator.world import Parts
 from ralnode.api import Held
 from ralnode.api.limits import MIB
 
+pytestmark = pytest.mark.slow
+
 
 def test_the_only_copies_of_a_deleted_file_stay_while_its_interior_node_is_on_a_machine_that_is_off(
     parts: Parts,

@@ -10,6 +10,8 @@ from ralnode.api import Health
 from ralnode.api.limits import MIB
 from ralnode.engine.cluster.features import CUT_OFF_NODES
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def pool(parts):

@@ -14,6 +14,23 @@ from ralnode.testing.storage_contract import StorageContract
 from ralnode.testing.store_under_test import keys_of, make_block, make_blocks
 
 
+@pytest.mark.slow_cases(
+    "test_a_full_store_refuses_serves_deletes_and_takes_again",
+    "test_a_full_store_still_saves_state",
+    "test_a_put_is_all_or_nothing",
+    "test_a_put_that_needs_room_does_not_lose_what_it_brings_again",
+    "test_below_what_copies_take_nothing_is_lost_and_nothing_stored_until_enough_are_released",
+    "test_cache_goes_for_new_blocks_and_copies_never_do",
+    "test_no_cache_goes_for_what_does_not_fit_anyway",
+    "test_no_life_loses_a_copy_or_a_staged_block_or_takes_more_than_the_capacity",
+    "test_reserved_bytes_are_kept_from_others_and_given_to_their_owner",
+    "test_staged_blocks_stay_for_a_day",
+    "test_staging_what_is_here_leaves_it_what_it_is",
+    "test_the_capacity_can_be_raised",
+    "test_the_room_that_is_told_is_there",
+    "test_what_a_failed_add_has_staged_gives_way_and_copies_stay",
+    "test_what_was_read_once_has_a_second_chance_and_no_third",
+)
 @pytest.mark.slow_cases("test_no_life_loses_a_copy_or_a_staged_block_or_takes_more_than_the_capacity", spare=2)
 @pytest.mark.release_cases("test_no_life_loses_a_copy_or_a_staged_block_or_takes_more_than_the_capacity", spare=1)
 class TestMemoryStorage(StorageContract):

@@ -22,6 +22,12 @@ class Honest:
         return Plan(filling(view) * np.uint8(255))
 
 
+@pytest.mark.slow_cases(
+    "test_a_million_blocks_are_planned_in_time",
+    "test_every_view_gets_a_plan",
+    "test_it_stays_within_its_room",
+    "test_owners_are_those_who_keep_the_block",
+)
 @pytest.mark.slow_cases("test_another_hash_seed_gives_the_same_plan")
 class TestHonest(PlannerContract):
     """A planner in a few lines passes."""
@@ -140,6 +146,7 @@ class SlowSuite(PlannerContract):
         return Honest()
 
 
+@pytest.mark.slow
 def test_taking_too_long_is_found() -> None:
     with pytest.raises(AssertionError, match="million blocks"):
         SlowSuite().test_a_million_blocks_are_planned_in_time()

@@ -267,6 +267,7 @@ async def test_the_file_of_a_damaged_record_keeps_its_blocks_and_is_named_by_cid
     assert f"ralnode get {root}" in caplog.text
 
 
+@pytest.mark.slow
 async def test_an_upgraded_folder_that_was_browsed_is_not_doubled_by_adding_it_again(pool):
     machine = pool.machine("attic", gateway="pinning", joins=False)
     unpack(FORMAT_1, machine)

@@ -30,6 +30,8 @@ from ralnode.files.ingest.publish import added_by_root
 from ralnode.namespace.write.add_rules import origin_prefix
 from ralnode.node.node import Node
 
+pytestmark = pytest.mark.slow
+
 SIZE_BYTES = 3_000_000
 
 
@@ -290,7 +292,6 @@ async def test_an_old_version_is_read_and_brought_back_by_its_time(attic: Node, 
         await run(attic, "undelete", "plan@home.txt@2020-01-01")
 
 
-@pytest.mark.slow
 async def test_a_node_without_any_block_of_it_brings_a_file_back(home: Home, attic: Node, tmp_path: Path) -> None:
     """The machines that have copies are asked before it is answered."""
     async with home.node("cellar") as cellar, home.node("shed") as shed:

@@ -15,6 +15,8 @@ from ralnode.cli.client import NodeClient
 from ralnode.cli.main import main
 from ralnode.control.commands.registry import dispatch
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def attic(tmp_path):
@@ -63,7 +65,6 @@ async def trashed(node):
     return {line.path for line in (await node.api.tree.trash()).deleted}
 
 
-@pytest.mark.slow
 async def test_settings_are_inherited_shown_with_their_origin_and_removed(attic, cli):
     await put(attic, "a/b/one", "a/two")
     output = await cli("set a --copies 3 --priority -5 --keep 7d --quota 150B --sync")
@@ -78,7 +79,6 @@ async def test_settings_are_inherited_shown_with_their_origin_and_removed(attic,
     assert '"set_at": {"keep_seconds": "a"}' in await cli("set a --inherit all --keep 12h --json")
 
 
-@pytest.mark.slow
 async def test_keep_takes_years_weeks_and_words(attic, cli):
     await put(attic, "a/one")
     for typed, shown in (("1y", "365 days"), ("2 Weeks", "14 days"), ("1w1d", "8 days"), ("1.5 hours", "90 min")):

@@ -9,6 +9,8 @@ import pytest
 
 from ralnode.core.process.memory import resident_bytes
 
+pytestmark = pytest.mark.slow
+
 PRELUDE = """
 import resource
 from ralnode.core.process.memory import HeapTrimmer

@@ -131,6 +131,7 @@ async def test_folder_may_be_named_by_dots(bench, tmp_path: Path) -> None:
     assert added.target.path == "here"
 
 
+@pytest.mark.slow
 async def test_progress_rises_to_the_total(bench, tmp_path: Path) -> None:
     write_tree(tmp_path / "t", {f"f{number}": content(f"{number}", 7 * MIB) for number in range(9)})
     await bench.ingest.add_path(tmp_path / "t", AddOptions(), bench.progress.append)
@@ -159,6 +160,7 @@ async def test_no_reservation_or_checkpoint_is_left_after_an_add(bench, tmp_path
     assert len(asyncio.all_tasks()) == before
 
 
+@pytest.mark.slow
 async def test_two_concurrent_adds_do_not_mix(bench, tmp_path: Path) -> None:
     for name in "abcd":
         (tmp_path / name).write_bytes(content(name, 9 * MIB))
@@ -240,7 +242,7 @@ class InterferingStorage(MemoryStorage):
         await super().link(path, slices)
 
 
-@pytest.mark.slow_cases(spare=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("link", [False, True])
 @pytest.mark.parametrize("change", ["append", "truncate", "touch", "replace"])
 async def test_file_that_changes_while_it_is_read_is_refused(
@@ -271,6 +273,7 @@ async def test_file_that_changes_while_it_is_read_is_refused(
     assert storage.usage().reserved_bytes == 0
 
 
+@pytest.mark.slow
 async def test_failing_disk_ends_the_add_with_its_error(bench, tmp_path: Path) -> None:
     (tmp_path / "x").write_bytes(content("x", 50 * MIB))
     bench.storage.faults.next_put = StorageFullError("the disk is full")
@@ -333,6 +336,7 @@ async def test_slow_disk_stops_the_reading(make_bench) -> None:
     assert (await task).size_bytes == 200 * MIB
 
 
+@pytest.mark.slow
 async def test_cancelled_add_leaves_nothing_running(make_bench, tmp_path: Path) -> None:
     storage = Stuck(1 << 30)
     await storage.open(lambda keys: None)

@@ -88,6 +88,7 @@ async def test_big_file_goes_on_at_its_last_checkpoint(
     assert len(notes) == link
 
 
+@pytest.mark.slow
 async def test_finished_files_of_a_folder_are_not_read_again(failing_bench, tmp_path: Path) -> None:
     top = tmp_path / "t"
     top.mkdir()

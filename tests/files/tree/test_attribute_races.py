@@ -20,6 +20,8 @@ from ralnode_gateway_s3.server import S3Gateway
 from ralnode_gateway_s3.tags import tags_of
 from ralnode_gateway_webdav.options import WebdavOptions
 
+pytestmark = pytest.mark.slow
+
 PATH = "home/file"
 SET_DATE = (
     '<D:propertyupdate xmlns:D="DAV:"><D:set><D:prop><D:lastmodified>1500000000</D:lastmodified></D:prop></D:set>'

@@ -12,6 +12,8 @@ from ralnode.namespace.model.amendments import origins_of
 from ralnode.namespace.model.attributes import Write, carry
 from ralnode.namespace.model.rows import Content, Kind, decode_facts, encode_facts
 
+pytestmark = pytest.mark.slow
+
 OWNED = {"posix uid": "1234", "posix gid": "99", "posix xattr user.tag": "cmVk"}
 KEPT = OWNED | {"dav properties": "{}"}
 SET_ID = {"posix bits": str(stat.S_ISUID | stat.S_ISGID)}

@@ -65,6 +65,7 @@ async def put(tree, path, data):
     return await tree.put(path, [await tree.stage(source())])
 
 
+@pytest.mark.slow
 async def test_modes_outlive_edits_moves_and_copies(node):
     tree = node.tree
     assert await modes(node) == await modes(node, "d@2999-01-01") == MODES
@@ -79,6 +80,7 @@ async def test_modes_outlive_edits_moves_and_copies(node):
     assert await modes(node, "f") == MODES
 
 
+@pytest.mark.slow
 async def test_a_mode_does_not_keep_an_emptied_folder_in_s3_listings(node):
     await node.tree.delete("d/ro/run")
     assert (await node.tree.stat("d/ro")).is_vacant
@@ -118,6 +120,7 @@ def test_a_file_system_without_modes_gets_the_files(tmp_path, monkeypatch):
     assert refused == ["ro", ""]
 
 
+@pytest.mark.slow
 async def test_undelete_brings_back_the_modes_of_folders(node):
     await node.tree.remove("d")
     await node.tree.restore("d")
@@ -134,6 +137,7 @@ class Recording(bytearray):
         self.extend(data)
 
 
+@pytest.mark.slow
 async def test_a_download_reaches_the_disk_with_its_modes(node, tmp_path):
     await Downloads(node).read({"ref": "d"}, None, answer := Recording())
     unpack(list(FrameReader().feed(answer))[:-1], tmp_path / "d", lambda _: None)
@@ -141,6 +145,7 @@ async def test_a_download_reaches_the_disk_with_its_modes(node, tmp_path):
     assert {name: (tmp_path / name).stat().st_mode & 0o777 for name in unusual} == unusual
 
 
+@pytest.mark.slow
 @pytest.mark.needs_plugin("watch")
 async def test_log_distinguishes_new_permissions_from_new_content(tmp_path):
     from pools.watch_lab import watch_lab  # noqa: PLC0415 - the plugin may be absent

@@ -19,6 +19,7 @@ from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.write.batch import WriteBatch
 
 
+@pytest.mark.slow
 async def test_changes_that_wait_for_the_disk_become_durable_together(attic: Machine) -> None:
     before = len(attic.told)
     await asyncio.gather(*(attic.put(f"file {number:03}") for number in range(200)))

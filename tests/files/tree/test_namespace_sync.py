@@ -68,6 +68,7 @@ async def sides(make_machine: MakeMachine) -> AsyncIterator[tuple[Side, Side]]:
         await side.tasks.close()
 
 
+@pytest.mark.slow
 async def test_what_one_lacks_comes_in_as_many_pieces_as_it_needs(
     sides: tuple[Side, Side], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -198,6 +199,7 @@ async def test_options_do_not_bring_all_contents_into_memory(sides, monkeypatch,
     assert sorted(emitted) == sorted((file(str(each)).root, 3) for each in range(1200))
 
 
+@pytest.mark.slow
 async def test_a_pull_that_breaks_off_leaves_nothing(sides: tuple[Side, Side], monkeypatch, tmp_path) -> None:
     one, two = sides
     await fill(two, monkeypatch)

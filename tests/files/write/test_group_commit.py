@@ -12,6 +12,8 @@ from ralnode.dag.build import make_leaf
 from ralnode.dag.profile import V1_2025
 from ralnode.files.write.destination import Destinations
 
+pytestmark = pytest.mark.slow
+
 
 async def test_each_file_of_a_group_fails_if_the_policies_cannot_be_read(tmp_path, monkeypatch):
     error = LocalError("the disk has failed")

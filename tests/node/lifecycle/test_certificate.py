@@ -68,6 +68,7 @@ async def test_every_listener_presents_it_and_takes_its_renewal(tmp_path):
             await until(partial(presented, url), equals=files[0].read_text())
 
 
+@pytest.mark.slow
 async def test_a_listeners_own_table_wins_and_can_opt_out(tmp_path):
     shared, own = make_certificate(tmp_path / "all"), make_certificate(tmp_path / "own")
     none, other = 'tls_certificate = ""', f'tls_certificate = "{own[0]}"\ntls_key = "{own[1]}"'
@@ -94,7 +95,7 @@ async def test_files_that_cannot_be_used_are_refused(tmp_path, certificate, key,
             pass
 
 
-@pytest.mark.slow_cases(spare=2)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("names", "hosts", "listen_host", "shown"),
     [

@@ -12,6 +12,7 @@ from ralnode.api import UsageError
 from ralnode.testing.tree_contract import read, write
 
 
+@pytest.mark.slow
 async def test_what_is_cached_outlasts_a_restart_and_is_no_copy(tmp_path: Path) -> None:
     home = Home(tmp_path / "home")
     async with home.node("attic", "40 MB") as node:

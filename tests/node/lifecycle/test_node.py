@@ -103,6 +103,7 @@ RUNNING: list[tuple[str, type[RalnodeError], str]] = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("text", "kind", "message"), RUNNING)
 async def test_an_essential_part_that_fails_ends_the_node(
     lab: Lab, capsys: pytest.CaptureFixture[str], text: str, kind: type[RalnodeError], message: str
@@ -142,6 +143,7 @@ async def test_a_discovery_that_cannot_start_does_not_keep_the_node_from_startin
         )
 
 
+@pytest.mark.slow
 async def test_an_open_node_answers_what_it_is_asked(lab: Lab) -> None:
     async with lab.running("", group="attic", zone="cellar") as node:
         status = node.api.status()
@@ -171,6 +173,7 @@ async def test_every_documented_metric_is_exported(lab: Lab) -> None:
     )
 
 
+@pytest.mark.slow
 async def test_the_control_socket_may_set_the_capacity_and_it_is_kept(lab: Lab) -> None:
     async with lab.running() as node:
         await node.admin.set_capacity(5 * 10**8)
@@ -192,6 +195,7 @@ async def test_changes_are_announced_at_most_twice_a_second(lab: Lab) -> None:
         assert all(later - earlier >= 0.45 for earlier, later in pairwise(times))
 
 
+@pytest.mark.slow
 async def test_hints_are_remembered_and_given_again(lab: Lab) -> None:
     async with lab.running() as node:
         await node.api.command("status", {})
@@ -243,6 +247,7 @@ def test_what_is_loaded_is_what_was_named_and_the_built_in_service(lab: Lab) -> 
     assert lab.home(only="").load_plugins().plugins == []
 
 
+@pytest.mark.slow
 async def test_two_nodes_in_one_process_share_nothing(lab: Lab) -> None:
     async with lab.running() as one, lab.running(name="other") as two:
         assert one.engine.me.id != two.engine.me.id

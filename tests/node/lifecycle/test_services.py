@@ -10,6 +10,8 @@ from ralnode.api import NotFoundError, PluginError, RalnodeError, RefusedError, 
 from ralnode.control.commands.registry import Origin, run
 from ralnode.core.supervision import services
 
+pytestmark = pytest.mark.slow
+
 PLUGIN = """
 import asyncio, sys
 from ralnode.api import NodeCommand, Provider, hookimpl
@@ -63,7 +65,6 @@ async def assert_stores(node, folder):
     assert not node.lifecycle.stopping.is_set()
 
 
-@pytest.mark.slow_cases(spare=2)
 @pytest.mark.parametrize(
     ("step", "code", "says"),
     [

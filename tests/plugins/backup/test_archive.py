@@ -169,7 +169,7 @@ def test_a_sealed_file_cannot_be_changed_anywhere() -> None:
         unseal(sealed[:-1], "p")
 
 
-@pytest.mark.slow_cases(spare=2)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("key", "value"),
     [("log_n", 40), ("log_n", 2), ("log_n", "16"), ("nonce", "00"), ("salt", ""), ("kdf", "md5"), ("cipher", "rot13")],

@@ -28,6 +28,8 @@ from ralnode_backup.archive import Contents, pack, unpack
 from ralnode_backup.collector import collect_offline
 from ralnode_backup.restore import CONFIG_COPY, restore
 
+pytestmark = pytest.mark.slow
+
 NOW_MS = 1_700_000_000_000
 
 

@@ -11,6 +11,8 @@ from ralnode_command_mount import messages
 from ralnode_command_mount.node.changes import Changes
 from ralnode_command_mount.node.drafts import Drafts
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def node(tmp_path):

@@ -30,6 +30,7 @@ def row_of(facts, kind=Kind.FILE, size_bytes=0):
     return Row(Dot(b"w", 1), "name", content("c", size_bytes) if kind is Kind.FILE else Content(kind), facts, 5000)
 
 
+@pytest.mark.slow
 @given(
     st.sampled_from([stat.S_IFREG, stat.S_IFDIR, stat.S_IFIFO, stat.S_IFSOCK, stat.S_IFCHR, stat.S_IFBLK]),
     st.integers(0, 0o7777),

@@ -74,6 +74,7 @@ def lab(tmp_path):
     return Lab(tmp_path)
 
 
+@pytest.mark.slow
 async def test_exactly_the_accepted_writes_are_stored_once_the_fault_has_passed(lab):
     file, accepted = lab.file("film"), bytearray()
     lab.node.failing.add("film")
@@ -97,6 +98,7 @@ async def test_exactly_the_accepted_writes_are_stored_once_the_fault_has_passed(
     assert (lab.node.files == {"film": accepted + b"end", "other": b"onetwo"}, lab.editor.waiting()) == (True, [])
 
 
+@pytest.mark.slow
 async def test_many_waiting_files_take_bounded_memory(lab):
     lab.node.failing.update(map(str, range(200)))
     with fails_with(errno.EIO):
@@ -114,6 +116,7 @@ async def test_a_write_that_fails_makes_no_version(lab):
     assert (lab.node.files, file.entry) == ({}, before)
 
 
+@pytest.mark.slow
 async def test_a_copy_reserves_in_a_few_steps(lab):
     file = lab.file("film")
     for offset in range(0, 60 * MIB, MIB // 8):

@@ -28,6 +28,8 @@ from ralnode_command_mount.fuse.session import Session
 from ralnode_command_mount.messages import Attributes, MountEntry
 from ralnode_command_mount.node.server import parse_request
 
+pytestmark = pytest.mark.slow
+
 REQUESTS = (*messages.QUERIES, *messages.CHANGES)
 FAST = settings(max_examples=100, suppress_health_check=list(HealthCheck))
 
@@ -188,7 +190,6 @@ def fill(raw):
     assert raw.ask(messages.Make("link", Attributes(stat.S_IFLNK | 0o777, 1, target="small")))[0] == 0
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("features", [(), messages.FEATURES], ids=["0.3.0", "today"])
 @pytest.mark.parametrize("count", [250, pytest.param(3000, marks=pytest.mark.release)])
 def test_no_wild_request_hits_a_bug_in_the_node_or_stores_what_a_mount_cannot_show(node, count, features):

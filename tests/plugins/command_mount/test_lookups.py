@@ -22,6 +22,8 @@ from ralnode_command_mount.client.connection import NodeConnection
 from ralnode_command_mount.client.lookups import Lookups
 from ralnode_command_mount.node.server import MountServer
 
+pytestmark = pytest.mark.slow
+
 
 class Scene:
     """A node, and the lookups of a mount of its folder `top`."""

@@ -80,6 +80,7 @@ def test_a_share_gets_a_unit_a_closed_mount_point_and_a_section(places, capsys):
     }
 
 
+@pytest.mark.slow
 def test_the_file_is_included_once_and_removing_all_shares_restores_every_byte(places):
     before = describe_host(places)
     assert add("a/photos") == add("/") == add("b/photos", "--name", "More") == 0
@@ -178,6 +179,7 @@ def test_a_share_can_be_removed_after_samba_was_purged(places):
     assert not installed_shares(places) and not places.mounts_dir.exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("arguments", "reason"), [([], "either"), (["b"], "no share"), (["a"], "several shares")])
 def test_remove_needs_to_know_which_share(places, arguments, reason, capsys):
     assert add("a", "--name=one") == add("a", "--name=two") == 0
@@ -236,6 +238,7 @@ def test_an_upgrade_mends_the_unit_of_a_share_once_and_keeps_changes(places):
     assert command.installed_shares(places) == [share]
 
 
+@pytest.mark.slow
 def test_an_upgrade_adds_options_to_a_released_section_and_keeps_the_administrators_lines(places, monkeypatch):
     assert add("photos") == 0
     old = RELEASED_SECTION.format(name="photos", user=USER, added="hosts allow = 10.\nOpLocks=yes\n")

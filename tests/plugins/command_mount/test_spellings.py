@@ -40,6 +40,7 @@ def test_different_words_stay_different(one, other):
     assert fold(one) != fold(other)
 
 
+@pytest.mark.slow
 @given(NAMES, st.lists(NAMES), st.sampled_from(["", "/below"]))
 def test_the_search_agrees_with_a_scan(name, others, ending):
     names = {*others, *respellings(name), *(name + each for each in others)}

@@ -15,6 +15,8 @@ from ralnode.namespace.retention.mount_history import MountHistory, keep_briefly
 from ralnode.namespace.retention.path_versions import versions_with_content
 from ralnode_command_mount.node.transient_versions import next_mark
 
+pytestmark = pytest.mark.slow
+
 PATH = "top/file"
 MINUTE_MS = 60_000
 LABELS = {content(label).root: label for label in range(300)}

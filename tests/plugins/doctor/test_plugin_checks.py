@@ -12,6 +12,8 @@ from ralnode.cli.client import NodeClient
 from ralnode.core.config.effective import load
 from ralnode_doctor import command, problems, software
 
+pytestmark = pytest.mark.slow
+
 PLUGIN = """
 import sys
 from ralnode.api import hookimpl

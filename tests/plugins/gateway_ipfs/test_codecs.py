@@ -42,6 +42,7 @@ def test_a_document_has_one_form_in_each_codec(cbor: bytes, text: bytes) -> None
     assert convert(JSON, text, CBOR) == cbor
 
 
+@pytest.mark.slow
 @given(VALUES)
 def test_what_goes_to_json_comes_back_the_same(value: object) -> None:
     cbor = convert(CBOR, cbor2.dumps(value), CBOR)

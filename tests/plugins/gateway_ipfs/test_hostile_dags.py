@@ -58,6 +58,7 @@ async def test_a_file_larger_than_any_is_refused(client, node) -> None:
     assert (await client.ask(f"/ipfs/{doubled(node, 64)}?filename=x.bin")).status == 422
 
 
+@pytest.mark.slow
 async def test_what_is_too_deep_is_refused_and_ends_early(client, node) -> None:
     root = nested(node, READ_DEPTH_MAX + 2)
     assert (await client.ask(f"/ipfs/{root}{'/in' * 300}")).status == 400
@@ -96,6 +97,7 @@ async def test_malformed_paths_are_400(client, target, form) -> None:
     assert (await client.ask(target.encode("latin-1").decode("latin-1").replace("\xff", "%FF") + form)).status == 400
 
 
+@pytest.mark.slow
 async def test_an_endless_file_ends_when_its_reader_has_gone(client, node) -> None:
     root = doubled(node, 62)
     leaf = cids.make(cids.RAW, b"x")

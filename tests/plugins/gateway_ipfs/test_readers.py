@@ -66,6 +66,7 @@ async def moved(gateway: IpfsGateway, host: str, *, with_tls: bool = False) -> N
     await until(has_moved, pause_seconds=0.01)
 
 
+@pytest.mark.slow
 async def test_it_opens_to_the_lan_and_closes_while_it_runs(running, node, outer, monkeypatch) -> None:
     port = running.listening().port
     assert await answer("127.0.0.1", port) == b"HTTP/1.1 200"

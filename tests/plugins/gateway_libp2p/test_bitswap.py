@@ -72,6 +72,7 @@ async def test_a_member_that_is_busy_for_a_moment_is_asked_again(lab: Lab, monke
         assert await reader.fetch(key, attic.address) == b"in the cellar"
 
 
+@pytest.mark.slow
 async def test_many_blocks_come_from_several_peers_at_once(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     providers = [await lab.start(name) for name in ("attic", "cellar", "garage")]
     reader = await lab.start("reader", "members")
@@ -248,6 +249,7 @@ async def test_a_peer_that_does_not_answer_is_said_to(lab: Lab, monkeypatch: pyt
         await reader.fetch(b"", attic.address)
 
 
+@pytest.mark.slow
 async def test_nobody_reads_from_a_node_that_shares_with_members_alone(
     lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -178,6 +178,7 @@ ADDRESSES = st.builds(
 )
 
 
+@pytest.mark.slow
 @given(ADDRESSES)
 def test_addresses_survive_both_ways_of_writing(address: Multiaddr) -> None:
     assert multiaddr.decode(multiaddr.encode(address)) == address

@@ -139,6 +139,7 @@ class Servers:
             )
 
 
+@pytest.mark.slow
 async def test_a_block_is_provided_and_found_through_the_public_dht(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reprovider, "PROVIDE_PAUSE_SECONDS", 0.0)
     monkeypatch.setattr(reprovider, "PROVIDE_RETRY_SECONDS", 0.2)

@@ -116,6 +116,7 @@ def test_a_peer_that_does(wrong: str) -> None:
         mux.feed(WRONG[wrong])
 
 
+@pytest.mark.slow
 def test_of_ten_thousand_streams_most_are_refused() -> None:
     accepted = list[Stream]()
     mux, link = listener(accepted.append)

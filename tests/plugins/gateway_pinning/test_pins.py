@@ -213,6 +213,7 @@ class TestRefusals:
         assert (status, found["error"]["reason"]) == (400, "BAD_REQUEST")
         assert not node.pulled
 
+    @pytest.mark.slow
     async def test_heads_and_bodies_are_bounded_in_size_and_time(self, service, monkeypatch) -> None:
         monkeypatch.setattr(serve, "HEAD_SECONDS_MAX", 0.2)
         monkeypatch.setattr(app, "BODY_SECONDS_MAX", 0.2)

@@ -328,6 +328,7 @@ async def test_buckets(connect) -> None:
     assert (await refusal(s3.head_bucket(Bucket="new")))[1] == 404
 
 
+@pytest.mark.slow
 async def test_keys_do_what_they_may(connect, node) -> None:
     everything, reader, part = connect(), connect(1), connect(2)
     denied = ("AccessDenied", 403)

@@ -72,6 +72,7 @@ async def test_who_waits_for_us_is_refused_without_its_content(wire) -> None:
     assert await wire(request) == (412, "PreconditionFailed")
 
 
+@pytest.mark.slow
 async def test_who_has_tired_of_waiting_for_us_can_send_its_content_and_is_refused(gateway, wire) -> None:
     """boto3 waits for a second. Over TLS it reads no answer once its sending has failed."""
     reader, writer = await asyncio.open_connection("127.0.0.1", gateway.ports.port)

@@ -96,6 +96,7 @@ async def _nothing():
         yield each
 
 
+@pytest.mark.slow
 async def test_boto3_gets_all_pages(connect, node) -> None:
     s3 = connect()
     staged = await node.tree.stage(_nothing())

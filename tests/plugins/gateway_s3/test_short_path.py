@@ -16,6 +16,8 @@ from ralnode.blocks.reader import RecentFiles
 from ralnode.core import shuttle
 from ralnode_gateway_s3.signature import UNSIGNED, Claim, Signed, Signer, canonical_request
 
+pytestmark = pytest.mark.slow
+
 CONTENT = b"the content of a small file"
 REQUESTS = {
     "boto3": ("/b/k", {"x-amz-checksum-mode": "ENABLED", "amz-sdk-request": "attempt=1", "accept-encoding": "identity"}),

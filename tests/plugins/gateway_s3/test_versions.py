@@ -92,6 +92,7 @@ async def test_a_condition_is_about_the_named_version(s3) -> None:
         await s3.delete_object(**FILE, IfMatch=new["ETag"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["pages", "shuffled", "at once", "keys"])
 async def test_an_emptied_bucket_can_be_deleted(s3, how) -> None:
     keys = ["a", "a.bak", "d/e/k", "d/k", "gone/k"]

@@ -53,6 +53,7 @@ async def test_a_key_for_one_folder_sees_nothing_else(drive: Drive) -> None:
     assert (await drive.ask("COPY", "/photos", user="camera", destination="/photos/camera/2")).status == 403
 
 
+@pytest.mark.slow
 async def test_it_listens_while_there_is_a_key(drive: Drive) -> None:
     port, keys = drive.port, dict(drive.node.keys)
     drive.node.keys.clear()

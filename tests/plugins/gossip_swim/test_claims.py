@@ -339,6 +339,7 @@ def test_restored_backup_gets_a_boot_number_above_its_old_one(lab):
     assert lab.everyone_agrees()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("boot_ahead", [0, 1])
 def test_two_nodes_with_one_key_are_noticed_on_both_sides(lab, boot_ahead):
     original = lab.nodes[2]

@@ -15,6 +15,7 @@ from ralnode.files.ingest import AddOptions
 from ralnode_import.pull import Puller
 
 
+@pytest.mark.slow
 async def test_all_nodes_of_a_wide_folder_are_asked_for_many_at_once(store, tools, make_client) -> None:
     """Files as Kubo makes them: every one is a dag-pb block, and some have more below."""
     old = choose("unixfs-v0-2015", chunk_size="4096", max_links=3)

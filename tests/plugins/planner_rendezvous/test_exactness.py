@@ -107,6 +107,7 @@ def test_98_percent_of_any_disks_can_be_used(disks: list[int], sizes: tuple[int,
         assert (Scheme.of(view).owners >= 0).all()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("room", "shares_of_blocks"),
     [(4.0, [0, 0, 100]), (2.22, [0, 0, 100]), (2.01, [0, 0, 100]), (1.54, [0, 46, 54]), (1.05, [0, 95, 5])],
@@ -125,6 +126,7 @@ def test_no_node_gets_more_than_its_room_and_a_full_pool_wastes_less_than_a_bloc
         assert node.room_bytes - 7001 < kept_bytes(view.blocks, shares[node.id]) <= node.room_bytes
 
 
+@pytest.mark.slow
 def test_a_pull_is_no_stronger_than_the_shortage_asks_for() -> None:
     """Full pulling (0.0002) would send every second copy to the large node, and move it back with the next node."""
     bias = []

@@ -19,6 +19,7 @@ def why(view: View, block: int) -> list[str]:
     return list(PLANNER.explain(view, block))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("room", [5.0, 1.5])
 def test_the_last_line_says_whether_this_node_keeps_it(room: float) -> None:
     view = make_view([1, 2, 3, 5], make_blocks(1, 30), room)

@@ -45,6 +45,7 @@ GOLDEN = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", VIEWS)
 def test_golden_plans(name: str) -> None:
     assert hashlib.sha256(described(RendezvousPlanner().plan(VIEWS[name]))).hexdigest()[:32] == GOLDEN[name]
@@ -57,6 +58,7 @@ def test_a_golden_plan_in_full() -> None:
     ]  # fmt: skip
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rooms", "zones", "golden"),
     [

@@ -88,6 +88,7 @@ def test_an_overfull_pool_uses_its_room_and_gives_every_block_a_first_copy(room)
     assert pool.loads().sum() >= 0.99 * 4 * room
 
 
+@pytest.mark.slow
 @settings(max_examples=40)
 @given(
     st.lists(st.lists(st.integers(0, 500), min_size=1, max_size=3), min_size=1, max_size=5),
@@ -135,6 +136,7 @@ def test_a_writer_derives_the_same_groups_as_the_table(leaf_count, group_count):
     assert len(np.unique(groups)) == group_count
 
 
+@pytest.mark.slow
 def test_many_small_files_fill_equal_nodes_evenly():
     pool = PlannedPool(FOUR)
     pool.add_new([1] * 20_000)
@@ -151,6 +153,7 @@ def test_a_block_that_all_files_share_does_not_draw_them_to_the_same_nodes():
     assert pool.loads() == pytest.approx([4500] * 4, rel=0.2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keeps_versions", [False, True])
 @pytest.mark.parametrize("growth", [0, 1], ids=["edited", "appended"])
 def test_small_changes_move_few_blocks_on_average(growth, keeps_versions):
@@ -184,6 +187,7 @@ def test_the_rule_of_a_roomy_pool_is_reused_and_agrees_with_a_whole_plan():
     assert (pool.owners() == by_rule).all()
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("any_size")
 def test_the_plan_does_not_depend_on_the_plans_before_it():
     running, restarted = (PlannedPool([[8000], [4000], [1000]]) for _ in range(2))

@@ -77,6 +77,7 @@ def test_a_dead_machine_is_one_message_and_its_return_another_once_the_files_are
     assert story.told == {} and "Resolved: cellar is offline." in story.last.text
 
 
+@pytest.mark.slow
 def test_a_machine_that_stays_dead_is_reported_although_its_copies_were_replaced(story):
     assert story.goes(2, Health.REPAIRING, cellar=DEAD) + story.goes(600, cellar=DEAD) == [OFFLINE]
 
@@ -111,6 +112,7 @@ def test_machines_that_die_together_share_a_message_but_not_one_that_reboots_jus
     assert story.goes(9, cellar=DEAD) + story.goes(3, cellar=DEAD, desk=DEAD) + story.goes(60, cellar=DEAD) == [OFFLINE]
 
 
+@pytest.mark.slow
 def test_copying_is_reported_only_when_it_makes_no_progress(story):
     assert story.goes(600, Health.UNCOPIED, shrinking) + story.goes(59, Health.UNCOPIED, lambda now: 10**9 + now) == []
     assert story.goes(5, Health.UNCOPIED, lambda now: 10**9 + now) == ["ralnode: some files are not safe"]
@@ -142,6 +144,7 @@ def test_text_from_a_peer_stays_on_one_line(story):
     assert title == "ralnode: on cellar, 1 problem (a??Bcc: b?)"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [READ_ONLY, DISK_FILLED, NAMES_STUCK])
 def test_a_machine_that_cannot_follow_the_pool_does_not_call_its_copying_stalled(story, kind):
     """The others see every copy, and would end that problem each time this machine tells it."""
@@ -151,6 +154,7 @@ def test_a_machine_that_cannot_follow_the_pool_does_not_call_its_copying_stalled
     assert story.goes(11, Health.AT_RISK, stored=Health.NO_ROOM, attic=behind) == ["ralnode: some files are not safe"]
 
 
+@pytest.mark.slow
 def test_a_second_death_is_reported_in_a_pool_that_lacks_room_all_along(story):
     assert story.goes(20, Health.NO_ROOM) == ["ralnode: some files are not safe"]
     for _ in range(2):
@@ -158,6 +162,7 @@ def test_a_second_death_is_reported_in_a_pool_that_lacks_room_all_along(story):
         assert story.goes(60, Health.NO_ROOM) == ["ralnode: resolved: cellar is offline"]
 
 
+@pytest.mark.slow
 def test_work_that_should_end_by_itself_is_reported_after_an_hour_without_progress(story):
     def wait(minutes, count, **facts):
         problems = (Problem(WAITING, count, is_transient=True),)

@@ -46,6 +46,7 @@ def test_sizes_add_up() -> None:
     assert expected[0].offset == len(carfile.HEADER) + carfile.head_bytes(expected[0].key, 0)
 
 
+@pytest.mark.slow
 def test_one_wrong_byte_anywhere_costs_at_most_the_record_it_lies_in() -> None:
     content, expected = make_segment()
     for position in range(len(content)):

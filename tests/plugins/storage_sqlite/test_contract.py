@@ -14,6 +14,23 @@ from ralnode.testing.store_under_test import CAPACITY_BYTES, ignore
 
 
 @pytest.mark.slow_cases(
+    "test_a_full_store_refuses_serves_deletes_and_takes_again",
+    "test_a_full_store_still_saves_state",
+    "test_a_put_is_all_or_nothing",
+    "test_a_put_that_needs_room_does_not_lose_what_it_brings_again",
+    "test_below_what_copies_take_nothing_is_lost_and_nothing_stored_until_enough_are_released",
+    "test_cache_goes_for_a_reservation",
+    "test_held_answers_in_order_for_many_keys",
+    "test_linked_blocks_are_read_from_their_file_and_cost_no_second_copy",
+    "test_no_cache_goes_for_what_does_not_fit_anyway",
+    "test_reserved_bytes_are_kept_from_others_and_given_to_their_owner",
+    "test_staged_blocks_stay_for_a_day",
+    "test_staged_blocks_that_are_kept_are_copies_for_good",
+    "test_staging_what_is_here_leaves_it_what_it_is",
+    "test_the_capacity_can_be_raised",
+    "test_the_least_used_goes_first",
+)
+@pytest.mark.slow_cases(
     "test_cache_goes_for_new_blocks_and_copies_never_do",
     "test_no_life_loses_a_copy_or_a_staged_block_or_takes_more_than_the_capacity",
     "test_the_room_that_is_told_is_there",
@@ -43,6 +60,17 @@ class TestSqliteStorage(StorageContract):
         return again
 
 
+@pytest.mark.slow_cases(
+    "test_a_full_store_still_saves_state",
+    "test_cache_goes_for_a_reservation",
+    "test_held_answers_in_order_for_many_keys",
+    "test_no_cache_goes_for_what_does_not_fit_anyway",
+    "test_reserved_bytes_are_kept_from_others_and_given_to_their_owner",
+    "test_staged_blocks_stay_for_a_day",
+    "test_the_capacity_can_be_raised",
+    "test_the_least_used_goes_first",
+    "test_verify_finds_every_bad_block_in_one_pass",
+)
 @pytest.mark.slow_cases(
     "test_a_full_store_refuses_serves_deletes_and_takes_again",
     "test_a_put_that_needs_room_does_not_lose_what_it_brings_again",

@@ -308,6 +308,7 @@ async def test_a_rebuild_that_fails_leaves_an_open_store_open(open_store: Open, 
     assert store.usage().block_count == 6
 
 
+@pytest.mark.slow
 async def test_room_taken_by_a_put_is_settled_before_it_is_answered(open_store: Open) -> None:
     """Or a full store would look fuller than its capacity for a moment."""
     store = await open_store(capacity_bytes=16 << 20)

@@ -12,6 +12,8 @@ from ralnode.api import StorageError
 from ralnode.testing.store_under_test import keys_of, make_blocks, write_file
 from ralnode_storage_sqlite.rebuild import Rebuild
 
+pytestmark = pytest.mark.slow
+
 BLOCKS = sorted(make_blocks(3, 2000), key=lambda block: block.key)
 KEYS = keys_of(BLOCKS)
 FLIPS = {  # the table or index, some bytes of its page, the distance from them, and the bit

@@ -10,6 +10,8 @@ from ralnode.blocks import staging_grace
 from ralnode.testing.store_under_test import BLOCK_BYTES, CAPACITY_BYTES, keys_of, make_blocks
 from ralnode_storage_sqlite import evictor
 
+pytestmark = pytest.mark.slow
+
 STAGED = make_blocks(8, first_seed=100)
 NEW = make_blocks(4, first_seed=5000)
 

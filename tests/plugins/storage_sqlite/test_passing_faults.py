@@ -221,6 +221,7 @@ async def test_linked_blocks_outlast_a_start_and_a_rebuild_without_their_disk(op
     await until_held(store, Held.LINKED)
 
 
+@pytest.mark.slow
 async def test_a_disk_that_hangs_frees_its_callers_and_recovers(open_store, disk):
     store = await open_store(disk=disk, disk_timeout_seconds=0.2)
     with disk.hanging("sync", "read"):

@@ -37,6 +37,8 @@ from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.options import SqliteOptions
 from ralnode_storage_sqlite.store import SqliteStorage
 
+pytestmark = pytest.mark.slow
+
 BLOCK_BYTES: Final = 9000
 """Long enough that a deleted one is punched out."""
 SEGMENT_BYTES: Final = 4 * BLOCK_BYTES
@@ -189,7 +191,6 @@ async def check_life_goes_on(store: SqliteStorage, history: History) -> None:
         assert data == block.data, "what was stored after the recovery is lost"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("first", FILES)
 async def test_every_whole_block_is_there_after_any_two_files_were_damaged(
     history: History, scratch: Path, first: str
@@ -548,7 +549,6 @@ async def test_the_index_of_another_node_gives_nothing_but_is_kept(open_store: O
     assert (tmp_path / "mine/index.broken").read_bytes() == (tmp_path / "other/index.db").read_bytes()
 
 
-@pytest.mark.slow
 async def test_a_long_recovery_says_how_far_it_is(
     open_store: Open, make_store: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -568,7 +568,6 @@ async def test_a_long_recovery_says_how_far_it_is(
     assert any(line.startswith("reading all blocks again: 32 of 66 MiB") for line in said)
 
 
-@pytest.mark.slow
 async def test_any_zeroed_page_of_the_index_is_mended_at_the_start(open_store: Open, tmp_path: Path) -> None:
     store, blocks = await open_store(), make_blocks(3, 20_000)
     await store.put(blocks)

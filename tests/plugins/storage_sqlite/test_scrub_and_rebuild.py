@@ -21,6 +21,8 @@ from ralnode.dag.car import CarReader
 from ralnode.testing.store_under_test import keys_of, make_block, make_blocks, write_file
 from ralnode_storage_sqlite.disk import Disk
 
+pytestmark = pytest.mark.slow
+
 Open = Callable[..., Awaitable[Any]]
 
 
@@ -353,7 +355,6 @@ async def test_overlapping_and_repeated_slices_are_held_once(open_store: Open, t
 # --- other tools
 
 
-@pytest.mark.slow
 async def test_every_segment_is_a_car_file_after_a_life_of_puts_and_deletes(open_store: Open, tmp_path: Path) -> None:
     store, dice = await open_store(segment_bytes=200_000), random.Random(3)
     blocks = [make_block(number, dice.randrange(60_000)) for number in range(150)]

@@ -136,6 +136,7 @@ async def test_a_block_that_was_just_stored_is_served_without_hashing(open_store
     assert await store.get(block.key) is None
 
 
+@pytest.mark.slow
 async def test_a_block_that_was_just_read_is_served_without_hashing_and_the_scrub_hashes_it_all_the_same(
     open_store: Open, tmp_path: Path
 ) -> None:

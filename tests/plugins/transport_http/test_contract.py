@@ -12,6 +12,8 @@ from ralnode.testing.transport_contract import TransportContract
 from ralnode.testing.transport_under_test import Node
 from ralnode_transport_http import HttpOptions, HttpTransport
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.slow_cases(
     "test_a_slow_consumer_holds_the_sender_back", "test_a_stop_in_the_middle_of_a_transfer_is_an_error_after_what_came"

@@ -226,6 +226,7 @@ class TestEndlessServers(TransportUnderTest):
                 await collect(us.transport.fetch_blocks(peer, KEYS))
             await until(lambda: not streams)
 
+    @pytest.mark.slow
     async def test_a_dripping_answer_does_not_hold_a_request_for_ever(self, us: Node, tmp_path: Path) -> None:
         identity = self.identity(tmp_path / "dripping", bytes(range(32)))
 

@@ -259,6 +259,7 @@ class TestSlowPeers(HttpNodes):
         for name in ("HEAD_SECONDS", "BODY_SECONDS", "IDLE_SECONDS", "LINGER_SECONDS"):
             monkeypatch.setattr(bounds, name, 0.3)
 
+    @pytest.mark.slow
     @pytest.mark.parametrize(
         "start",
         [
@@ -287,6 +288,7 @@ class TestSlowPeers(HttpNodes):
         dripping.cancel()
         writer.transport.abort()
 
+    @pytest.mark.slow
     async def test_handshakes_that_never_end_do_not_keep_members_out(
         self, us: Node, them: Node, monkeypatch: pytest.MonkeyPatch
     ) -> None:
@@ -303,6 +305,7 @@ class TestSlowPeers(HttpNodes):
 class TestStalledReaders(HttpNodes):
     options = HttpOptions(stall_timeout_seconds=0.5)
 
+    @pytest.mark.slow
     async def test_a_reader_that_stops_reading_is_given_up_and_costs_little(self, us: Node, them: Node) -> None:
         root = await them.service.add(content("stalled", 64 * limits.MIB), V1_2025)
         body = wire.encode_keys(them.service.leaves(root))
@@ -336,6 +339,7 @@ class TestCrowds(HttpNodes):
         await asyncio.gather(*running)
         await us.transport.sync(them.peer, b"again")
 
+    @pytest.mark.slow
     async def test_all_peers_together_may_ask_for_so_much_at_once(
         self, us: Node, them: Node, third: Node, make_node: MakeNode
     ) -> None:
@@ -354,6 +358,7 @@ class TestCrowds(HttpNodes):
 class TestConnectionLimits(HttpNodes):
     options = HttpOptions(connections_max=3)
 
+    @pytest.mark.slow
     async def test_more_connections_than_allowed_are_closed_before_any_cryptography(self, us: Node, them: Node) -> None:
         kept = [await dial(them, member_tls(us)) for _ in range(3)]
         assert await talk(them, member_tls(us), SYNC) == b""

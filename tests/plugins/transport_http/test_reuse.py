@@ -68,6 +68,7 @@ class TestReuse(HttpNodes):
             assert found == node.identity.id
         assert len(them.service.asked.syncs) == len(third.service.asked.syncs) == 2
 
+    @pytest.mark.slow
     async def test_what_the_server_has_closed_is_not_used_again(
         self, us: Node, them: Node, monkeypatch: pytest.MonkeyPatch
     ) -> None:
@@ -86,6 +87,7 @@ class TestReuse(HttpNodes):
             await until(lambda link=idle: not link.is_alive)  # type: ignore[misc]
         assert len(set(ports(them))) == 3
 
+    @pytest.mark.slow
     async def test_no_more_idle_connections_are_kept_than_allowed(self, us: Node, them: Node) -> None:
         for _ in range(3):
             await asyncio.gather(*(us.transport.sync(them.peer, b"x") for _ in range(8)))

@@ -33,6 +33,7 @@ def encode(blocks: Sequence[Block]) -> bytes:
     return HEADER + b"".join(car.encode_section(*block) for block in blocks)
 
 
+@pytest.mark.slow
 @given(st.lists(st.integers(0, 70_000), max_size=8))
 def test_any_stream_gives_its_blocks(sizes: list[int]) -> None:
     blocks = [Block(cid.make(cid.RAW, data), data) for data in map(bytes, sizes)]

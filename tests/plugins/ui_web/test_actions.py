@@ -12,6 +12,8 @@ from markupsafe import escape
 from page.client import Web
 from page.status import node, status
 
+pytestmark = pytest.mark.slow
+
 ATTIC, CELLAR = "12D3KooWattic", "12D3KooWcellar"
 
 

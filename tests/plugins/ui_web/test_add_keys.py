@@ -3,11 +3,14 @@
 import json
 from urllib.parse import urlsplit
 
+import pytest
 from page.client import Client
 from page.nodes import running
 from pools.home_nodes import whole
 
 from ralnode.control.commands.registry import run
+
+pytestmark = pytest.mark.slow
 
 
 async def new_key(node, scope):

@@ -18,6 +18,7 @@ async def test_the_json_is_the_status_itself(web: Web) -> None:
     assert found == json.loads(json.dumps(asdict(web.node.status()))) | extra
 
 
+@pytest.mark.slow
 async def test_ten_thousand_entries_come_in_pages_and_are_searched(web: Web) -> None:
     web.node.now = status(10_000)
     client = web.client()

@@ -118,6 +118,7 @@ async def test_whoever_is_not_signed_in_may_view_on_loopback_but_change_nothing(
     assert not web.node.calls
 
 
+@pytest.mark.slow
 async def test_only_an_admin_sees_and_changes_keys(web: Web) -> None:
     for client in (await web.viewer(), await web.token("view", "add")):
         assert (await client.get("/account/keys")).status == 403
@@ -126,6 +127,7 @@ async def test_only_an_admin_sees_and_changes_keys(web: Web) -> None:
     assert not web.node.calls
 
 
+@pytest.mark.slow
 async def test_a_viewer_may_view_and_change_nothing(web: Web) -> None:
     viewer = await web.viewer()
     for path in ("/machines", "/api/v1/status", "/metrics"):
@@ -193,6 +195,7 @@ async def test_a_client_that_is_too_slow_with_its_head_is_cut_off(web: Web, monk
     assert await _raw(web.port, b"") == b""
 
 
+@pytest.mark.slow
 async def test_hostile_cookies_and_query_texts_are_survived(web: Web) -> None:
     for cookie in ("ralnode", '"', "a=b; =; ;;", f"ralnode-{web.port}=" + "x" * 5000, "\u00e9=1"):
         assert (await web.client().get("/machines", Cookie=cookie.encode().decode("latin-1"))).status == 200

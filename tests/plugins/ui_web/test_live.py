@@ -19,6 +19,8 @@ from ralnode_ui_web.fragments import View, fragments_of
 from ralnode_ui_web.history import RecentSamples
 from ralnode_ui_web.pages import Page, make_templates
 
+pytestmark = pytest.mark.slow
+
 MANY = 10_000
 
 
@@ -110,7 +112,6 @@ async def test_a_stream_without_changes_gives_signs_of_life(told: tuple[Scripted
     assert events(await until(reader, "data: beat")) == []
 
 
-@pytest.mark.slow
 async def test_a_change_of_files_sends_a_change_mark_to_their_viewers(told: tuple[ScriptedNode, Client]) -> None:
     node, client = told
     files, details = [await client.stream(await client.page(path)) for path in ("/files", "/details")]
@@ -146,7 +147,6 @@ async def test_a_dead_node_changes_the_list_of_nodes(told: tuple[ScriptedNode, C
     assert 'class="node down"' in sent
 
 
-@pytest.mark.slow
 async def test_who_comes_back_is_sent_everything(told: tuple[ScriptedNode, Client]) -> None:
     _node, client = told
     page = await client.page()

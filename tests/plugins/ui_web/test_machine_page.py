@@ -110,6 +110,7 @@ async def test_the_dashboard_opens_the_machines_and_its_old_search_still_finds_f
     assert (await viewer.get("/dashboard?q=film")).headers["location"] == "/files?q=film"
 
 
+@pytest.mark.slow
 async def test_only_an_admin_sees_the_data_folder_of_a_machine(web, monkeypatch):
     command = AsyncMock(return_value={"data_dir": "/mnt/<b>red"})
     monkeypatch.setattr(web.node, "command", command)
@@ -120,6 +121,7 @@ async def test_only_an_admin_sees_the_data_folder_of_a_machine(web, monkeypatch)
         assert "/mnt/" not in (await visitor.get(f"/machines/{peer.id}")).text
 
 
+@pytest.mark.slow
 async def test_a_viewer_is_led_to_the_sign_in_that_resizing_and_stopping_need(web):
     admin = await web.admin()
     viewer = await web.viewer()

@@ -60,6 +60,7 @@ async def test_the_steps_for_a_device_name_only_addresses_that_it_can_use(web):
         assert answer.status == 200 and "This machine is" not in answer.text
 
 
+@pytest.mark.slow
 async def test_pages_and_errors_lead_to_the_manual(web):
     viewer = await web.viewer()
     for path in ("/files", "/trash", "/machines", "/account/users", "/nowhere"):

@@ -5,9 +5,12 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
 from page.client import Web
 from page.nodes import page_of, running
 from page.status import status
+
+pytestmark = pytest.mark.slow
 
 
 async def test_a_day_beyond_the_calendar_is_refused(tmp_path: Path) -> None:

@@ -5,6 +5,8 @@ from page.nodes import page_of, put
 from pools.home_nodes import Home
 from waits import until
 
+pytestmark = pytest.mark.slow
+
 IDLE = """
 import numpy as np
 from ralnode.api import Plan, Provider, hookimpl

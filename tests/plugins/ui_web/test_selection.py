@@ -19,6 +19,8 @@ from ralnode_ui_web import selection_views
 from ralnode_ui_web.selection import name_hash
 from ralnode_ui_web.text_format import version
 
+pytestmark = pytest.mark.slow
+
 FILES = {"from/a.txt": b"a", "from/Köln.txt": b"k" * 5000, "from/sub/sub.txt": b"s", "to/Ko\u0308ln.txt": b"other"}
 
 

@@ -148,6 +148,7 @@ async def test_no_link_signs_in_signs_out_or_performs_an_action(web: Web) -> Non
     assert (await web.client().post("/sign-in/link", {"code": code})).status == 303
 
 
+@pytest.mark.slow
 async def test_the_sixth_sign_in_of_a_minute_is_refused_even_with_the_right_password(web: Web) -> None:
     browser = await with_password(web)
     for _ in range(5):
@@ -201,6 +202,7 @@ def test_there_are_at_most_16_sessions_and_the_one_unused_longest_goes() -> None
     assert len(sessions) == 0
 
 
+@pytest.mark.slow
 async def test_a_new_password_ends_the_sessions_of_its_role(web: Web) -> None:
     one, two, viewer = await web.admin(), await web.admin(), await web.viewer()
     answer = await one.post("/account/password", {"role": "admin", "password": PASSWORD, "again": PASSWORD})
@@ -368,6 +370,7 @@ async def test_over_tls_the_cookie_stays_with_tls(tmp_path: Path) -> None:
         await broken.ui.start()
 
 
+@pytest.mark.slow
 async def test_a_live_page_ends_with_its_session(tmp_path: Path) -> None:
     web = Web(tmp_path, view_without_sign_in="never")
     await web.ui.start()

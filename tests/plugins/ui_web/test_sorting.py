@@ -20,12 +20,13 @@ from ralnode.namespace.model.rows import Content, Kind, encode_facts
 from ralnode.namespace.query.views import View
 from ralnode_ui_web.text_format import version
 
+pytestmark = pytest.mark.slow
+
 
 def names(answer: Answer) -> list[str]:
     return re.findall(r'class="name"[^>]*>([^<]*)<', answer.text)
 
 
-@pytest.mark.slow
 async def test_every_listing_is_sorted_as_a_whole(tmp_path: Path) -> None:
     async with running(tmp_path, "attic") as attic:
         await put(attic, "seed", b"x")

@@ -71,6 +71,7 @@ async def page() -> AsyncIterator[tuple[FakeNode, Browser]]:
     await ui.stop()
 
 
+@pytest.mark.slow
 async def test_the_headline_and_every_node_and_file_are_on_the_page(page: tuple[FakeNode, Browser]) -> None:
     _fake, browser = page
     there = {
@@ -88,6 +89,7 @@ async def test_the_headline_and_every_node_and_file_are_on_the_page(page: tuple[
     assert headers["cache-control"] == "no-store"
 
 
+@pytest.mark.slow
 async def test_hostile_names_stay_text(page: tuple[FakeNode, Browser]) -> None:
     fake, browser = page
     fake.now = cluster(
@@ -122,6 +124,7 @@ async def test_everything_the_page_loads_is_here(page: tuple[FakeNode, Browser])
         assert (await browser.get(path))[0] == 200
 
 
+@pytest.mark.slow
 async def test_the_live_stream_sends_the_fragment_at_once_and_on_every_change(page: tuple[FakeNode, Browser]) -> None:
     fake, browser = page
     reader, writer = await asyncio.open_connection("127.0.0.1", browser.port)
@@ -152,6 +155,7 @@ async def test_health_and_readiness_differ_while_the_node_starts(page: tuple[Fak
         assert (await browser.get(path))[0] == 503
 
 
+@pytest.mark.slow
 async def test_many_files_come_in_pages(page: tuple[FakeNode, Browser]) -> None:
     fake, browser = page
     many = tuple(map(entry, range(10_000)))

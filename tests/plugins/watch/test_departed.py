@@ -16,6 +16,8 @@ from ralnode.namespace.model.rows import DAY_MS, Dot
 from ralnode_watch import pruning
 from ralnode_watch.replication import ReplicationChecker
 
+pytestmark = pytest.mark.slow
+
 DAY_SECONDS = 86_401
 
 

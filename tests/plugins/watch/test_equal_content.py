@@ -48,6 +48,7 @@ def test_only_a_written_file_outlives_an_earlier_removal_on_a_machine_that_is_ap
         assert [node.table.shown_at("d/photo") is not None for node in pool.nodes] == [stays, stays]
 
 
+@pytest.mark.slow
 async def test_a_file_that_is_put_back_after_the_pool_has_replaced_it_is_stored_again(lab):
     await lab.store({"plan": b"first"})
     (lab.path / "plan").unlink()

@@ -13,8 +13,9 @@ from waits import until, watching
 from ralnode.engine.blockmap.block_rows import LINKED
 from ralnode.files.ingest.file_index import Presence
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow_cases(spare=2)
+
 @pytest.mark.parametrize("is_stopped", [False, True])
 @pytest.mark.parametrize("renames", ["cd bc ab", "a0 ba cb", "at ba tb", "at ba cb tc"])
 async def test_chains_and_swaps_of_renames_leave_the_pool_like_the_disk(lab, renames, is_stopped):
@@ -156,7 +157,6 @@ async def test_files_with_untrusted_stamps_are_read_after_a_start_once_the_new_f
     assert len(await lab.versions("a/safe.hc")) == 2
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("how", ["written", "moved"])
 async def test_a_file_that_was_never_copied_stays_listed_when_its_name_is_reused(tmp_path, how):
     async with watch_lab(tmp_path, "10 MB") as lab:
@@ -181,7 +181,6 @@ async def test_a_file_that_was_never_copied_stays_listed_when_its_name_is_reused
         assert {entry.path for page in pages for entry in page} <= {b"film", b"other"}
 
 
-@pytest.mark.slow
 async def test_a_file_counts_as_uncopied_after_its_disk_was_away(tmp_path):
     async with watch_lab(tmp_path, "10 MB") as lab:
         await lab.store({"film": random.Random(1).randbytes(12_000_000)})

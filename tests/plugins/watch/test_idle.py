@@ -42,6 +42,7 @@ async def test_the_inotify_monitor_wakes_together_with_the_other_periodic_tasks(
     assert [timer.when() for timer in timers] == [101]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_missing", [False, True])
 async def test_an_idle_watcher_wakes_together_with_the_other_periodic_tasks(lab, monkeypatch, is_missing):
     if is_missing:

@@ -3,6 +3,7 @@
 import json
 import random
 
+import pytest
 from pools.watch_lab import watch_lab
 from waits import until
 
@@ -15,6 +16,7 @@ from ralnode_watch.replication import count_linked_only
 PEM = b"-----BEGIN PRIVATE KEY-----\n"
 
 
+@pytest.mark.slow
 async def test_keys_are_listed_and_stored_only_when_asked_for(lab):
     files = {".ssh/id": b"k", "host.key": PEM, "example.key": PEM + b"public"}
     for name, data in files.items():
@@ -42,6 +44,7 @@ def test_a_folder_of_an_earlier_release_goes_on_storing_keys_and_that_release_ca
     assert read_folders(tmp_path)[0].includes_private_keys
 
 
+@pytest.mark.slow
 async def test_a_file_counts_as_linked_only_while_it_has_no_copy(tmp_path):
     async with watch_lab(tmp_path, "10 MB") as lab:
         await lab.store({"small": b"there is room to copy this"})

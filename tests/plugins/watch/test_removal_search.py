@@ -14,6 +14,8 @@ from ralnode.files.ingest import file_index
 from ralnode.namespace.model.rows import DAY_MS
 from ralnode_watch.removals import RemovalDetector
 
+pytestmark = pytest.mark.slow
+
 FILES = {f"many/{number}": b"%03d" % number for number in range(60)}
 
 
@@ -129,7 +131,6 @@ async def test_the_hourly_comparison_notices_what_an_expiry_has_changed(lab):
     assert lab.left_out() == {}
 
 
-@pytest.mark.slow
 async def test_a_removal_on_another_machine_is_found(tmp_path):
     home = Home(tmp_path)
     async with AsyncExitStack() as running:
@@ -145,7 +146,6 @@ async def test_a_removal_on_another_machine_is_found(tmp_path):
         assert lab.left_out() == {"a": "removed"}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(int(os.environ.get("RALNODE_WATCH_SEEDS", "2"))))
 async def test_the_search_finds_what_a_complete_comparison_finds(tmp_path, seed):
     chance, to = random.Random(seed), "top/in" if seed % 2 else ""

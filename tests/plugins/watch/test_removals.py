@@ -5,6 +5,8 @@ import pytest
 from ralnode.api.problems import LEFT_OUT
 from ralnode_watch.problems import problems_of
 
+pytestmark = pytest.mark.slow
+
 FILES = {"tax/2025": b"a", "tax/twin": b"same", "tax/old/empty": b"", "twin": b"same", "empty": b""}
 REMOVED = dict.fromkeys(["tax/2025", "tax/twin", "tax/old/empty", "tax/link"], "removed")
 

@@ -9,6 +9,8 @@ from ralnode.namespace.model.conflicts import resolve_one
 from ralnode.namespace.model.rows import DAY_MS, KEEP_MS
 from ralnode.namespace.query.trash_summary import SAME_DELETION_MS
 
+pytestmark = pytest.mark.slow
+
 FILES = {"d/a": b"a", "d/b": b"b", "d/sub/c": b"c"}
 
 

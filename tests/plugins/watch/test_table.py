@@ -8,6 +8,8 @@ from pools.home_nodes import Home
 from pools.watch_lab import Lab, watch_lab
 from waits import until
 
+pytestmark = pytest.mark.slow
+
 
 async def test_an_edit_in_place_or_by_rename_is_a_version(lab):
     await lab.store({"docs/plan": b"1"})
@@ -21,7 +23,6 @@ async def test_an_edit_in_place_or_by_rename_is_a_version(lab):
     assert len(await lab.versions("docs/plan")) == 4
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("size", [10, 1_500_000])
 async def test_new_content_with_the_old_size_and_date_is_stored_also_after_a_restart(lab, size):
     for letter in (b"a", b"b", b"c"):
@@ -162,7 +163,6 @@ async def test_files_are_published_again_when_the_table_of_names_was_lost(tmp_pa
         assert await lab.pool() == {"a": b"1"}
 
 
-@pytest.mark.slow
 async def test_two_machines_keep_their_different_directories_of_one_name_apart(tmp_path):
     home = Home(tmp_path)
     async with home.node("attic") as attic, home.node("cellar") as cellar:
