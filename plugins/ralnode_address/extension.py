@@ -11,7 +11,7 @@ from ralnode.api import ClusterStatus, NodeCommand, UsageError
 from ralnode.api.problems import ADDRESS_FAILING, Problem
 from ralnode.control.access import ControlAccess
 from ralnode.dag.cid import peer_id
-from ralnode.internal.extension import NodeExtension
+from ralnode.internal.extension import NodeExtension, override
 from ralnode_address import changes
 from ralnode_address.authority import fingerprint_of
 from ralnode_address.keeper import AddressKeeper
@@ -93,13 +93,16 @@ class AddressExtension(NodeExtension):
     def keeper(self) -> AddressKeeper:
         return AddressKeeper(cast("ControlAccess", self.node))
 
+    @override
     async def run(self) -> None:
         await self.keeper.run()
 
+    @override
     def problems(self) -> Iterator[Problem]:
         if alarm := self.keeper.alarm():
             yield Problem(ADDRESS_FAILING, text=alarm)
 
+    @override
     def amend_status(self, status: ClusterStatus) -> ClusterStatus:
         url = self.keeper.address.url
         return replace(status, pool_url=url) if url else status

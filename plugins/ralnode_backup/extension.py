@@ -17,7 +17,7 @@ from ralnode.control.streams import Answer, Route
 from ralnode.control.tree_frames import TreeWriter
 from ralnode.core.config.parsing import parse_query
 from ralnode.engine.cluster.node_records import PREFIX
-from ralnode.internal.extension import NodeExtension
+from ralnode.internal.extension import NodeExtension, override
 from ralnode.namespace.integrity.repair_state import has_gaps
 from ralnode_backup.archive import pack
 from ralnode_backup.collector import Origin, collect, incomplete_names
@@ -28,6 +28,7 @@ _PIECE_BYTES: Final = 256 * 1024
 class BackupExtension(NodeExtension):
     """Serves backups of the node on its control socket."""
 
+    @override
     def routes(self) -> Iterable[StarletteRoute]:
         return [StarletteRoute("/v1/backup", Route(self._send_backup, reads_body=False), methods=["GET"])]
 

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 import numpy as np
 
 from ralnode.api import Planner, PluginError
+from ralnode.api._planner_flags import reuses_plans
 from ralnode.api.measures import Movement, Shares, copies_of, kept_bytes, planned
 from ralnode_command_simulate.scene import Machine, Scene
 
@@ -121,7 +122,7 @@ def _planned_everywhere(planner: Planner, scene: Scene, clock: Callable[[], floa
             raise PluginError(
                 f"planner {planner.name!r} gives a node {kept:,} bytes that has room for {node.room_bytes:,}"
             )
-    return shares, seconds[:1] if getattr(planner, "reuses_plans", False) else seconds
+    return shares, seconds[:1] if reuses_plans(planner) else seconds
 
 
 def _count_in_one_zone(scene: Scene, shares: Shares) -> int:

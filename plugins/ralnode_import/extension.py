@@ -21,7 +21,7 @@ from ralnode.control.uploads import AddQuery, resolve_options, stream_add
 from ralnode.core.config.parsing import parse_query
 from ralnode.dag import cid
 from ralnode.files.ingest.model import Added, Report
-from ralnode.internal.extension import NodeAccess, NodeExtension
+from ralnode.internal.extension import NodeAccess, NodeExtension, override
 from ralnode_import.car_export import car_of
 from ralnode_import.car_import import CarImport
 from ralnode_import.pull import Puller
@@ -42,6 +42,7 @@ class ImportExtension(NodeExtension):
         super().__init__(node)
         self.pull = Puller(node.writes, [each.service for each in node.gateways]).pull
 
+    @override
     def routes(self) -> Iterable[StarletteRoute]:
         return [
             StarletteRoute("/v1/export", Route(self._export, reads_body=False), methods=["GET"]),

@@ -19,7 +19,7 @@ from ralnode.api._ticks import next_tick
 from ralnode.api.offsite import OffsiteStatus
 from ralnode.control.streams import Route
 from ralnode.core.clock import clock
-from ralnode.internal.extension import NodeAccess, NodeExtension
+from ralnode.internal.extension import NodeAccess, NodeExtension, override
 from ralnode_offsite import household_commands, known_snapshots, pool_ids
 from ralnode_offsite.record import OWNER, REPORT_SECONDS, cached_record, load_record, recorded_run, with_offsite
 from ralnode_offsite.restore.marker import check_may_copy, offsite_restore
@@ -120,9 +120,11 @@ class OffsiteExtension(NodeExtension):
         *household_commands.COMMANDS,
     )
 
+    @override
     def routes(self) -> Iterable[StarletteRoute]:
         return [StarletteRoute(ROUTE, Route(partial(receive, self.node), reads_body=True), methods=["POST"])]
 
+    @override
     async def run(self) -> None:
         while True:
             with suppress(RalnodeError):  # while the namespace cannot be read, the last value stays
@@ -130,5 +132,6 @@ class OffsiteExtension(NodeExtension):
                 await end_silent_run(self.node, values, time.monotonic())
             await next_tick(POLL_SECONDS)
 
+    @override
     def amend_status(self, status: ClusterStatus) -> ClusterStatus:
         return with_offsite(status, cached_record(self.node))

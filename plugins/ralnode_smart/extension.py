@@ -17,7 +17,7 @@ from ralnode.api.files import atomic_write
 from ralnode.api.problems import DISK_PREDICTS_FAILURE, Problem
 from ralnode.api.quantities import format_duration
 from ralnode.core.clock import clock
-from ralnode.internal.extension import NodeAccess, NodeExtension
+from ralnode.internal.extension import NodeAccess, NodeExtension, override
 from ralnode_smart.messages import COMMAND, DiskHealth, SmartAnswer, SmartParams
 from ralnode_smart.report import DiskHistory, NodeReport, read_report
 
@@ -54,6 +54,7 @@ class SmartExtension(NodeExtension):
         self._dismissed: set[str] = set()
         self._has_read_dismissed = False
 
+    @override
     async def run(self) -> None:
         while self._report_path:
             await self.refresh()
@@ -91,6 +92,7 @@ class SmartExtension(NodeExtension):
         self._dismissed = dismissed
         self.node.log_event("warning", "the warnings about this node's disks were dismissed")
 
+    @override
     def problems(self) -> list[Problem]:
         failing = [disk for disk in map(self._health, self._report.disks) if disk.state == "warning"]
         if not failing:

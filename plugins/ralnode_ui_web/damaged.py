@@ -14,6 +14,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from ralnode.api import Listed, Reading, RefusedError
+from ralnode.api._stored_mode import stored_mode_of
 from ralnode.api.damaged import PAGE_FILES_MAX, DamagedFile, format_need
 from ralnode_ui_web.guard import parse_number
 from ralnode_ui_web.replies import Replies, as_json, node_of
@@ -99,7 +100,7 @@ class _Part:
 
     def __init__(self, folder: Reading, path: str, left_out: Set[str], note: _Note | None = None) -> None:
         self.name = folder.name
-        self.mode = getattr(folder, "mode", None)
+        self.mode = stored_mode_of(folder)
         self._folder = folder
         self._prefix = f"{path}/" if path else ""
         self._left_out = left_out

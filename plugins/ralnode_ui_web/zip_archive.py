@@ -21,6 +21,7 @@ from tempfile import SpooledTemporaryFile
 from typing import Final, NamedTuple
 
 from ralnode.api import Reading, RefusedError
+from ralnode.api._stored_mode import stored_mode_of
 from ralnode.api.filenames import escape_name
 from ralnode.api.limits import MIB, READ_DEPTH_MAX
 
@@ -185,7 +186,7 @@ def _header_of(member: Member, offset: int, now_ms: int) -> _Header:
         kind, usual, size_bytes = stat.S_IFLNK, 0o777, len(_target_of(found))
     else:
         kind, usual, size_bytes = stat.S_IFREG, 0o755 if found.is_executable else 0o644, found.size_bytes
-    stored: int | None = getattr(found, "mode", None)
+    stored = stored_mode_of(found)
     seconds = min(max(0, (found.mtime_ms or member.mtime_ms or now_ms) // 1000), 2**32 - 1)
     return _Header(name, kind | (usual if stored is None else stored), seconds, size_bytes, offset)
 

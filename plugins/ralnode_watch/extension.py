@@ -15,7 +15,7 @@ from starlette.routing import Route
 from ralnode.api import ClusterStatus, Health, NodeCommand
 from ralnode.api.problems import Problem
 from ralnode.api.safety import is_safe
-from ralnode.internal.extension import NodeAccess, NodeExtension
+from ralnode.internal.extension import NodeAccess, NodeExtension, override
 from ralnode_watch.left_out_handler import LeftOutParams, left_out
 from ralnode_watch.model import FolderState
 from ralnode_watch.originals import OriginalsParams, watched_originals
@@ -43,16 +43,20 @@ class WatchExtension(NodeExtension):
         self._stopped: list[FolderWatcher] = []
         """The watchers after `close`. The page still answers for a moment, and must not turn green."""
 
+    @override
     async def start(self, sources: Sequence[Path], *, no_sources: bool) -> None:
         await self._registry.start(sources, forgets_flags=no_sources)
 
+    @override
     async def close(self) -> None:
         self._stopped = list(self.node.watchers)
         await self._registry.close()
 
+    @override
     def routes(self) -> Iterable[Route]:
         return folder_routes(self.node, self._registry)
 
+    @override
     def problems(self) -> Iterable[Problem]:
         for watcher in self._stopped or self.node.watchers:
             state = watcher.state()
@@ -60,6 +64,7 @@ class WatchExtension(NodeExtension):
                 self._alarms[watcher] = (state, list(alarms_of(watcher, state)))
             yield from problems_of(watcher, state, self._alarms[watcher][1])
 
+    @override
     def amend_status(self, status: ClusterStatus) -> ClusterStatus:
         """Show a top-level folder as `copying` while a watcher has work for it."""
         unfinished: set[str] = set()

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Protocol
 
 from ralnode.api import NotFoundError, Room
+from ralnode.api._optional import offers
 from ralnode.api.roles.pool_tree import PoolTree
 
 
@@ -19,6 +20,13 @@ class PathRooms(Protocol):
     async def in_quotas(self, path: str) -> Mapping[str, Room]:
         """Return the room in each quota over a path, by the quota's folder."""
         ...
+
+
+class HasPathRooms(Protocol):
+    """A tree with this extension."""
+
+    @property
+    def path_rooms(self) -> PathRooms: ...
 
 
 class _PublicRooms:
@@ -44,4 +52,4 @@ class _PublicRooms:
 
 def path_rooms_of(tree: PoolTree) -> PathRooms:
     """Return a tree's extension, or a substitute if it has none."""
-    return getattr(tree, "path_rooms", None) or _PublicRooms(tree)
+    return tree.path_rooms if offers(tree, HasPathRooms) else _PublicRooms(tree)

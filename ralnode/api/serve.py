@@ -16,7 +16,7 @@ import time
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, ClassVar, Final, cast
+from typing import Any, ClassVar, Final, Protocol, cast
 
 import uvicorn
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResponseCycle
@@ -25,6 +25,7 @@ from uvicorn.server import ServerState
 from ralnode.api._http_refusals import Entrance, address_of
 from ralnode.api._httpconnection import HttpConnection
 from ralnode.api._named_files import read_small_regular
+from ralnode.api._optional import offers
 from ralnode.api._pauses import SCOPE_KEY, PauseWatch
 from ralnode.api._refusals import log_refused_connection
 from ralnode.api.errors import LocalError
@@ -177,6 +178,12 @@ class _HeadLimitedProtocol(HttpConnection):
             self._deadline = None
 
 
+class _TrustsProxies(Protocol):
+    """An optional extension of an ASGI app; see `BoundedProtocol`."""
+
+    def is_trusted_proxy(self, address: str, /) -> bool: ...
+
+
 class BoundedProtocol(_HeadLimitedProtocol):
     """An HTTP connection with limits against slow and greedy clients.
 
@@ -196,10 +203,13 @@ class BoundedProtocol(_HeadLimitedProtocol):
         self._pause = PauseWatch(transport)
         self._watch: TakingWatch = _PausableTakingWatch(transport, self.taking_seconds, self._pause)
         self.peer = peer_of(transport)
-        is_trusted_proxy = getattr(self.config.app, "is_trusted_proxy", lambda _address: False)
-        if not self._is_within_client_limit() and not is_trusted_proxy(self.peer) and not self._make_room_for_client():
+        if not self._is_within_client_limit() and not self._is_from_proxy() and not self._make_room_for_client():
             log_refused_connection(self.entrance.log, self.peer, "this address has too many connections")
             transport.abort()
+
+    def _is_from_proxy(self) -> bool:
+        app = self.config.app
+        return offers(app, _TrustsProxies) and app.is_trusted_proxy(self.peer)
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._watch.end()

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from typing import Final, Protocol, cast
+from typing import Final, Protocol
 
 from ralnode.api import BlockKey, Storage
+from ralnode.api._optional import offers
 from ralnode.blocks.block_listing import states_of
 from ralnode.dag import cid as cids
 from ralnode.engine.blockmap.block_rows import ABSENT, States
@@ -53,7 +54,7 @@ async def drop_damaged(storage: Storage, keys: Sequence[BlockKey], trusted_secon
 
     A `put` also compares a block with the stored one, but may see only the page cache.
     """
-    if not hasattr(storage, "drop_damaged_blocks"):  # `isinstance` would not see through the store's timing wrapper
+    if not offers(storage, ChecksBlocks):
         return False
-    await cast("ChecksBlocks", storage).drop_damaged_blocks(keys, min(trusted_seconds, _TRUSTED_SECONDS_MAX))
+    await storage.drop_damaged_blocks(keys, min(trusted_seconds, _TRUSTED_SECONDS_MAX))
     return True

@@ -8,7 +8,7 @@ exchanges state.
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ralnode.api import Address, Block, BlockKey, Keys, NodeId, Peer, Root, Transport
 from ralnode.api.roles.transport import CopyingTransport
@@ -31,8 +31,10 @@ class GuardedTransport:
         self._transport = transport
         self._boundary = boundary
 
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._transport, name)
+    if not TYPE_CHECKING:  # mypy must see only the members that `isinstance` sees
+
+        def __getattr__(self, name: str) -> Any:
+            return getattr(self._transport, name)
 
     async def sync(self, peer: Peer, body: bytes) -> tuple[NodeId, Address, bytes]:
         with self._boundary.around():

@@ -9,9 +9,10 @@ import asyncio
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from itertools import islice
-from typing import Final, Protocol, SupportsIndex, TypeAlias, cast
+from typing import Final, Protocol, SupportsIndex, TypeAlias
 
 from ralnode.api import Block, BlockKey, Keys, Storage
+from ralnode.api._optional import offers
 from ralnode.api.limits import BLOCK_BYTES_MAX, PUT_BATCH_BYTES
 
 GROUP_BYTES: Final = PUT_BATCH_BYTES // 2
@@ -37,8 +38,9 @@ class FindsSizes(Protocol):
 async def find_blocks(storage: Storage, keys: Keys) -> AsyncGenerator[Sequence[Block], None]:
     """Yield in batches the stored blocks that have these short keys, in the order in which the store finds them."""
     mean_bytes = BLOCK_BYTES_MAX
-    if hasattr(storage, "find_sizes"):  # `isinstance` would not see through the wrapper that times the store
-        sizes = await cast("FindsSizes", storage).find_sizes(keys)
+    finder = storage if offers(storage, FindsSizes) else None
+    if finder is not None:
+        sizes = await finder.find_sizes(keys)
         size_of = list(sizes.values()).__getitem__
         groups = read_in_groups(storage, list(sizes), range(len(sizes)), size_of, _SIZED_GROUP_COUNT)
     else:

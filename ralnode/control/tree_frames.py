@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator
 from typing import Final, TypeAlias
 
 from ralnode.api import Listed, RalnodeError, Reading, RefusedError, UsageError
+from ralnode.api._stored_mode import stored_mode_of
 from ralnode.api.filenames import unescape_name
 from ralnode.api.limits import READ_DEPTH_MAX
 from ralnode.control.protocol import frames
@@ -122,7 +123,7 @@ def entry_of(found: Reading, path: str) -> TransferEntry:
     size = found.size_bytes if found.kind == "file" else 0
     return TransferEntry(
         path, found.kind, size, found.target if found.kind == "symlink" else "", found.mtime_ms * 1_000_000,
-        found.is_executable, cid.to_text(found.cid) if found.cid else "", mode=getattr(found, "mode", None),
+        found.is_executable, cid.to_text(found.cid) if found.cid else "", mode=stored_mode_of(found),
     )  # fmt: skip
 
 

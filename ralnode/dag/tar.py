@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 
 from ralnode.api import Listed, Reading
 from ralnode.api._folders import is_below
+from ralnode.api._stored_mode import stored_mode_of
 from ralnode.api.limits import READ_DEPTH_MAX
 from ralnode.dag.errors import DagError
 
@@ -100,7 +101,7 @@ async def _children(folder: Reading, path: str, top: str) -> dict[str, _Child]:
 
 
 def _mode(found: Reading) -> int:
-    stored: int | None = getattr(found, "mode", None)
+    stored = stored_mode_of(found)
     usual = 0o755 if found.kind == "directory" or found.is_executable else 0o644
     return usual if stored is None else stored
 

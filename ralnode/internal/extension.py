@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Protocol, runtime_checkable
 
 if TYPE_CHECKING:
     from starlette.routing import Route
+    from typing_extensions import override as override
 
     from ralnode.api import BlockKey, ClusterStatus, Gateway, Metric, NodeApi, NodeCommand, Root, Storage
     from ralnode.api.problems import Problem
@@ -33,6 +34,11 @@ if TYPE_CHECKING:
     from ralnode.namespace.service.database import NamespaceDb
     from ralnode.namespace.service.folder_dags import FolderDags
     from ralnode.namespace.write.add_rules import AddOutcome
+else:
+
+    def override(method):
+        """Stand in for `typing.override`, which Python 3.11 lacks."""
+        return method
 
 
 class FeatureActivation(Protocol):
@@ -96,7 +102,7 @@ class NodeExtension:
     """The base class of a bundled plugin's part of the node. Every hook does nothing unless it is overridden.
 
     The node builds one instance each time it opens. Unlike a service, an extension is not supervised: an exception from
-    `start` or `run` ends the node.
+    `start` or `run` ends the node. Mark each hook with `@override`, so that mypy notices a rename.
     """
 
     commands: ClassVar[Sequence[NodeCommand]] = ()

@@ -10,6 +10,7 @@ from collections.abc import Container
 from typing import Protocol
 
 from ralnode.api import Root
+from ralnode.api._optional import offers
 
 
 class KnownDamage(Protocol):
@@ -24,6 +25,13 @@ class KnownDamage(Protocol):
         ...
 
 
+class KnowsDamage(Protocol):
+    """A tree with this extension."""
+
+    @property
+    def known_damage(self) -> KnownDamage: ...
+
+
 class _NoKnownDamage:
     def roots(self) -> Container[Root]:
         return ()
@@ -34,4 +42,4 @@ class _NoKnownDamage:
 
 def known_damage_of(tree: object) -> KnownDamage:
     """Return what a tree knows of damage. A tree without this extension knows of none."""
-    return getattr(tree, "known_damage", None) or _NoKnownDamage()
+    return tree.known_damage if offers(tree, KnowsDamage) else _NoKnownDamage()

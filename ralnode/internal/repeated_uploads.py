@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
 from typing import Any, Protocol
 
 from ralnode.api import Content, FileVersion, Root
@@ -42,7 +42,7 @@ class FollowsUploads(Protocol):
 class ReadsLatestVersions(Protocol):
     """What a node's tree offers to the page beyond `PoolTree`."""
 
-    async def latest_two(self, path: str, root: Root = b"") -> Sequence[FileVersion]:
+    def latest_two(self, path: str, root: Root = b"") -> Awaitable[Sequence[FileVersion]]:
         """Return the first two entries of `VersionedTree.timeline` without reading the others.
 
         No other entry was written later than both. With a `root`, return the first version that has this content, and

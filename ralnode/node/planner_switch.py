@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ralnode.api import NotFoundError, Planner, PluginError
+from ralnode.api import NotFoundError, Planner, PluginError, _planner_flags
 from ralnode.core.loop.planner_thread import PlannerThread
 from ralnode.core.plugins.host import Offer
 from ralnode.core.plugins.planners import planner_label
@@ -44,7 +44,7 @@ class PlannerSwitch:
         self._thread = PlannerThread(planner, node.inbox, node.tasks, node.log_event)  # the former thread may hang
         options_digest = node.planners.options_digest(offer.provider.name)
         code_digest = node.planners.code_digest(offer.provider.name)
-        needs_files = getattr(planner, "needs_files", False)
+        needs_files = _planner_flags.needs_files(planner)
         node.core_loop.turn([PlannerLoaded(planner_label(planner), options_digest, needs_files, obstacle, code_digest)])
 
     async def _planner_for(self, chosen: str) -> tuple[Offer, Planner, str]:

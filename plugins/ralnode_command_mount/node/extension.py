@@ -18,7 +18,7 @@ from starlette.routing import Route
 from ralnode.api import NodeCommand, Root, UnavailableError
 from ralnode.api.problems import Problem
 from ralnode.engine.cluster.features import LARGE_FACTS
-from ralnode.internal.extension import NodeAccess, NodeExtension
+from ralnode.internal.extension import NodeAccess, NodeExtension, override
 from ralnode_command_mount.control_messages import SOCKET_ROUTE, UnstoredAnswer
 from ralnode_command_mount.node.mount_processes import MountProcesses
 from ralnode_command_mount.node.smb_shares import SMB_SHARES
@@ -71,16 +71,20 @@ class MountExtension(NodeExtension):
         self._lock = asyncio.Lock()
         self._units = UnitMonitor()
 
+    @override
     async def run(self) -> None:
         await self._units.run(self.node)
 
+    @override
     async def start(self, sources: Sequence[Path], *, no_sources: bool) -> None:
         await self.unstored.load()
         await self._processes.load()
 
+    @override
     def problems(self) -> Iterable[Problem]:
         return [*self.unstored.problems(), *self._units.problems]
 
+    @override
     async def open_contents(self) -> Iterable[Root]:
         if self._server is not None:
             return await self._server.open_files.wait_for_reports()
@@ -88,6 +92,7 @@ class MountExtension(NodeExtension):
             raise UnavailableError("a mount has not connected since the node's start")
         return ()
 
+    @override
     def routes(self) -> Iterable[Route]:
         return [Route(SOCKET_ROUTE, self._listen, methods=["POST"])]
 
@@ -103,6 +108,7 @@ class MountExtension(NodeExtension):
                 self._server = server
         return JSONResponse({"version": VERSION})
 
+    @override
     async def close(self) -> None:
         if self._server is not None:
             await self._server.close()

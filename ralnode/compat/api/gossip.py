@@ -5,10 +5,11 @@ interface has one. plugins.py recognises such a plugin and wraps it in `GossipAd
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
+from ralnode.api._optional import offers
 from ralnode.api.model import Address, Instant, NodeId
-from ralnode.api.roles.gossip import GossipOutput, Member, VersionHeard
+from ralnode.api.roles.gossip import GaugingGossip, GossipOutput, Member, VersionHeard
 
 
 class Versions(NamedTuple):
@@ -31,11 +32,13 @@ class GossipAdapter:
 
     def __init__(self, gossip: Any) -> None:
         self._gossip = gossip
-        if hasattr(gossip, "gauges"):
+        if offers(gossip, GaugingGossip):
             self.gauges = gossip.gauges  # isinstance with a protocol does not ask __getattr__
 
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._gossip, name)
+    if not TYPE_CHECKING:  # mypy must see only the members that `isinstance` sees
+
+        def __getattr__(self, name: str) -> Any:
+            return getattr(self._gossip, name)
 
     def start(self, me: Member, now: Instant) -> list[GossipOutput]:
         return _converted(self._gossip.start(me, now))

@@ -12,7 +12,7 @@ from ralnode.api import RefusedError
 from ralnode.api.access import Right
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
-from ralnode.control.commands.mutations import page_of
+from ralnode.control.commands.mutations import public_page_url
 from ralnode.control.commands.revocation import describe_unreached
 from ralnode.control.protocol.links import (
     AddLinkParams,
@@ -42,8 +42,7 @@ def links_of(node: ControlAccess) -> SharedLinks:
 
 @command("link_add", from_page=True, needs_names=True)
 async def add(node: ControlAccess, params: AddLinkParams) -> NewLinkAnswer:
-    page = page_of(node)
-    page_url: str = getattr(page, "public_url", "") or getattr(page, "url", "")
+    page_url = public_page_url(node)
     if not page_url:
         raise RefusedError(
             "this node has no status page to serve a link. Nothing was changed. "

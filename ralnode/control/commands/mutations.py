@@ -7,7 +7,7 @@ from __future__ import annotations
 import asyncio
 import os
 from dataclasses import asdict
-from typing import Final
+from typing import Final, Protocol
 
 from ralnode.api import (
     Address,
@@ -16,9 +16,11 @@ from ralnode.api import (
     NodeInfo,
     NotFoundError,
     RefusedError,
+    Ui,
     UnavailableError,
     UsageError,
 )
+from ralnode.api._optional import offers
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.lookup import find_dead_node, find_node
@@ -36,6 +38,17 @@ _SHARE_POLLS_MAX: Final = 50
 """The number of times that `share` checks, at intervals of 0.1 s, whether all live nodes have learned of the change,
 and whether a gateway that the LAN may read has opened its port.
 """
+
+
+class ManagedPage(Ui, ManagedUi, Protocol):
+    """A page that people sign in to."""
+
+
+class HasPublicUrl(Protocol):
+    """An optional extension of `Ui`, for a page that other people reach under another address."""
+
+    @property
+    def public_url(self) -> str: ...
 
 
 @command("stop", from_page=True)
@@ -131,9 +144,18 @@ async def keep_secret(node: ControlAccess, params: parameters.SecretParams) -> a
     return answers.DoneAnswer(node.engine.me.name)
 
 
-def page_of(node: ControlAccess) -> ManagedUi | None:
+def page_of(node: ControlAccess) -> ManagedPage | None:
     """Return the node's status page if it supports sign-in, else None."""
     return next((each.service for each in node.pages if isinstance(each.service, ManagedUi)), None)
+
+
+def public_page_url(node: ControlAccess) -> str:
+    """Return the address of this node's page that is given to other people, or "" without a page."""
+    page = page_of(node)
+    if page is None:
+        return ""
+    public_url = page.public_url if offers(page, HasPublicUrl) else ""
+    return public_url or page.url
 
 
 # This gives access to the page, and through it to the pool's secret, so only the machine's owners may ask.
@@ -145,7 +167,7 @@ async def page(node: ControlAccess, params: parameters.PageParams) -> answers.Pa
         raise NotFoundError(NO_PAGE)
     table = await page.administer(params.action, asdict(params))
     await node.admin.announce_page_url()
-    return from_jsonable(answers.PageAnswer, to_jsonable({**table, "page_url": getattr(page, "url", "")}))
+    return from_jsonable(answers.PageAnswer, to_jsonable({**table, "page_url": page.url}))
 
 
 @command("hint_peer")

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from ralnode.api import NotFoundError, PluginError, RalnodeError, RefusedError
+from ralnode.api._planner_flags import needs_files
 from ralnode.api.quantities import format_size
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
@@ -139,4 +140,4 @@ async def _judge_plan(node: ControlAccess, params: UseParams, preview: UsePrevie
 
 async def _try(node: ControlAccess, name: str) -> Trial:
     planner = await node.planners.build(name)
-    return await try_planner(node.engine, planner, needs_files=getattr(planner, "needs_files", False))
+    return await try_planner(node.engine, planner, needs_files=needs_files(planner))

@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from ralnode.api import RefusedError
+from ralnode.api._planner_flags import needs_files
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.plan_preview import activation_warnings, describe_moves, try_planner
@@ -34,7 +35,7 @@ async def plan_regroup_preview(node: ControlAccess, _params: parameters.Nothing)
         return RegroupAnswer(is_active=True, is_changed=False, preview=preview)
     node.admin.check_feature(FILE_GROUPS, "regrouping")
     try:
-        trial = await try_planner(engine, planner, with_groups=True, needs_files=getattr(planner, "needs_files", False))
+        trial = await try_planner(engine, planner, with_groups=True, needs_files=needs_files(planner))
     except RefusedError as error:
         raise RefusedError(f"{error} Nothing was changed") from error
     if trial.overfilled:

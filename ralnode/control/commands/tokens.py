@@ -10,11 +10,11 @@ from typing import Any
 
 from ralnode.access.keys import SCOPES
 from ralnode.access.user_names import key_prefix
-from ralnode.api import Door, ManagedUi, NotFoundError, ProgramKey, UsageError
+from ralnode.api import Door, NotFoundError, ProgramKey, UsageError
 from ralnode.api.access import Right, User
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
-from ralnode.control.commands.mutations import NO_PAGE, page_of
+from ralnode.control.commands.mutations import NO_PAGE, ManagedPage, page_of
 from ralnode.control.commands.revocation import describe_unreached
 from ralnode.control.protocol import parameters
 from ralnode.control.protocol.answers import SignInLines, TokenLine, TokensAnswer
@@ -55,7 +55,7 @@ async def _manage_own_keys(node: ControlAccess, user: User, params: parameters.T
     return replace(answer, tokens=tuple(each for each in answer.tokens if each.user == user.name))
 
 
-async def _add(node: ControlAccess, page: ManagedUi | None, params: parameters.TokenParams) -> TokensAnswer:
+async def _add(node: ControlAccess, page: ManagedPage | None, params: parameters.TokenParams) -> TokensAnswer:
     """Create a gateway key if the scopes are read or write, and otherwise a key of the status page."""
     if set(params.scopes).isdisjoint(SCOPES):
         if params.folder:
@@ -73,7 +73,7 @@ async def _add(node: ControlAccess, page: ManagedUi | None, params: parameters.T
     return await _answer(node, page, key=key)
 
 
-async def _remove(node: ControlAccess, page: ManagedUi | None, name: str) -> tuple[str, ...]:
+async def _remove(node: ControlAccess, page: ManagedPage | None, name: str) -> tuple[str, ...]:
     """Remove a key, and return sentences on the machines that may still accept it."""
     if name in node.program_keys.all():
         await node.program_keys.remove(name)
@@ -84,7 +84,7 @@ async def _remove(node: ControlAccess, page: ManagedUi | None, name: str) -> tup
     return ()
 
 
-async def _administer_page(page: ManagedUi | None, action: str, params: parameters.TokenParams) -> Any:
+async def _administer_page(page: ManagedPage | None, action: str, params: parameters.TokenParams) -> Any:
     """Have the status page add or remove one of its keys. Raise NotFoundError if the node has no such page."""
     if page is None:
         raise NotFoundError(NO_PAGE)
@@ -92,7 +92,7 @@ async def _administer_page(page: ManagedUi | None, action: str, params: paramete
 
 
 async def _answer(
-    node: ControlAccess, page: ManagedUi | None, table: Any = None, key: ProgramKey | None = None
+    node: ControlAccess, page: ManagedPage | None, table: Any = None, key: ProgramKey | None = None
 ) -> TokensAnswer:
     """List the keys of the page and of the gateways. After an add, `table` is the page's reply or `key` is the new
     gateway key, and the answer includes the new secret.
@@ -107,7 +107,7 @@ async def _answer(
     ]
     doors = [each.service for each in node.gateways if isinstance(each.service, Door)] if key else []
     return TokensAnswer(
-        page_url=getattr(page, "url", ""),
+        page_url="" if page is None else page.url,
         tokens=tuple(tokens),
         secret=key.secret if key else table.get("token", ""),
         sign_in=tuple(SignInLines(*door.sign_in(node.engine.me.addresses[0].host, key)) for door in doors if key),

@@ -16,7 +16,7 @@ from ralnode.api import NotFoundError, UsageError
 from ralnode.api.access import Right, User
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
-from ralnode.control.commands.mutations import NO_PAGE, page_of
+from ralnode.control.commands.mutations import NO_PAGE, page_of, public_page_url
 from ralnode.control.commands.revocation import describe_unreached
 from ralnode.control.protocol import parameters
 from ralnode.control.protocol.users import (
@@ -55,7 +55,7 @@ async def add(node: ControlAccess, params: AddUserParams) -> UserAnswer:
     node.log_event("info", f"the user {user.name} was added")
     shown = await refresh_page(node)
     if page_of(node):
-        notes.insert(0, f"The name and password work for WebDAV and the page of every machine: {_page_url(node)}")
+        notes.insert(0, f"The name and password work for WebDAV and the page of every machine: {public_page_url(node)}")
         notes += [_VIEWER] if "viewer" in shown.get("accounts", ()) else []
     notes += await _smb_notes(node, user)
     notes += [_SHARED_WITH_LAN] if node.readers() == "lan" else []
@@ -101,7 +101,7 @@ async def remove(node: ControlAccess, params: RemoveUserParams) -> UserAnswer:
 
 @command("user_reset_link", from_peer=False, from_page=True, needs_names=True)
 async def add_reset_link(node: ControlAccess, params: ResetLinkParams) -> ResetLinkAnswer:
-    user, page_url = node.users.named(params.name), _page_url(node)
+    user, page_url = node.users.named(params.name), public_page_url(node)
     if not page_url:
         raise NotFoundError(NO_PAGE)
     page, now_ms = await _page_credentials(node), clock().unix_ms
@@ -154,13 +154,8 @@ async def _smb_notes(node: ControlAccess, user: User) -> list[str]:
     ]
 
 
-def _page_url(node: ControlAccess) -> str:
-    page = page_of(node)
-    return getattr(page, "public_url", "") or getattr(page, "url", "")
-
-
 def _clear_text_notes(node: ControlAccess) -> list[str]:
-    return clear_text_notes(_page_url(node), opens_webdav=any(each.name == "webdav" for each in node.gateways))
+    return clear_text_notes(public_page_url(node), opens_webdav=any(each.name == "webdav" for each in node.gateways))
 
 
 async def refresh_page(node: ControlAccess) -> Mapping[str, Any]:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from ralnode import __version__
 from ralnode.api import Address, NodeId, NodeInfo, Planner, Settings
+from ralnode.api._planner_flags import needs_files
 from ralnode.core.config.addresses import is_dual_stack
 from ralnode.core.config.host import boot_id, default_host
 from ralnode.core.config.schema import NodeOptions
@@ -65,7 +66,7 @@ def engine_options(node: NodeOptions, planner: Planner, options_digest: bytes, c
         planner=planner_label(planner),
         planner_options_digest=options_digest,
         planner_code_digest=code_digest,
-        plan=PlanOptions(needs_files=getattr(planner, "needs_files", False)),
+        plan=PlanOptions(needs_files=needs_files(planner)),
         repair_grace_seconds=node.repair_grace_seconds,
         repair_grace_last_copy_seconds=node.repair_grace_last_copy_seconds,
         default_copies=node.copies,

@@ -14,13 +14,14 @@ import difflib
 import math
 import re
 import types
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import Enum
 from functools import lru_cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import TYPE_CHECKING, Any, Final, Literal, Protocol, TypeVar, Union, get_args, get_origin, get_type_hints
 
 from ralnode.api import ConfigError, UsageError
+from ralnode.api._optional import offers
 from ralnode.api.quantities import parse_duration, parse_size
 from ralnode.api.typed_text import tidy
 from ralnode.engine.encoding.fields import INT_MAX
@@ -52,6 +53,18 @@ _REMEDIES: Final[Mapping[tuple[str, type], str]] = {
 _BOOLEANS: Final = {"1": True, "true": True, "yes": True, "0": False, "false": False, "no": False}
 _hints_of: Final[Callable[[type], Mapping[str, Any]]] = lru_cache(maxsize=256)(get_type_hints)
 """A cached `get_type_hints`, since evaluating annotations takes longer than most requests do."""
+
+
+class ParsesText(Protocol):
+    """The class of an option that is written as a text."""
+
+    def parse(self, text: str, /) -> object: ...
+
+
+class ParsesSeveral(Protocol):
+    """The class of a list's items, of which one text may hold several."""
+
+    def parse_several(self, text: str, /) -> Sequence[object]: ...
 
 
 def parse(cls: type[T], table: Mapping[str, Any], where: str, lines: Mapping[str, Line] | None = None) -> T:
@@ -182,7 +195,7 @@ def _convert_list(value: Any, annotation: Any, name: str, where: str) -> Any:
     inner, *rest = get_args(annotation) or (str,)
     if rest and rest != [Ellipsis]:
         raise TypeError(f"{name}: tuples of fixed length are no options")
-    several = getattr(inner, "parse_several", None)
+    several = inner.parse_several if offers(inner, ParsesSeveral) else None
     items = [value] if several and isinstance(value, str) else _of_type(value, (list, tuple), "a list")
     converted: list[Any] = []
     for item in items:
@@ -203,8 +216,9 @@ def _convert_plain(value: Any, annotation: Any, name: str) -> Any:
         return _path(_of_type(value, (str, Path), "a path"))
     if isinstance(annotation, type) and issubclass(annotation, Enum):
         return annotation(_one_of(value, [each.value for each in annotation]))
-    if hasattr(annotation, "parse"):
-        return value if isinstance(value, annotation) else annotation.parse(_of_type(value, str, "a text"))
+    parser = annotation if offers(annotation, ParsesText) else None
+    if parser is not None:
+        return value if isinstance(value, annotation) else parser.parse(_of_type(value, str, "a text"))
     raise TypeError(f"{name}: options cannot be of type {annotation}")
 
 

@@ -18,6 +18,7 @@ from typing import Any, Final
 
 from ralnode.api import Discovery, Gateway, Hint, Metric, RalnodeError, Service, Ui, UnavailableError
 from ralnode.api.problems import SERVICE_FAILING, Problem
+from ralnode.api.roles.service import MetricService, ProblemService
 from ralnode.core.clock import clock
 from ralnode.core.limits import SERVICES_START_SECONDS, SERVICES_STOP_SECONDS
 from ralnode.core.loop.tasks import Tasks
@@ -95,7 +96,7 @@ class OptionalServices:
         others.
         """
         for each in self.background:
-            found, failure = self._collect(each, "problems", Problem, _checked_problem)
+            found, failure = self._collect(each, ProblemService.problems.__name__, Problem, _checked_problem)
             yield from found
             if failure:
                 yield _checked_problem(Problem(SERVICE_FAILING, text=f"{each.name}: {failure}"))
@@ -103,7 +104,7 @@ class OptionalServices:
     def metrics(self) -> Iterator[Metric]:
         """Yield the well-formed samples of the running services."""
         for each in self.background:
-            yield from self._collect(each, "metrics", Metric, _checked_metric)[0]
+            yield from self._collect(each, MetricService.metrics.__name__, Metric, _checked_metric)[0]
 
     def _collect(
         self, worker: Named[BackgroundService], method: str, kind: type, check: Callable[[Any], Any]

@@ -13,6 +13,7 @@ from typing import NamedTuple
 import numpy as np
 
 from ralnode.api import NodeId, Plan, Planner, View
+from ralnode.api._planner_flags import ranks_by_host
 from ralnode.api.measures import host_numbers
 from ralnode.engine.blockmap.block_rows import Rows, States
 from ralnode.engine.blockmap.columns import Column, plain
@@ -55,7 +56,7 @@ def _shares_by_shard(planner: Planner, view: View, task: Task, call: Call) -> It
         return plan
 
     outcome = place(planner, view, task, call_and_remember)
-    if outcome.rule or (getattr(planner, "ranks_by_host", False) and all(each.owners for each in outcome.placed)):
+    if outcome.rule or (ranks_by_host(planner) and all(each.owners for each in outcome.placed)):
         for each in outcome.placed:
             yield each.rows, [_owned_by(position, each.owners, len(each.rows)) for position in range(len(view.nodes))]
         return

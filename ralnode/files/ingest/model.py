@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeAlias
 
 from ralnode.api import LocalError
+from ralnode.api._optional import offers
 from ralnode.api.policy import PolicyChange
 from ralnode.dag.profile import V1_2025, Profile
 from ralnode.localfs.model import DIRECTORY, IngestedFile, Item, PassedFile
@@ -19,6 +20,13 @@ from ralnode.namespace.model.add_target import AddTarget
 if TYPE_CHECKING:
     from ralnode.files.ingest.previous_adds import PreviousAdds
     from ralnode.files.write.transaction import WriteTransaction
+
+
+class HasSums(Protocol):
+    """An optional extension of a sequence of ingested files, which saves a pass over them."""
+
+    @property
+    def sums(self) -> EntryTotals: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,7 +199,7 @@ class Added:
 
     @property
     def sums(self) -> EntryTotals:
-        return getattr(self.files, "sums", None) or EntryTotals().plus(self.files)
+        return self.files.sums if offers(self.files, HasSums) else EntryTotals().plus(self.files)
 
     @property
     def size_bytes(self) -> int:
