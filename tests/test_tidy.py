@@ -1,6 +1,7 @@
 """The rules of the code, each with its reason in the failure message."""
 
 import ast
+import configparser
 import functools
 import importlib
 import inspect
@@ -140,31 +141,10 @@ def test_a_small_helper_is_written_once(owner: str) -> None:
     assert found == [owner], f"use the helper in {owner}, so that all callers treat the edge cases alike"
 
 
-RELEASED_PACKAGES = ("api", "cliapi", "dag", "testing")
-PRIVATE_IMPORTS = tomllib.loads((ROOT / "tests/private_imports.toml").read_text())
-PRIVATE_IMPORT_COUNT = 332
-"""The length of that list. Lower it with the list, and never raise it."""
-
-
-def _private_imports_of(plugin: Path) -> set[str]:
-    """Return the modules of `ralnode` outside its released packages that a plugin imports, also inside functions."""
-    found = set()
-    for path in plugin.rglob("*.py"):
-        for name in _imports(path):
-            top, _, module = name.partition(".")
-            is_private = top == "ralnode" and module.partition(".")[0] not in RELEASED_PACKAGES
-            if is_private and (ROOT / f"{name.replace('.', '/')}.py").exists():
-                found.add(module)
-    return found
-
-
-@pytest.mark.parametrize("plugin", sorted(p.parent for p in ROOT.glob("plugins/*/__init__.py")), ids=lambda p: p.name)
-def test_a_plugin_imports_exactly_its_listed_private_modules(plugin: Path) -> None:
-    imported = _private_imports_of(plugin)
-    listed = set(PRIVATE_IMPORTS.get(plugin.name, ()))
-    assert not imported - listed, "use ralnode.api, or a module that the plugin already imports"
-    assert not listed - imported, "remove these from tests/private_imports.toml, so that they cannot come back"
-
-
-def test_the_list_of_private_imports_does_not_grow() -> None:
-    assert sum(map(len, PRIVATE_IMPORTS.values())) == PRIVATE_IMPORT_COUNT
+@pytest.mark.needs_plugin("watch", "install", "import", "backup", "doctor", "offsite")
+def test_every_bundled_package_is_under_the_import_contract_for_plugins_or_for_features() -> None:
+    contracts = configparser.ConfigParser()
+    contracts.read(ROOT / ".importlinter")
+    plugins = contracts["importlinter:contract:plugins-for-a-role"]["source_modules"].split()
+    features = contracts["importlinter:contract:features"]["source_modules"].split()
+    assert sorted(plugins + features) == sorted(path.parent.name for path in ROOT.glob("plugins/*/__init__.py"))
