@@ -1,7 +1,6 @@
 """Decodes untrusted DAG-CBOR documents and encodes our own: https://ipld.io/specs/codecs/dag-cbor/spec/.
 
-A general CBOR library is not used, because it turns tags into dates, regular expressions and shared references, which
-can grow without bound when written out. Over-wide numbers and unsorted keys from older writers are accepted. Ambiguous
+Over-wide numbers and unsorted keys from older writers are accepted, although libipld refuses such keys. Ambiguous
 input (duplicate keys, indefinite lengths) and values outside IPLD are refused. Messages between nodes use a stricter
 subset; see `decode_plain`.
 """
