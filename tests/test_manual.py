@@ -141,7 +141,7 @@ def test_command_lines_to_copy_parse(page, whole_command_line):
 
 @pytest.mark.parametrize(
     ("line", "error"),
-    [("mv a", "(?i)missing"), ("add a --copies many", "many"), ("watch dance", "dance"), ("verify a b", "a b")],
+    [("mv a", "(?i)missing"), ("add a --copies many", "valid int"), ("watch dance", "dance"), ("verify a b", "a b")],
 )
 def test_a_wrong_command_line_does_not_parse(line, error, whole_command_line):
     with pytest.raises(Exception, match=error):

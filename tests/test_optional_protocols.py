@@ -28,6 +28,7 @@ NAMES_OF_LIBRARIES = {
     "CLOCK_BOOTTIME", "MSG_CMSG_CLOEXEC", "POLLRDHUP", "_MEIPASS", "_fields", "aclose", "commands", "fdatasync", "filename",
     "format_message", "frozen", "heif_context_set_max_decoding_threads", "heif_init", "ipv4_mapped", "memfd_create",
     "posix_fadvise", "reason", "sqlite_errorcode", "sqlite_errorname", "statx", "strerror", "sync_file_range", "text",
+    "type",
 }  # fmt: skip
 RELEASED_NAMES = {"exit_code", "explain", "needs_holdings", "put", "update_facts"}
 """The names that earlier releases have fixed for ever."""

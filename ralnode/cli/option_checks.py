@@ -37,11 +37,18 @@ def refuse_repeated(command: Any, arguments: Sequence[str]) -> None:
     for option in single:
         given = values.get(option.name)
         if isinstance(given, list) and any(each != given[0] for each in given):
-            if option.type.name in _TEXT_TYPES and command.name != "run":
+            if type_name_of(option) in _TEXT_TYPES and command.name != "run":
                 _refuse(f"{option.opts[0]} takes one value, and was given several; give it once")
             sys.stderr.write(f"warning: {option.opts[0]} was given several values; the last one counts\n")
     if rest and (subcommand := getattr(command, "commands", {}).get(rest[0])):
         refuse_repeated(subcommand, rest[1:])
+
+
+def type_name_of(option: Any) -> str:
+    """Return the name of an option's type, such as "str" or "int"."""
+    if hasattr(option, "type"):  # before typer 0.29
+        return str(option.type.name)
+    return str(getattr(option.type_descriptor.annotation, "__name__", ""))
 
 
 def refuse_given(ctx: typer.Context, *flags: str, because: str) -> None:

@@ -20,6 +20,7 @@ from ralnode.cli.assembly import build
 from ralnode.cli.client import NodeClient
 from ralnode.cli.failure import SOFTWARE_FAULT
 from ralnode.cli.main import main
+from ralnode.cli.option_checks import type_name_of
 from ralnode.compat.node import adapter  # noqa: F401 - declares the commands of release 5bd0c8b
 from ralnode.control.commands.registry import COMMANDS
 from ralnode.core.config.parsing import parse
@@ -158,5 +159,5 @@ def _numeric_options(command: Any, path: tuple[str, ...] = ()) -> Iterator[tuple
         if name != "demo":
             yield from _numeric_options(inner, (*path, name))
     for each in command.params:
-        if each.type.name in ("int", "float", "int range") or "SIZE" in (each.metavar or ""):
+        if type_name_of(each) in ("int", "float", "int range") or "SIZE" in (each.metavar or ""):
             yield path, each.opts[0] if each.opts[0].startswith("-") else ""

@@ -64,6 +64,10 @@ def test_the_lock_has_what_its_installed_packages_require():
         assert unsatisfied(applicable(package.requires or [], {}), versions) == [], RENEW
 
 
+def test_the_lock_keeps_a_typer_that_starts_without_pydantic():
+    assert "pydantic" not in locked_versions("base", {})
+
+
 def test_the_lock_holds_only_pins_with_hashes_and_names_no_address():
     pin = r"[a-z0-9-]+==[\w.]+( ; [\w .'<>=!()]+)?( \\\n    --hash=sha256:[0-9a-f]{64})+\n"
     assert re.sub(rf"(?m)^({pin}|# .*\n|\n)", "", LOCK) == ""
