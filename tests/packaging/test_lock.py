@@ -19,7 +19,7 @@ PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
 WANTED = {
     "base": PROJECT["build-system"]["requires"] + PROJECT["project"]["dependencies"],
     **PROJECT["project"]["optional-dependencies"],
-    **PROJECT["dependency-groups"],
+    "fuzz": PROJECT["dependency-groups"]["fuzz"],  # the group `dev` only names the extra
 }
 RENEW = "run `sh packaging/lock`"
 
