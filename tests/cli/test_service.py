@@ -21,6 +21,7 @@ def test_where_no_systemd_runs_nothing_is_started(monkeypatch: pytest.MonkeyPatc
     assert not systemd_service.start({})
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
 def test_what_root_writes_belongs_to_the_services_user_afterwards(tmp_path: Path) -> None:
     (tmp_path / "cluster.secret").write_bytes(bytes(32))

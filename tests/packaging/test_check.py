@@ -324,7 +324,7 @@ def test_a_step_that_cannot_run_is_named(check):
 
 def test_an_option_must_select_a_test_in_some_run_but_not_in_each(check):
     assert check("--all", "-k", "rare", failing="quick.xml", code=5)[0].returncode == 0
-    done, _ = check("--all", "-k", "none", failing="--junitxml", code=5)
+    done, _ = check("--all", "-k", "none", failing=".xml", code=5)
     assert (done.returncode, done.stderr) == (1, "FAILED: no test was selected\n")
 
 

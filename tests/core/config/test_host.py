@@ -292,6 +292,7 @@ def test_a_directory_below_one_that_others_may_rename_is_refused(tmp_path: Path,
     assert load_from(inner).refused == []
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a file to somebody else")
 def test_a_file_of_another_user_is_refused(drop_in: Path) -> None:
     os.chown(write(drop_in, "theirs", planner()), 12345, 12345)

@@ -62,6 +62,7 @@ def test_a_missing_fuse3_is_named_with_its_package(monkeypatch, tmp_path):
         device.fusermount()
 
 
+@pytest.mark.slow
 @needs_fuse
 def test_a_folder_in_use_is_left_alone(tmp_path):
     (tmp_path / "file").touch()

@@ -183,6 +183,7 @@ async def test_two_on_one_machine_find_each_other_and_close_cleanly(loopback):
     assert len(asyncio.all_tasks()) == 1
 
 
+@pytest.mark.slow
 async def test_stop_in_the_middle_of_a_start_leaves_nothing(loopback):
     discovery = make()
     starting = asyncio.create_task(discovery.start(lambda hint: None, 10090))

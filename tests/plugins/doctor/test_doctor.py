@@ -109,6 +109,7 @@ def test_a_planner_that_is_not_there_is_bad(tmp_path: Path) -> None:
     assert found.level is BAD and "rendezvous" in found.found
 
 
+@pytest.mark.slow
 def test_the_checks_create_nothing(tmp_path: Path) -> None:
     for part in (disk, ports, peers, software):
         list(part.check(target(tmp_path / "not yet")))
@@ -125,6 +126,7 @@ def test_a_clock_is_judged_by_what_the_others_accept(seconds: float, level: Leve
 # --- ports ------------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_a_port_in_use_is_found(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = str(taken.getsockname()[1])

@@ -17,6 +17,8 @@ from ralnode_gateway_libp2p import bitswap_client, bitswap_server, identify, lim
 from ralnode_gateway_libp2p.fields import with_length
 from ralnode_gateway_libp2p.options import Libp2pOptions
 
+pytestmark = pytest.mark.slow
+
 DICE = random.Random(1)
 
 
@@ -72,7 +74,6 @@ async def test_a_member_that_is_busy_for_a_moment_is_asked_again(lab: Lab, monke
         assert await reader.fetch(key, attic.address) == b"in the cellar"
 
 
-@pytest.mark.slow
 async def test_many_blocks_come_from_several_peers_at_once(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     providers = [await lab.start(name) for name in ("attic", "cellar", "garage")]
     reader = await lab.start("reader", "members")
@@ -249,7 +250,6 @@ async def test_a_peer_that_does_not_answer_is_said_to(lab: Lab, monkeypatch: pyt
         await reader.fetch(b"", attic.address)
 
 
-@pytest.mark.slow
 async def test_nobody_reads_from_a_node_that_shares_with_members_alone(
     lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -267,7 +267,6 @@ async def test_nobody_reads_from_a_node_that_shares_with_members_alone(
     await client.close()
 
 
-@pytest.mark.slow
 async def test_sharing_ends_whatever_is_under_way(lab: Lab) -> None:
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
     (key,) = attic.node.put(b"hello")

@@ -27,6 +27,8 @@ from ralnode_gateway_libp2p.message import PROTOCOL, Want, encode_wants
 from ralnode_gateway_libp2p.multiaddr import Multiaddr
 from ralnode_gateway_libp2p.yamux import DATA, PING, SYN, WINDOW
 
+pytestmark = pytest.mark.slow
+
 DICE = random.Random(7)
 
 
@@ -62,7 +64,6 @@ BEGINNINGS = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("beginning", BEGINNINGS)
 async def test_who_falls_silent_in_the_handshake_is_closed(
     lab: Lab, beginning: str, monkeypatch: pytest.MonkeyPatch
@@ -95,7 +96,6 @@ async def test_noise_of_another_kind_costs_only_the_connection(lab: Lab, seed: i
     await assert_serves(victim, lab)
 
 
-@pytest.mark.slow
 async def test_ten_thousand_streams_are_refused_without_trouble(lab: Lab) -> None:
     victim = await lab.start("victim")
     async with connected(victim) as hostile:
@@ -140,7 +140,6 @@ async def test_a_message_that_is_wrong_ends_the_connection(lab: Lab, message: by
     await assert_serves(victim, lab)
 
 
-@pytest.mark.slow
 async def test_a_flood_of_wants_is_bounded_and_holds_up_nobody(lab: Lab) -> None:
     victim = await lab.start("victim")
     async with connected(victim) as hostile:
@@ -165,7 +164,6 @@ async def test_blocks_that_nobody_asked_for_are_dropped(lab: Lab) -> None:
         assert not hostile.closed.done()
 
 
-@pytest.mark.slow
 async def test_a_reader_that_stops_is_cut_off(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "STUCK_SECONDS_MAX", 0.5)
     monkeypatch.setattr(tcp, "STUCK_SECONDS_MAX", 0.5)
@@ -189,7 +187,6 @@ async def test_a_message_that_never_ends_takes_no_more_than_its_window(lab: Lab)
         assert victim.host._context.unread.total_bytes <= 100_000
 
 
-@pytest.mark.slow
 async def test_more_connections_than_there_is_room_for_take_the_place_of_idle_ones(lab: Lab) -> None:
     victim = await lab.start("victim")
     hosts = [Host(identity(f"m{n}"), {}, logging.getLogger("m"), may_connect=lambda _: True) for n in range(70)]
@@ -231,7 +228,6 @@ async def test_silent_strangers_hold_up_no_other_handshake(lab: Lab) -> None:
         writer.close()
 
 
-@pytest.mark.slow
 async def test_who_pings_and_never_reads_gets_no_more_than_fits_the_buffer(
     lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -252,7 +248,6 @@ async def test_who_pings_and_never_reads_gets_no_more_than_fits_the_buffer(
         await until(met.closed.done, pause_seconds=0.01)
 
 
-@pytest.mark.slow
 async def test_whoever_we_dial_reads_only_if_it_is_near(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "SEARCH_SECONDS_MAX", 0.5)
     far, attic = await lab.start("far"), await lab.start("attic")
@@ -302,7 +297,6 @@ def test_millions_of_fields_are_not_read_however_deep_they_are_nested() -> None:
         message.decode(put_part(1, wants * 1000))
 
 
-@pytest.mark.slow
 async def test_who_promises_everything_and_sends_nothing_is_asked_last(
     lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -78,6 +78,7 @@ def test_what_peers_provide_is_bounded_and_forgotten_in_time() -> None:
     assert [peer.id[0] for peer in providers.of(b"key", PROVIDERS_SECONDS_MAX + 23.5)] == [24]
 
 
+@pytest.mark.slow
 async def test_the_lan_s_server_names_itself_and_those_who_announced_to_it(lab: Lab) -> None:
     attic, other = await lab.start("attic"), await lab.start("other")
     (key,) = attic.node.put(b"hello")
@@ -169,6 +170,7 @@ async def test_a_block_is_provided_and_found_through_the_public_dht(lab: Lab, mo
         await host.close()
 
 
+@pytest.mark.slow
 async def test_who_was_met_for_one_question_is_nobody_to_fetch_from(lab: Lab) -> None:
     """Kubo tells everybody what it speaks, without being asked."""
     attic, kubo = await lab.start("attic"), await lab.start("kubo")
