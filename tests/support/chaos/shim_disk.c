@@ -196,6 +196,17 @@ ssize_t pwritev2(int fd, const struct iovec *parts, int count, off_t at, int fla
 }
 ALIAS(pwritev2, pwritev64v2);
 
+/* A Python that was built for an old glibc, as the executable's is, calls these in place of preadv2 and pwritev2. */
+ssize_t preadv(int fd, const struct iovec *parts, int count, off_t at) {
+    return fd_fails("read", fd, READS) ? -1 : REAL(preadv)(fd, parts, count, at);
+}
+ALIAS(preadv, preadv64);
+
+ssize_t pwritev(int fd, const struct iovec *parts, int count, off_t at) {
+    return write_fails(fd, at, total(parts, count)) ? -1 : REAL(pwritev)(fd, parts, count, at);
+}
+ALIAS(pwritev, pwritev64);
+
 int fallocate(int fd, int mode, off_t at, off_t size) {
     int fails = mode & FALLOC_FL_PUNCH_HOLE ? fd_fails("punch", fd, ALTERS) : change_fails("allocate", fd, &at, size);
     return fails ? -1 : REAL(fallocate)(fd, mode, at, size);
