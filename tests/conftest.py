@@ -97,12 +97,14 @@ def _given_paths(config: pytest.Config) -> set[Path]:
 
 
 def _wanted_tiers(config: pytest.Config) -> Sequence[str]:
-    """Return the tiers to run. The whole suite takes hours, so a run that chooses no tests gets only the quick tier."""
+    """Return the tiers to run. The whole suite takes hours, so it needs a tier or a marker to go beyond "quick"."""
     if given := config.getoption("--tier"):
         return given
     is_whole_suite = any(tiers.TESTS.resolve().is_relative_to(path) for path in _given_paths(config))
-    has_selection = any(config.getoption(name) for name in ("--part", "markexpr"))
-    return ["quick"] if is_whole_suite and not has_selection else tiers.TIERS
+    markers = config.getoption("markexpr")
+    if not is_whole_suite or config.getoption("--part") or "release" in markers:
+        return tiers.TIERS
+    return ["quick", "slow"] if markers else ["quick"]
 
 
 @settings(database=None)

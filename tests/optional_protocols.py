@@ -1,6 +1,6 @@
 """Says which optional protocols each bundled class must implement. Only mypy reads this file; nothing imports it.
 
-The code looks for these protocols at run time, and takes a weaker path without them, as third-party plugins need.
+The code looks for these protocols at run time, and has a fallback, because third-party plugins may lack them.
 test_optional_protocols.py fails for a protocol that is missing here.
 """
 
@@ -36,7 +36,7 @@ from ralnode.files.ingest.spooled_files import SpooledFiles
 from ralnode.files.tree.item_rows import ChangeGuard
 from ralnode.files.tree.node_tree import NodeTree
 from ralnode.internal.extension import Importer
-from ralnode.internal.known_damage import KnowsDamage
+from ralnode.internal.known_damage import HasKnownDamage
 from ralnode.internal.pool_address import AddressUser, PlainPage
 from ralnode.internal.repeated_uploads import FollowsUploads, ReadsLatestVersions
 from ralnode.internal.reverse_proxy import ProxyHeaders
@@ -132,7 +132,7 @@ def check_node(node: Node, api: Api, importer: ImportExtension) -> None:
 
 def check_trees(tree: NodeTree, waiting: WaitingTree, confined: ConfinedTree) -> None:
     Implements[PoolTree](tree)
-    Implements[KnowsDamage](tree)
+    Implements[HasKnownDamage](tree)
     Implements[HasPathRooms](tree)
     Implements[ReadsLatestVersions](tree)
     Implements[ReadsSmallFiles](tree)

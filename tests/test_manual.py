@@ -32,7 +32,7 @@ from ralnode.manual.pages import read_index
 from ralnode.manual.topics import INDEX, page_files
 
 PAGES = sorted(
-    [ROOT / "README.md"]
+    [ROOT / "README.md", ROOT / ".github/CONTRIBUTING.md"]
     + [page for top in ("ralnode", "plugins", "packaging", "sources", "tests") for page in (ROOT / top).rglob("*.md")]
 )
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```", re.DOTALL | re.MULTILINE)

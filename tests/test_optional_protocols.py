@@ -24,7 +24,7 @@ ONLY_FOR_THIRD_PARTIES = {"ListingStorage", "MetricService", "ProblemService"}
 REQUIRED_PROTOCOLS = {"Gossip", "NodeApi", "Storage", "Transport"}
 """The protocols to which wrappers and stand-ins are cast. A missing member raises an error."""
 
-NAMES_OF_LIBRARIES = {
+LIBRARY_ATTRIBUTES = {
     "CLOCK_BOOTTIME", "MSG_CMSG_CLOEXEC", "POLLRDHUP", "_MEIPASS", "_fields", "aclose", "commands", "fdatasync", "filename",
     "format_message", "frozen", "heif_context_set_max_decoding_threads", "heif_init", "ipv4_mapped", "memfd_create",
     "posix_fadvise", "reason", "sqlite_errorcode", "sqlite_errorname", "statx", "strerror", "sync_file_range", "text",
@@ -50,7 +50,7 @@ MOUNT_FIELDS = {
     "time_ms": "FindSpellings List Stat",
     "unstaged_bytes": "OpenDraft Reserve",
 }
-"""The fields by whose names a mount's requests are validated and confined, and the messages that must have each."""
+"""Maps each field that the mount looks up by name to the messages that must have it."""
 
 
 @functools.cache
@@ -75,7 +75,7 @@ def test_every_optional_protocol_has_an_implementer_that_mypy_checks():
 
 def test_no_optional_member_is_looked_up_by_a_quoted_name():
     names = find_in_source(r'attr(?<=hasattr|getattr)\(\s*[^,]+,\s+"(?!__)(\w+)"')
-    unchecked = names - NAMES_OF_LIBRARIES - RELEASED_NAMES - set(MOUNT_FIELDS)
+    unchecked = names - LIBRARY_ATTRIBUTES - RELEASED_NAMES - set(MOUNT_FIELDS)
     assert not unchecked, "declare a protocol, and look for it with `offers` of ralnode/api/_optional.py"
 
 

@@ -1,6 +1,6 @@
 """Finds out whether an object has the members of an optional protocol. It is not a promised interface.
 
-A lookup by a quoted name survives a rename, and silently takes the weaker path. So callers name a protocol, and
+After a rename, `getattr(x, "name", None)` would silently return None. So callers name a protocol, and
 tests/optional_protocols.py has mypy check the bundled classes against it.
 """
 

@@ -23,7 +23,7 @@ class PathRooms(Protocol):
 
 
 class HasPathRooms(Protocol):
-    """A tree with this extension."""
+    """A tree that offers `PathRooms`."""
 
     @property
     def path_rooms(self) -> PathRooms: ...

@@ -1,7 +1,7 @@
 """Decodes untrusted DAG-CBOR documents and encodes our own: https://ipld.io/specs/codecs/dag-cbor/spec/.
 
-Over-wide numbers and unsorted keys from older writers are accepted, although libipld refuses such keys. Ambiguous
-input (duplicate keys, indefinite lengths) and values outside IPLD are refused. Messages between nodes use a stricter
+Over-wide numbers are accepted, and so are the unsorted keys of older writers, which the library libipld refuses.
+Ambiguous input (duplicate keys, indefinite lengths) and values outside IPLD are refused. Messages between nodes use a stricter
 subset; see `decode_plain`.
 """
 

@@ -25,8 +25,8 @@ class KnownDamage(Protocol):
         ...
 
 
-class KnowsDamage(Protocol):
-    """A tree with this extension."""
+class HasKnownDamage(Protocol):
+    """A tree that offers `KnownDamage`."""
 
     @property
     def known_damage(self) -> KnownDamage: ...
@@ -42,4 +42,4 @@ class _NoKnownDamage:
 
 def known_damage_of(tree: object) -> KnownDamage:
     """Return what a tree knows of damage. A tree without this extension knows of none."""
-    return tree.known_damage if offers(tree, KnowsDamage) else _NoKnownDamage()
+    return tree.known_damage if offers(tree, HasKnownDamage) else _NoKnownDamage()

@@ -62,7 +62,7 @@ class ParsesText(Protocol):
 
 
 class ParsesSeveral(Protocol):
-    """The class of a list's items, of which one text may hold several."""
+    """An item type that can parse several items from one string."""
 
     def parse_several(self, text: str, /) -> Sequence[object]: ...
 

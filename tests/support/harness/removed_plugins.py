@@ -74,7 +74,9 @@ def copy_checkout(copy, names):
     def ignore(folder, entries):
         if Path(folder) == ROOT:
             return [
-                entry for entry in entries if entry in ("build", "dist") or re.match(r"\.(?!ci$|gitignore$)", entry)
+                entry
+                for entry in entries
+                if entry in ("build", "dist") or re.match(r"\.(?!ci$|gitignore$|github$|importlinter$)", entry)
             ]
         if Path(folder) == ROOT / "plugins":
             return [f"ralnode_{name}" for name in names]

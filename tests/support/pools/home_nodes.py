@@ -1,4 +1,4 @@
-"""`Home`, through which every test runs a whole node in its own process. `spawned_node` starts one as a process.
+"""`Home` runs whole nodes in the test's own process. Most tests need only the fixture `start_pool`, which uses it.
 
 The nodes have the real plugins unless a test chooses others, and talk to each other over loopback.
 """

@@ -1,4 +1,4 @@
-"""`SpawnedNode`, through which every test and benchmark starts a node as a process. `home_nodes` runs one in process.
+"""`SpawnedNode` runs a node as a process. Most tests need only the fixture `spawn_pool`, which uses it.
 
 Its subclasses add settings and commands, such as those of an earlier release or of a machine on a test LAN.
 """
