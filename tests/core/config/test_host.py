@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 import typer
+from harness.host_guard import is_service_installed
 from waits import LIMIT_SECONDS
 
 from ralnode.api import PluginError
@@ -86,7 +87,7 @@ def test_directories_come_from_flag_variable_machine_and_user(tmp_path: Path) ->
         "/a",
         "/b",
         "/c",
-        "/etc/ralnode/plugins",
+        str(plugin_dirs.SYSTEM_DIR) if is_service_installed() else "/etc/ralnode/plugins",
         f"{tmp_path}/ralnode/plugins",
     ]
 

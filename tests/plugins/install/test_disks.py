@@ -214,6 +214,7 @@ def main_client(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> Mock:
     monkeypatch.setattr(disk_add_steps, "_ask_main", lambda _main: pool)
     for name in ("check_disk", "_start_steps", "fstab_notes"):
         monkeypatch.setattr(disk_add_steps, name, Mock(return_value=[]))
+    monkeypatch.setattr(disk_command, "Layout", lambda: layout)
     monkeypatch.setattr(disk_command, "all_disks", lambda _layout: [main])
     monkeypatch.setattr(disk_command, "_as_root", lambda *_: nullcontext())
     monkeypatch.setattr(disk_command, "global_options", lambda options: options)
