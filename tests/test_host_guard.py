@@ -48,3 +48,16 @@ def test_the_settings_and_the_socket_of_an_installed_node_seem_absent(event, arg
     guard = HostGuard(False, True, host_guard.SERVICE_PATHS)
     with pytest.raises(FileNotFoundError):
         guard.check(Mock(), event, arguments)
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        ["python", "-c", "from ralnode.cli.main import main; main(['add', 'x'])"],
+        ["python", "-m", "ralnode"],
+        ["sh", "-c", "ralnode ls"],
+        ["timeout", "5", ".venv/bin/ralnode", "ls"],
+    ],
+)
+def test_the_program_is_recognized_behind_an_interpreter_or_a_wrapper(command):
+    assert is_skipped("subprocess.Popen", command[0], command, is_service_installed=True)

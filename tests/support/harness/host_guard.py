@@ -5,11 +5,13 @@
 
 An audit hook stops each such call before it is made. It works in the test process and in the forks of `cli_fork`.
 A test that starts the real program, which has no such hook, is skipped if that program could reach the pool.
+The hook sees neither the connections that uvloop opens nor the commands in a script.
 """
 
 import errno
 import ipaddress
 import os
+import re
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -24,6 +26,8 @@ NEEDS_ISOLATION = "starts a node or command that needs a private network (root a
 SERVICE_PATHS = ("/etc/ralnode", "/run/ralnode", "/var/lib/ralnode")
 
 _SOCKET_EVENTS = {"socket.bind", "socket.connect", "socket.sendto", "socket.sendmsg"}
+_PROGRAM = re.compile(r"( -[mc] |/bin/)ralnode( |$)|ralnode\.cli\.main")
+"""Matches a command line that starts the program through an interpreter or a wrapper."""
 _ABSENT_PATH = Path("/nonexistent/ralnode")
 
 
@@ -76,7 +80,7 @@ class HostGuard:
 
     def _check_command(self, skip, command):
         words = [os.fsdecode(word) for word in command]
-        starts_program = Path(words[0]).name == "ralnode" or " -m ralnode " in " ".join(words)
+        starts_program = Path(words[0]).name == "ralnode" or _PROGRAM.search(" ".join(words))
         if starts_program and self.is_service_installed:
             skip(NEEDS_NO_INSTALLATION)
         elif starts_program and self.shares_network and "run" in words:
