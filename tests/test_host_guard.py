@@ -1,11 +1,12 @@
 """The guard stops what could reach a real pool. These tests only hand it events, and open no connection."""
 
+import os
 import re
 from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
-from harness import host_guard
+from harness import host_guard, isolation
 from harness.host_guard import HostGuard
 
 
@@ -61,3 +62,10 @@ def test_the_settings_and_the_socket_of_an_installed_node_seem_absent(event, arg
 )
 def test_the_program_is_recognized_behind_an_interpreter_or_a_wrapper(command):
     assert is_skipped("subprocess.Popen", command[0], command, is_service_installed=True)
+
+
+@pytest.mark.parametrize("name", ["RALNODE_CAPACITY", "RALNODE_CAPACITY_BYTES", "RALNODE_REPAIR_GRACE"])
+def test_a_setting_of_the_user_is_forgotten_in_each_spelling(name, monkeypatch):
+    monkeypatch.setenv(name, "0")
+    isolation._forget_user_settings()
+    assert name not in os.environ

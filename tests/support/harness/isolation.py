@@ -43,6 +43,7 @@ def pytest_sessionstart(session):
 def _forget_user_settings():
     """Remove the variables that ralnode reads. Those that steer the tests, such as RALNODE_FROZEN, stay."""
     settings = [*effective.NOT_OPTIONS, *(field.name for field in fields(NodeOptions))]
+    settings += [setting.removesuffix("_bytes").removesuffix("_seconds") for setting in settings]
     names = [effective.PREFIX + setting.upper() for setting in settings]
     names += [name for name in os.environ if name.startswith("RALNODE_USE_")]
     for name in (*names, *effective.ALIASES, "XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME"):
