@@ -5,6 +5,7 @@ one. `host_guard` covers what remains shared.
 """
 
 import os
+import tempfile
 from dataclasses import fields
 from pathlib import Path
 
@@ -34,6 +35,8 @@ def pytest_sessionstart(session):
     if has_private_network:
         private_network.enter()
     hidden_prefixes = _folders_of_users_node()
+    if hidden_prefixes:
+        _use_empty_home(config)
     if is_installed:
         hidden_prefixes += SERVICE_PATHS
     cli_fork.guard = HostGuard(not has_private_network, is_installed, hidden_prefixes)
@@ -54,6 +57,16 @@ def _folders_of_users_node():
     """Return the folders that the user has from a `ralnode run` of their own."""
     folders = [Path.home() / ".config/ralnode", Path.home() / ".local/share/ralnode"]
     return [f"{folder}/" for folder in folders if os.access(folder, os.F_OK)]
+
+
+def _use_empty_home(config):
+    """Change HOME, so that no child process finds the user's node or plugins. The cache of downloaded tools stays."""
+    home = tempfile.TemporaryDirectory(prefix="ral-", dir="/tmp")  # short, for unix sockets
+    config.add_cleanup(home.cleanup)
+    cache = Path.home() / ".cache"
+    if cache.is_dir():
+        Path(home.name, ".cache").symlink_to(cache)
+    os.environ["HOME"] = home.name
 
 
 def _skip(reason):
