@@ -178,8 +178,8 @@ async def test_a_block_that_comes_later_is_sent_without_another_question(lab: La
     assert not reading.done()
     attic.node.put(b"late")
     attic.node.changed.set()
-    async with asyncio.timeout(LIMIT_SECONDS):
-        assert await reading == b"late"
+    await until(reading.done)
+    assert await reading == b"late"
 
 
 @pytest.mark.parametrize("with_id", [True, False])
