@@ -17,7 +17,7 @@ async def test_a_file_that_one_node_stores_is_read_through_another(start_pool, t
 
 def test_a_file_outlives_the_process_that_stored_it(spawn_pool):
     nas, desk = spawn_pool("nas", "desk")
-    nas.add("letter", b"Dear Anna")  # `ralnode add` waits for the second copy
+    nas.add("letter", b"Dear Anna", "--wait")  # only this flag promises the second copy
     nas.kill()
 
     assert desk.run("cat", "letter") == b"Dear Anna"
