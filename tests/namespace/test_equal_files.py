@@ -29,8 +29,24 @@ def counting_steps(names):
         names.table.db.set_progress_handler(None, 1)
 
 
+_OPENED = []
+
+
+def open_tables(*default_copies):
+    """Return tables that are closed after the test. Since Python 3.13, an unclosed database causes a warning."""
+    _OPENED.append(Tables(*default_copies))
+    return _OPENED[-1]
+
+
+@pytest.fixture(autouse=True)
+def close_tables():
+    yield
+    while _OPENED:
+        _OPENED.pop().close()
+
+
 def filled(count, place, *, has_settings=False, is_trash=False):
-    writer, peer = Tables(2, 2).nodes
+    writer, peer = open_tables(2, 2).nodes
     paths = [place.format(number) for number in range(count)]
     writer.change(lambda batch: [batch.put(path, EQUAL) for path in paths])
     writer.put("many/other", content("other"))
@@ -133,7 +149,7 @@ def random_change(dice, contents):
 
 def live_through(seed, monkeypatch):
     """Make random changes on two nodes, compare their sources with a full reading, and return the rows in the end."""
-    dice, tables, contents = Random(seed), Tables(2, 3), [content(label) for label in "xyz"]
+    dice, tables, contents = Random(seed), open_tables(2, 3), [content(label) for label in "xyz"]
     roots = {each.root for each in contents}
 
     def fail(*_):
@@ -177,7 +193,7 @@ def test_an_erase_finds_the_former_names_of_a_common_content_and_no_other_file()
 
 
 def test_contents_are_described_although_the_temporary_tables_cannot_grow():
-    (node,) = Tables(2).nodes
+    (node,) = open_tables(2).nodes
     node.change(lambda batch: [batch.rows.insert_live(f"many/{number}", EQUAL, b"") for number in range(MANY)])
     node.table.db.executescript("DELETE FROM common_stamp; DELETE FROM common_rows")
     node.table.db.execute("INSERT INTO sizes VALUES(zeroblob(200000), 0)")  # takes the pages that have become free

@@ -9,6 +9,7 @@ from mounting.clients import RawMount, fails_with
 from mounting.mounts import Mount, needs_fuse
 from pools.home_nodes import Home
 from pools.spawned_pool import Pool
+from waits import wait_for
 
 from ralnode.cli.main import main
 from ralnode_command_mount import messages
@@ -61,7 +62,7 @@ def test_a_folder_that_was_renamed_elsewhere_fails_its_listing_until_it_is_back(
             os.close(descriptor)
         with fails_with(errno.EIO):
             os.open(mount.path, os.O_RDONLY)
-        assert "the pool has no folder 'photos'" in mount.read_log()
+        wait_for(lambda: "the pool has no folder 'photos'" in mount.read_log())  # a thread writes the log
         run(machine, "mv", "Photos", "photos")
         (mount / "empty").rmdir()
         assert not list(mount.path.iterdir())
