@@ -97,14 +97,16 @@ def _given_paths(config: pytest.Config) -> set[Path]:
 
 
 def _wanted_tiers(config: pytest.Config) -> Sequence[str]:
-    """Return the tiers to run. The whole suite takes hours, so it needs a tier or a marker to go beyond "quick"."""
+    """Return the tiers to run. The whole suite takes hours, so a run that chooses nothing gets the quick tier."""
     if given := config.getoption("--tier"):
         return given
     is_whole_suite = any(tiers.TESTS.resolve().is_relative_to(path) for path in _given_paths(config))
     markers = config.getoption("markexpr")
     if not is_whole_suite or config.getoption("--part") or "release" in markers:
         return tiers.TIERS
-    return ["quick", "slow"] if markers else ["quick"]
+    repeats_failures = config.getoption("lf", False) and config.cache.get("cache/lastfailed", {})
+    is_narrowed = markers or config.getoption("keyword") or repeats_failures
+    return ["quick", "slow"] if is_narrowed else ["quick"]
 
 
 @settings(database=None)
@@ -188,5 +190,5 @@ def pytest_terminal_summary(terminalreporter: Any) -> None:
     for reason, count in reasons.most_common():
         terminalreporter.line(f"{count} skipped: {reason}")
     config = terminalreporter.config
-    if not config.getoption("--tier") and "slow" not in _wanted_tiers(config):
+    if not (config.getoption("--tier") or config.getoption("lf", False)) and "slow" not in _wanted_tiers(config):
         terminalreporter.line("Only the quick tier was selected. For other tests, give their path or `--tier slow`.")

@@ -16,9 +16,10 @@ async def test_a_file_that_one_node_stores_is_read_through_another(start_pool, t
 
 
 def test_a_file_outlives_the_process_that_stored_it(spawn_pool):
-    nas, desk = spawn_pool("nas", "desk")
+    (nas,) = spawn_pool("nas", capacity="200 MB")
+    (desk,) = spawn_pool("desk", capacity="50 MB")
     nas.add("letter", b"Dear Anna", "--wait")  # only this flag promises the second copy
     nas.kill()
 
     assert desk.run("cat", "letter") == b"Dear Anna"
-    assert sorted(node["name"] for node in desk.json("nodes")["nodes"]) == ["desk", "nas"]
+    assert desk.json("capacity")["capacity_bytes"] == 50_000_000

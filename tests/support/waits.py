@@ -127,17 +127,23 @@ async def until(
 
     If `condition` returns a coroutine, the coroutine's result counts. With `equals`, wait for that result instead.
     """
-    async with asyncio.timeout(seconds):
-        while True:
-            death = _describe_dead_process()
-            found = condition()
-            if inspect.iscoroutine(found):
-                found = await found
-            if found if equals is ... else found == equals:
-                return found
-            assert not death, death
-            _raise_error_of_watched_task()
-            await asyncio.sleep(pause_seconds)
+    found = None
+    try:
+        async with asyncio.timeout(seconds):
+            while True:
+                death = _describe_dead_process()
+                found = condition()
+                if inspect.iscoroutine(found):
+                    found = await found
+                if found if equals is ... else found == equals:
+                    return found
+                assert not death, death
+                _raise_error_of_watched_task()
+                await asyncio.sleep(pause_seconds)
+    except TimeoutError as error:
+        wanted = "a true result" if equals is ... else repr(equals)
+        error.add_note(f"waited for {wanted}, but the last result was {found!r}")
+        raise
 
 
 def wait_until_settled(nodes: Sequence[Any], seconds: float = LIMIT_SECONDS, *, entry_count: int | None = None) -> None:

@@ -24,7 +24,7 @@ import threading
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from harness.host_guard import NEEDS_ISOLATION, HostGuard
+from harness.host_guard import SKIP_STOPPED_FORK, HostGuard
 
 replaced_programs = []
 """The beginnings of the command lines that a fork may run. tests/conftest.py sets them for each test."""
@@ -120,7 +120,7 @@ class _Fork(subprocess.Popen):
             import pytest  # noqa: PLC0415
 
             self._has_skipped_test = True
-            pytest.skip(NEEDS_ISOLATION)
+            pytest.skip(SKIP_STOPPED_FORK)
         return exit_code
 
     def send_signal(self, number):

@@ -1,7 +1,7 @@
 """Keeps the tests away from a real pool on this computer or its LAN.
 
 - Without a private network, a test is skipped as soon as it would use multicast or one of ralnode's default ports.
-- The settings, the data and the socket of the service, and of the user's own node, seem not to exist.
+- The settings, the data and the socket of the service, and of the user's own node, are hidden: opening them fails.
 
 An audit hook stops each such call before it is made. It works in the test process and in the forks of `cli_fork`.
 A test that starts the real program, which has no such hook, is skipped if that program could reach the pool.
@@ -19,10 +19,10 @@ from functools import partial
 from pathlib import Path
 
 DEFAULT_PORTS = {80, 443, 4002, 5353, 8080, 8443, 9070, 9071, 9080, 9090, 9097, 9470, 9471, 10090}
-NEEDS_NETWORK = "uses multicast or a default port, and so needs a private network (root and iproute2)"
-NEEDS_NETWORK_FOR_PROGRAM = "starts a node with the real program, and so needs a private network (root and iproute2)"
-NEEDS_NO_INSTALLATION = "starts the real program, which could reach the ralnode that is installed on this computer"
-NEEDS_ISOLATION = "starts a node or command that needs a private network (root and iproute2), or no installed ralnode"
+SKIP_SHARED_ADDRESS = "uses multicast or a default port, and so needs a private network (root and iproute2)"
+SKIP_UNGUARDED_NODE = "starts a node with the real program, and so needs a private network (root and iproute2)"
+SKIP_SERVICE_INSTALLED = "starts the real program, which could reach the ralnode that is installed on this computer"
+SKIP_STOPPED_FORK = "starts a node or command that could reach a real pool, such as through multicast or a default port"
 SERVICE_PATHS = ("/etc/ralnode", "/run/ralnode", "/var/lib/ralnode")
 
 _SOCKET_EVENTS = {"socket.bind", "socket.connect", "socket.sendto", "socket.sendmsg"}
@@ -76,15 +76,15 @@ class HostGuard:
             self._check_path(address)
         elif self.shares_network and is_shared_address(*address[:2]):
             socket.close()  # its owner expects only OSError, and might leave it open
-            skip(NEEDS_NETWORK)
+            skip(SKIP_SHARED_ADDRESS)
 
     def _check_command(self, skip, command):
         words = [os.fsdecode(word) for word in command]
         starts_program = Path(words[0]).name == "ralnode" or _PROGRAM.search(" ".join(words))
         if starts_program and self.is_service_installed:
-            skip(NEEDS_NO_INSTALLATION)
+            skip(SKIP_SERVICE_INSTALLED)
         elif starts_program and self.shares_network and "run" in words:
-            skip(NEEDS_NETWORK_FOR_PROGRAM)
+            skip(SKIP_UNGUARDED_NODE)
 
 
 def _hide_service():

@@ -25,7 +25,9 @@ def pytest_sessionstart(session):
     config = session.config
     is_installed = is_service_installed()
     if is_installed and os.geteuid() == 0:
-        raise pytest.UsageError("ralnode is installed here, and root's tests could change it. Run them without root.")
+        raise pytest.UsageError(
+            "/etc/ralnode or /run/ralnode exists, and root's tests could change it. Run them as an ordinary user."
+        )
     if config.pluginmanager.has_plugin("dsession"):  # xdist's controller runs no tests
         return
 

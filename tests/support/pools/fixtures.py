@@ -36,12 +36,15 @@ async def start_pool(tmp_path):
 def spawn_pool():
     """Run a pool of real processes: `nas, desk = spawn_pool("nas", "desk")`.
 
-    The result is a `Machine` for each name, which runs commands and can be killed and started again. A further call adds
-    machines to the same pool.
+    The result is a `Machine` for each name, which runs commands and can be killed and started again. `capacity` applies to
+    all of them. A further call adds machines to the same pool.
     """
 
-    def spawn(*names):
-        machines = [pool.machine(name).start() for name in names]
+    def spawn(*names, capacity="100 MB"):
+        machines = [pool.machine(name) for name in names]
+        for machine in machines:
+            machine.variables["RALNODE_CAPACITY"] = capacity
+            machine.start()
         pool.wait_until_connected()
         return machines
 
