@@ -5,6 +5,7 @@ import os
 import pytest
 
 from ralnode.internal import access
+from ralnode.internal.access import has_links
 from ralnode.internal.layout import Layout
 from ralnode_install import service_rights
 
@@ -24,3 +25,13 @@ def test_only_its_owner_or_root_can_link_a_hidden_folder_in(tmp_path, monkeypatc
     os.lchown(watched / "link", link_uid, -1)
     assert (letters in access.watched_paths(layout.config)) == is_shown
     assert any("stays hidden" in note for note in service_rights.unreadable_notes(layout)) != is_shown
+
+
+@pytest.mark.parametrize(("link", "is_followed"), [("photos", True), (".hidden", False), ("deeper/photos", False)])
+def test_only_a_link_to_a_sources_folder_or_a_visible_one_at_its_top_counts(tmp_path, link, is_followed):
+    folder = tmp_path / "sources"
+    (folder / "deeper").mkdir(parents=True)
+    (folder / link).symlink_to(tmp_path)
+    (tmp_path / "alias").symlink_to(folder)
+    assert has_links(folder) is is_followed
+    assert has_links(tmp_path / "alias")
