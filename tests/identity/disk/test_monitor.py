@@ -151,7 +151,8 @@ def test_the_temporary_files_of_sqlite_lie_in_the_data_folder_while_it_is_open(t
     def spills_into_folder():
         with closing(sqlite3.connect(":memory:")) as connection:
             connection.executescript("PRAGMA temp.cache_size = 1; CREATE TEMP TABLE t AS SELECT zeroblob(200000)")
-            return any(each.startswith(f"{tmp_path}/data/etilqs_") for each in open_files())
+            prefixes = (f"{tmp_path}/data/etilqs_", f"{tmp_path}/data/#")  # a newer SQLite makes files without a name
+            return any(each.startswith(prefixes) for each in open_files())
 
     with DataDir(tmp_path / "data"):
         assert spills_into_folder()
