@@ -135,9 +135,9 @@ class LanServer:
 
     async def stop(self) -> None:
         listeners = [each for each in (self._plain, self._tls) if each is not None]
-        self._plain = self._tls = None
         for each in listeners:
             await each.close()
+        self._plain = self._tls = None  # only now, so that the next call finishes a cancelled one
         if not callable(self._server):
             await self._server.close()
 
