@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from ralnode.api import Address, NodeInfo
-from ralnode.api.problems import LEFT_OUT, SCANNING, WAITING, Problem
+from ralnode.api.problems import LEFT_OUT, NAMES_BEHIND, SCANNING, WAITING, Problem
 from ralnode.engine.cluster import problem_records
 from ralnode.engine.cluster.signed_records import Record, sign, verify
 from ralnode.engine.health.pool_status import shown_addresses
@@ -41,6 +41,12 @@ def test_the_short_scan_of_a_saved_file_is_not_published() -> None:
     throttle, scans = problem_records.Throttle(), (Problem(SCANNING, is_transient=True),)
     seen = [(), scans, (), scans, scans]
     assert [throttle.due(found, (), now) for now, found in enumerate(seen)] == [None] * 4 + [scans]
+
+
+def test_the_moment_of_catching_up_after_a_meeting_is_not_published() -> None:
+    throttle, behind = problem_records.Throttle(), (Problem(NAMES_BEHIND, is_transient=True),)
+    seen = [behind, (), behind, behind]
+    assert [throttle.due(found, (), now) for now, found in enumerate(seen)] == [None] * 3 + [behind]
 
 
 def test_there_is_no_healthy_gap_between_scanning_and_waiting() -> None:

@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Any, Final, TypeAlias
 
 from ralnode.api.limits import FORBIDDEN_IN_NAMES
-from ralnode.api.problems import SCANNING, WAITING, Problem
+from ralnode.api.problems import NAMES_BEHIND, SCANNING, WAITING, Problem
 from ralnode.engine.encoding import fields
 
 Problems: TypeAlias = tuple[Problem, ...]
@@ -21,6 +21,10 @@ _UNKNOWN: Final = Problem("unknown", is_lower_bound=True)
 _SETTLING_SECONDS: Final = 4.0
 """The time for which files must have been waiting before peers are told. Every newly saved file waits for two
 seconds.
+"""
+_MOMENTARY_KINDS: Final = frozenset({SCANNING, NAMES_BEHIND})
+"""The problems that peers are told of only when they are seen twice in a row. Every saved file is scanned for a moment,
+and a node catches up for a moment when it meets a peer. Such a problem would be over before its record arrived.
 """
 _KINDS_SECONDS: Final = 1.0
 """The least time between two records when a problem begins or ends."""
@@ -97,8 +101,8 @@ class Throttle:
     def __init__(self) -> None:
         self._published_at = float("-inf")
         self._waiting_since: float | None = None
-        self._was_scanning = True
-        """Whether the previous call saw a scan. It begins as true, so that the scan after a start is not held back."""
+        self._previous_kinds = {SCANNING}
+        """The kinds that the previous call saw. The scan after a start counts as seen, so that it is not held back."""
 
     def due(self, found: Problems, published: Problems, now: float) -> Problems | None:
         """Return what the record should say instead of `published`, or None to leave it."""
@@ -108,10 +112,10 @@ class Throttle:
             self._waiting_since = now
         if not published and self._waiting_since is not None and now - self._waiting_since < _SETTLING_SECONDS:
             found = tuple(each for each in found if each.kind != WAITING)
-        is_scanning = any(each.kind == SCANNING for each in found)
-        if not published and not self._was_scanning:  # every saved file is scanned for a moment
-            found = tuple(each for each in found if each.kind != SCANNING)
-        self._was_scanning = is_scanning
+        held_back = _MOMENTARY_KINDS - self._previous_kinds
+        self._previous_kinds = {each.kind for each in found}
+        if not published:
+            found = tuple(each for each in found if each.kind not in held_back)
         found = bounded(found)
         has_same_kinds = {each.kind for each in found} == {each.kind for each in published}
         if found == published or now - self._published_at < (_DETAILS_SECONDS if has_same_kinds else _KINDS_SECONDS):

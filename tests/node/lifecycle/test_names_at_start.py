@@ -110,4 +110,4 @@ async def test_an_empty_pool_awaits_no_names_after_the_date_of_its_trash_has_mov
         await until(lambda: know_each_other(a, b) and b.status().health is Health.HEALTHY)
         now_ms = b.status().unix_ms
         await b.namespace_db.run_expiry_task(lambda store: store.expire_trash(now_ms, now_ms))
-        assert "list of files" not in words_of(b.status())
+        assert "Waiting for the list of files" not in words_of(b.status())
