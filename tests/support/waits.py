@@ -132,9 +132,8 @@ async def until(
         async with asyncio.timeout(seconds):
             while True:
                 death = _describe_dead_process()
-                found = condition()
-                if inspect.iscoroutine(found):
-                    found = await found
+                result = condition()
+                found = await result if inspect.iscoroutine(result) else result
                 if found if equals is ... else found == equals:
                     return found
                 assert not death, death

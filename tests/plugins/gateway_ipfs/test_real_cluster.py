@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from pools.home_nodes import Home
+from pools.home_nodes import Home, states
 from waits import free_port, until
 
 from ralnode.api import NotFoundError
@@ -18,6 +18,7 @@ from ralnode.control.commands.mutations import join_code
 from ralnode.dag import cid as cids
 from ralnode.dag import pb
 from ralnode.dag.car import CarReader
+from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.files.ingest import AddOptions
 from ralnode.namespace.model.rows import Row
 from ralnode.node.node import Node
@@ -108,6 +109,9 @@ async def test_every_holder_is_announced_with_the_address_of_its_gateway(tmp_pat
         wanted = {cids.peer_id(node.engine.me.id): shown(node) for node in (a, b, c)}
         assert list(map(len, wanted.values())) == [1, 1, 0]
         await until(named, equals=wanted)
+        # An erase leaves the copies that are still under way (docs/limits.md).
+        source = a.engine.content_set.get(root)
+        await until(lambda: all(states(node, source) == {COPY} for node in (a, b, c)))
         await a.namespace.change(lambda batch: batch.erase("film"))
         target = f"http://127.0.0.1:{port}/ipfs/{cids.to_text(root)}?format=raw"
         # until its blocks have gone everywhere
