@@ -105,7 +105,8 @@ def describe_tree(top: Path, *, with_attributes: bool) -> dict[Path, tuple[objec
     return tree
 
 
-def _run(job: Job, source: Path, drive: Drive) -> JobCost:
+def run_job(job: Job, source: Path, drive: Drive) -> JobCost:
+    """Run a job once on a drive, with the files that its `write_source` has put at `source`."""
     target, environment = drive.path / source.name, clean_environment(source.parent)
     if job.has_source_on_drive:
         original = target if job.is_removal else target.with_suffix(".original")
@@ -160,7 +161,7 @@ def run_pool_cases(
         private_network.enter()
     with ExitStack() as stack:
         capacity_bytes = round((2000 + 400 * factor * rounds) * MIB)
-        ours, s3 = stack.enter_context(our_drive(program, folder / "ours", capacity_bytes))
+        ours, endpoints = stack.enter_context(our_drive(program, folder / "ours", capacity_bytes))
         drives = [ours]
         if with_moosefs and jobs:
             if is_private and MOOSEFS.exists():
@@ -172,7 +173,7 @@ def run_pool_cases(
             drive.wait_for_rest()
         yield from _run_jobs(jobs, drives, folder, factor, rounds)
         if "serial" in cases:
-            yield from _count_serial_syncs(ours, s3, max(rounds, sized(2, 1)))
+            yield from _count_serial_syncs(ours, endpoints[0], max(rounds, sized(2, 1)))
 
 
 def _run_jobs(
@@ -186,7 +187,7 @@ def _run_jobs(
             (source := folder / "sources" / f"{case}-{number}").parent.mkdir()
             job.write_source(source, count)
             expected.append((source.name, describe, {} if job.is_removal else describe(source)))
-            costs.append([_run(job, source, drive) for drive in drives])
+            costs.append([run_job(job, source, drive) for drive in drives])
             shutil.rmtree(source.parent)
         yield from _figures(job, count, *zip(*costs, strict=True))
     for drive in drives if jobs else ():

@@ -42,15 +42,15 @@ class Drive:
     mount_on: Callable[[int], AbstractContextManager[Mounted]]
     has_copies: Callable[[], bool]
 
-    def measure(self, work: Callable[[], object]) -> JobCost:
+    def measure(self, work: Callable[[], object], sync_seconds: float = SYNC_SECONDS) -> JobCost:
         """Time some work on a drive that is at rest. CPU and fsyncs count until it is at rest again."""
         os.sync()
-        with self.disks.delayed(SYNC_SECONDS):
+        with self.disks.delayed(sync_seconds):
             cpu_before, syncs_before = self._cpu_seconds(), self._sync_count()
             wall_seconds = seconds(work)
             self.wait_for_rest()
         cost = JobCost(wall_seconds, self._cpu_seconds() - cpu_before, self._sync_count() - syncs_before)
-        assert cost.sync_count, "no fsync has reached the slow disks"
+        assert cost.sync_count or not sync_seconds, "no fsync has reached the slow disks"
         return cost
 
     def wait_for_rest(self) -> None:
@@ -74,8 +74,8 @@ class Drive:
 
 
 @contextmanager
-def our_drive(program: Sequence[str], folder: Path, capacity_bytes: int) -> Iterator[tuple[Drive, Endpoint]]:
-    """Yield a pool with the default of two copies, and the S3 endpoint of its first machine."""
+def our_drive(program: Sequence[str], folder: Path, capacity_bytes: int) -> Iterator[tuple[Drive, list[Endpoint]]]:
+    """Yield a pool with the default of two copies, and the S3 endpoint of each machine."""
     disks = SlowDisks(folder / "disks", MACHINE_COUNT)
     pool = GatewayPool(folder, MACHINE_COUNT, capacity_bytes, program=program)
     for node, variables in zip(pool.nodes, disks.variables, strict=True):
@@ -91,5 +91,5 @@ def our_drive(program: Sequence[str], folder: Path, capacity_bytes: int) -> Iter
 
     with pool, mount_on(0) as mount:
         pids = [*mount.pids, *(node_pid(node.socket) for node in pool.nodes)]
-        endpoint = Endpoint(int(pool.urls[0].rpartition(":")[2]), "all", pool.secret)
-        yield Drive(mount.path, pids, disks, mount_on, has_copies), endpoint
+        endpoints = [Endpoint(int(url.rpartition(":")[2]), "all", pool.secret) for url in pool.urls]
+        yield Drive(mount.path, pids, disks, mount_on, has_copies), endpoints

@@ -29,6 +29,11 @@ def cpu_seconds(pid: int) -> float:
     return time.clock_gettime(~pid << 3 | 2)  # the number that clock_getcpuclockid(3) gives on Linux
 
 
+def written_bytes(pid: int) -> int:
+    """Return what a process has sent to the disk since its start."""
+    return int(re.findall(r"\nwrite_bytes: (\d+)", Path(f"/proc/{pid}/io").read_text())[0])
+
+
 def node_pid(control_socket: Path) -> int:
     """Return the process that runs a node. With the one-file executable, it is a child of the one that was started."""
     credentials = struct.Struct("iII")
@@ -55,8 +60,7 @@ class Measured:
         Path(f"/proc/{self.process.pid}/clear_refs").write_text("5")
 
     def written_mib(self) -> float:
-        """Return what the process has sent to the disk since its start."""
-        return int(re.findall(r"\nwrite_bytes: (\d+)", Path(f"/proc/{self.process.pid}/io").read_text())[0]) / 2**20
+        return written_bytes(self.process.pid) / 2**20
 
     def wait_until(self, condition: Callable[[], bool], pause_seconds: float = POLL_SECONDS) -> None:
         def explain() -> str:
