@@ -133,7 +133,6 @@ def _remove_files(disk: Disk) -> None:
     node. Then reload systemd.
     """
     layout, state = disk.layout, disk.layout.state_dir(disk.unit)
-    disk.config.unlink()
     layout.reader_grants(disk.config).unlink(missing_ok=True)
     layout.smart_report(disk.config).unlink(missing_ok=True)
     for place in data_folder_dropin.installed(layout):
@@ -144,4 +143,5 @@ def _remove_files(disk: Disk) -> None:
         shutil.rmtree(state / FOLDER, ignore_errors=True)
         with suppress(OSError):
             state.rmdir()
+    disk.config.unlink()  # last, because a repeated command finds the disk by this file
     units.reload_units()
