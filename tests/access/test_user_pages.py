@@ -3,9 +3,10 @@
 import pytest
 from pools.household import PASSWORD
 
-from ralnode.api import OccupiedError
+from ralnode.api import NotFoundError, OccupiedError
 from ralnode.api.access import FULL_CONTROL, Grant
 from ralnode.api.damaged import DamagedFile, DamagedPage
+from ralnode_ui_web.confined_tree import ConfinedTree
 
 pytestmark = pytest.mark.slow
 
@@ -79,3 +80,17 @@ async def test_the_dashboard_opens_the_files_for_a_user_who_may_not_see_the_mach
     await house.put("photos/a")
     guest = await house.add_user("guest", read=["photos"])
     assert (await guest.get("/dashboard")).headers["location"] == "/files"
+
+
+async def test_a_search_finds_only_the_files_of_granted_folders(house):
+    for path in ("home/teen/own-note", "home/teen2/foreign-note", "top-note"):
+        await house.put(path)
+    teen = ConfinedTree(house.tree, Grant(read=("home/teen",)), lambda: False)
+    for folder, path in (("home/teen", "own-note"), ("", "home/teen/own-note")):
+        found = await teen.search(folder, "note")
+        assert [line.path for line in found.entries] == [path]
+    for folder in ("home/teen2", "home/teen/..", "missing"):
+        with pytest.raises(NotFoundError):
+            await teen.search(folder, "note")
+    without_folders = ConfinedTree(house.tree, Grant(), lambda: False)
+    assert not (await without_folders.search("", "note")).entries

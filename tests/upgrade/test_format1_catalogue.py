@@ -1,16 +1,20 @@
 """Catalogues of data format 1 become rows, also with damaged records, odd names and wrong dates."""
 
+import json
 from contextlib import ExitStack, closing
 from hashlib import blake2b, sha256
+from unittest.mock import Mock
 
 import pytest
 
 from ralnode.api import NodeInfo
 from ralnode.compat.format1.rows import as_delta, path_for
+from ralnode.compat.format1.upgrade import Format1Upgrade, _convert_seeds
 from ralnode.engine.cluster.hybrid_clock import unix_ms_of
 from ralnode.engine.cluster.signed_records import SIGNED_PREFIX
 from ralnode.engine.encoding import dagcbor
 from ralnode.internal.format1_catalogue import read_catalogue
+from ralnode.internal.format1_seeds import Seeded
 from ralnode.namespace.model.rows import DAY_MS, NEVER, check_path
 from ralnode.namespace.model.table import MEMORY
 from ralnode.namespace.store import NamespaceStore
@@ -132,3 +136,34 @@ def test_copies_can_be_changed_for_a_file_that_was_dated_ahead(upgrade):
     attic.change(lambda batch: batch.set_options("a", 3, 0, ""), NOW_MS)
     exchange(attic, desk)
     assert [names.everything().entries["a"].copies for names in pool] == [3, 3]
+
+
+@pytest.mark.parametrize("is_converted", [True, False])
+async def test_a_start_erases_the_old_catalogue_only_if_its_conversion_has_ended(tmp_path, is_converted):
+    async def load_state(prefix):
+        return {name: value for name, value in state.items() if name.startswith(prefix)}
+
+    async def save_state(changes):
+        state.update(changes)
+
+    others = {b"node/seed/a": b"{}"}
+    marker = {b"catalogue/converted": b"1"} if is_converted else {}
+    state = documents("a") | others | marker
+    storage = Mock(load_state=load_state, save_state=save_state)
+    conversion = Format1Upgrade(storage, Mock(path=tmp_path), Mock())
+    await conversion.load()
+    kept = {name: value for name, value in state.items() if value is not None}
+    assert kept == (others if is_converted else documents("a") | others)
+    assert conversion.is_due != is_converted
+
+
+def test_a_watched_entry_is_forgotten_and_so_added_again_if_its_name_may_be_missing():
+    seed = json.dumps({"root": root(1).hex(), "signature": "s"}).encode()
+    seeds = {b"node/seed/a": seed, b"node/seed/twin": seed, b"node/seed/damaged": b"?"}
+    changes, published = _convert_seeds(seeds, read_catalogue(documents("a"), AUTHOR))
+    assert changes == {b"node/seed/a": Seeded("s", "a").encode(), b"node/seed/twin": None}
+    assert published == {root(1): "a"}
+
+    changes, published = _convert_seeds(seeds, read_catalogue(documents("a") | {key(1): b"?"}, AUTHOR))
+    assert changes == {b"node/seed/a": None, b"node/seed/twin": None}
+    assert not published

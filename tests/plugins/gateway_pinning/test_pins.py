@@ -2,6 +2,8 @@
 
 import asyncio
 import sqlite3
+from contextlib import closing
+from types import SimpleNamespace
 from urllib.parse import quote, urlencode
 
 import pytest
@@ -264,3 +266,30 @@ async def test_an_accepted_pin_is_on_the_disk(service, node, tmp_path) -> None:
 async def test_options_that_cannot_be_are_refused(again, changed) -> None:
     with pytest.raises(ConfigError, match=next(iter(changed))):
         await again(**changed).gateway.start()
+
+
+@pytest.mark.parametrize(("content", "kept"), [(A, {"mine"}), (B, {"mine", "letter"})], ids=["unchanged", "replaced"])
+async def test_the_last_pin_removes_its_name_of_format_1_only_once_and_only_if_unchanged(
+    service, node, tmp_path, monkeypatch, content, kept
+) -> None:
+    def status():
+        entries = [SimpleNamespace(name=name, root=cids.to_text(root)) for name, root in node.names.items()]
+        return SimpleNamespace(entries=entries)
+
+    async def unpin(request_id):
+        await service.until(request_id, "pinned")
+        assert (await service.ask("DELETE", f"/pins/{request_id}"))[0] == 202
+
+    monkeypatch.setattr(node, "status", status, raising=False)
+    node.names.update(mine=from_text(A), letter=from_text(content))
+    with closing(sqlite3.connect(tmp_path / DATABASE_FILE)) as database, database:
+        database.execute("INSERT INTO former_paths VALUES (?, 'letter')", (cids.to_key(from_text(A)),))
+    first, last = await service.pin(A), await service.pin(A)
+    await unpin(first)
+    assert "letter" in node.names
+    await unpin(last)
+    assert set(node.names) == kept
+
+    node.names["letter"] = from_text(A)
+    await unpin(await service.pin(A))
+    assert set(node.names) == {"mine", "letter"}

@@ -4,13 +4,15 @@ import os
 import tempfile
 from dataclasses import asdict, replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from releases.released_acls import grant, grant_tree
 from services.reader_process import ANNA, NODE, OTTO, ReaderProcess, write_as
 
-from ralnode.api import LocalError
-from ralnode.internal import access, acl, data_folder_dropin
+from ralnode.api import LocalError, UnavailableError
+from ralnode.control.protocol.jsonable import to_jsonable
+from ralnode.internal import access, acl, data_folder_dropin, units
 from ralnode.internal.layout import Layout
 from ralnode.internal.service_grants import Service
 from ralnode.localfs.posix_acl import ACCESS, DEFAULT, GROUP, MASK, NAMED_USER, OTHER, OWNER, read_acl, write_acl
@@ -170,3 +172,75 @@ def test_the_node_is_instructed_to_keep_removed_files_out_when_a_flag_of_the_gra
     params = WatchParams(str(folder), private_keys=private_keys)
     command._watch_as_service(None, service, FoldersAnswer((line,), True, 1, True), params)
     assert bool(sent[-1].keeps_removed) == keeps_removed
+
+
+def open_with_acls(service, folder):
+    """Open a folder as release 0.2.0 did, and return its new permissions."""
+    grant_tree(folder, NODE)
+    access.write_acl_grants(service.config, {folder: []})
+    return permissions(folder)
+
+
+def test_a_folder_whose_links_the_node_follows_keeps_its_acls_and_gets_no_grant(service, folder, monkeypatch):
+    (folder / "link").symlink_to(folder / "in")
+    with_acls = open_with_acls(service, folder)
+    line = FolderLine("1", str(folder), "letters", (), True, "up to date", "", 0, 0, 0, follows_top_links=True)
+    monkeypatch.setattr(acl_upgrade, "_ask", lambda *_: to_jsonable(FoldersAnswer((line,), True, 1, True)))
+    (note,) = acl_upgrade.upgrade_folder(service, folder)
+    assert "keeps its ACLs" in note
+    assert permissions(folder) == with_acls
+    assert not service.has_acls(folder) and not service.grants()
+
+
+def test_the_acls_stay_while_the_node_of_another_disk_needs_a_linked_file(service, folder, monkeypatch):
+    def answer(asked, action, **_params):
+        if action == "list":
+            return to_jsonable(FoldersAnswer((), True, 1, True))
+        return {"uncopied_count": uncopied_counts[asked.config]}
+
+    red = service.layout.config_dir / "red.toml"
+    for file in (red, service.layout.control_socket(red)):
+        file.parent.mkdir(exist_ok=True)
+        file.touch()
+    uncopied_counts = {service.config: 0, red: 1}
+    monkeypatch.setattr(acl_upgrade, "_ask", answer)
+    before = permissions(folder)
+    with_acls = open_with_acls(service, folder)
+    with pytest.raises(UnavailableError, match="no copy yet"):
+        acl_upgrade.upgrade_folder(service, folder)
+    assert permissions(folder) == with_acls
+
+    uncopied_counts[red] = 0
+    acl_upgrade.upgrade_folder(service, folder)
+    assert permissions(folder) == before
+
+
+@pytest.mark.parametrize("has_acls", [True, False])
+def test_a_moved_folder_takes_its_grant_and_the_record_of_its_acls_along(
+    service, reader, folder, monkeypatch, has_acls
+):
+    recorded = {folder if has_acls else folder.with_name("other"): [folder.parent]}
+    access.write_acl_grants(service.config, recorded)
+    service.record(folder, service.plan_grant(folder))
+    moved = folder.rename(folder.with_name("moved"))
+    monkeypatch.setattr(command, "_send", Mock())
+    monkeypatch.setattr(units, "systemctl", Mock())
+    reader.start()
+    params = WatchParams(str(moved), moved_from=str(folder))
+    command._watch_as_service(None, service, FoldersAnswer((), True, 1, True), params)
+    assert list(service.grants()) == [moved]
+    assert access.read_acl_grants(service.config) == (recorded | {moved: []} if has_acls else recorded)
+
+
+def test_an_install_opens_the_sandbox_only_for_reading_and_only_while_a_folder_has_acls(service):
+    def install():
+        for _unit, step in data_folder_dropin.steps(service.layout):
+            step.do()
+        return data_folder_dropin.installed(service.layout)
+
+    access.write_acl_grants(service.config, {Path("/home/anna/letters"): [Path("/home/anna")], Path("/srv/films"): []})
+    (drop_in,) = install()
+    assert install() == [drop_in]
+    assert drop_in.read_text().splitlines()[2:] == ["ProtectHome=tmpfs", 'BindReadOnlyPaths="-/home/anna/letters"']
+    access.forget_acl_grant(service.config, Path("/home/anna/letters"))
+    assert not install()
