@@ -148,6 +148,10 @@ class Story:
     def _delete_and_bring_back(self, name: str) -> str:
         """Delete a file on one node and restore it on another. Neither of them is the seeder."""
         deleter, rescuer = self._cluster.running[1:3]
+        self._print(
+            f"▸ deleting {name} from the pool. {self._cluster.seeder.name} still has the original in a watched folder, "
+            "so the status warns that it is not stored until it is brought back"
+        )
         deleter.client.command("rm", {"path": name})
         self._until(lambda statuses: not any(_has_entry(statuses, name)), NOTICE_SECONDS_MAX, f"remove {name}")
         rescuer.client.command("undelete", {"path": name})

@@ -66,6 +66,8 @@ def test_the_demo_shows_that_nothing_is_lost(cli: Cli, place: Path) -> None:
     assert outcome["repaired_bytes"] > 0
     assert all(f"killed {outcome['killed']}" not in line or "SIGKILL" in line for line in err.splitlines())
     assert "compared every byte" in err
+    before_warning = " ".join(err.split()).partition("watched item is not stored")[0]
+    assert "so the status warns" in before_warning
     assert outcome["page"].startswith("http://127.0.0.1:")
 
 
