@@ -3,7 +3,6 @@
 import asyncio
 import json
 import os
-import shutil
 import subprocess
 import time
 from collections.abc import AsyncIterator, Iterator
@@ -11,6 +10,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
+from mounting.requirements import needs_fuse_with
 from stand_ins.webdav_drive import SECRET, Drive
 from waits import LIMIT_SECONDS, until
 
@@ -23,10 +23,7 @@ from ralnode_command_mount.rclone.cache import Cache
 from ralnode_command_mount.rclone.process import PoolMount
 from ralnode_gateway_webdav.options import WebdavOptions
 
-needs_fuse = pytest.mark.skipif(
-    not (shutil.which("rclone") and shutil.which("fusermount3") and os.access("/dev/fuse", os.W_OK)),
-    reason="no rclone, no fuse3 or no /dev/fuse on this machine: apt-get install rclone fuse3",
-)
+needs_fuse = needs_fuse_with("rclone")
 
 pytestmark = pytest.mark.slow
 

@@ -16,6 +16,7 @@ from harness.helper_processes import wait_while_running
 from interop.recipes import filled, recipe
 from interop.restic_keys import PASSWORD, lower_key_cost, make_repository
 from mounting.mounts import describe_tree, differences
+from mounting.requirements import needs_fuse_with
 from page.status import node, status
 from pools.spawned_pool import Pool, write_tree
 from pools.status_words import words_of
@@ -31,10 +32,7 @@ from ralnode_offsite import restic, run
 from ralnode_offsite.caveats import reason_not_to_count, reason_not_to_start
 from ralnode_offsite.configuration import RECORD_NAMES
 
-needs_tools = pytest.mark.skipif(
-    not (all(map(shutil.which, ("restic", "fusermount3"))) and os.access("/dev/fuse", os.W_OK)),
-    reason="needs /dev/fuse, and: apt-get install restic fuse3",
-)
+needs_tools = needs_fuse_with("restic")
 PLAIN = ". /etc/ralnode/offsite.env"
 """Sets the variables for plain restic, within `Owner.attempt`."""
 UNTIDY = {

@@ -10,18 +10,15 @@ import shutil
 import signal
 import subprocess
 
-import pytest
 from command_line import cli_fork
+from mounting.requirements import needs_fuse_with
 from pools.spawned_pool import write_tree
 from waits import LIMIT_SECONDS
 
 from interop.restic_keys import PASSWORD, make_repository
 from ralnode_offsite.configuration import HOUSEHOLD_NAME
 
-needs_tools = pytest.mark.skipif(
-    not (all(map(shutil.which, ("restic", "fusermount3"))) and os.access("/dev/fuse", os.W_OK)),
-    reason="needs /dev/fuse, and: apt-get install restic fuse3",
-)
+needs_tools = needs_fuse_with("restic")
 
 
 class Repository:

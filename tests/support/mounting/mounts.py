@@ -2,20 +2,17 @@
 
 import hashlib
 import os
-import shutil
 import stat
 import subprocess
 from contextlib import contextmanager
 from pathlib import Path
 
-import pytest
 from command_line import cli_fork
 from waits import LIMIT_SECONDS, unwatch_process, wait_for, watch_process
 
-needs_fuse = pytest.mark.skipif(
-    not (shutil.which("fusermount3") and os.access("/dev/fuse", os.W_OK)),
-    reason="no fuse3 or no /dev/fuse on this machine: apt-get install fuse3",
-)
+from mounting.requirements import needs_fuse_with
+
+needs_fuse = needs_fuse_with()
 
 
 class Mount:
