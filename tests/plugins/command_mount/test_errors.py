@@ -185,3 +185,17 @@ def test_a_sync_folder_refuses_a_write_that_cannot_get_its_copies(mount, folder)
     with fails_with(errno.EIO):
         (folder / "file").open("wb")
     assert not contents(folder) and "sync with 2 copies" in mount.read_log()
+
+
+def test_a_renamed_folder_replaces_only_an_empty_folder(folder):
+    for name in ("source", "full", "empty"):
+        (folder / name).mkdir()
+    (folder / "source/moved").write_bytes(b"m")
+    (folder / "full/kept").write_bytes(b"k")
+    with fails_with(errno.ENOTEMPTY):
+        (folder / "source").rename(folder / "full")
+    (folder / "source").rename(folder / "empty")
+    assert {each.name: contents(each) for each in folder.iterdir()} == {
+        "full": {"kept": b"k"},
+        "empty": {"moved": b"m"},
+    }

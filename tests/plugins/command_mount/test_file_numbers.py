@@ -2,6 +2,7 @@
 
 import fcntl
 import tempfile
+from contextlib import ExitStack
 from pathlib import Path
 
 from ralnode_command_mount.client import file_numbers
@@ -20,3 +21,16 @@ def test_no_number_is_assigned_while_another_mount_holds_the_table(monkeypatch):
             numbers.assign({"a": 7})
             assert numbers.number_of("a") == 7
         numbers._table.close()
+
+
+def test_only_the_socket_of_a_mount_that_has_ended_is_removed():
+    with tempfile.TemporaryDirectory(dir="/tmp") as folder, ExitStack() as stack:
+        mounts = [FileNumbers(Path(folder, "table.db")) for _ in range(3)]
+        for mount in mounts:
+            stack.callback(mount._socket.close)
+            stack.callback(mount._table.close)
+        writer, running, ended = mounts
+        ended._socket.close()
+        writer.assign({"a": 7})
+        assert set(Path(folder, "table").iterdir()) == {writer._address, running._address}
+        assert running._socket.recv(10) == b"a"
