@@ -2,6 +2,7 @@
 
 The engine reacts to a single change at once. During a burst it gathers the work that follows from the changes:
 announcements and records (cluster/record_schedule.py), pulls (cluster/pull_schedule.py) and listings of blocks.
+It gathers for longer while the writes of the burst are pushed (pace.py).
 """
 
 from __future__ import annotations

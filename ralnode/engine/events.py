@@ -255,6 +255,15 @@ class BlocksPushed:
     keys: Keys
 
 
+@dataclass(frozen=True, slots=True)
+class WritePushed:
+    """A second machine has a write of this node, or this node has a write of a peer that is pacing (pace.py)."""
+
+    writer: NodeId
+    roots: tuple[Root, ...] = ()
+    """The contents whose new blocks this node has pushed."""
+
+
 @dataclass(frozen=True, slots=True, eq=False)
 class BlocksGone:
     """The store has lost these blocks: they were damaged or deleted, or their linked file has changed."""
@@ -426,6 +435,7 @@ Event: TypeAlias = (
     | BlocksStored
     | BlocksKept
     | BlocksPushed
+    | WritePushed
     | BlocksGone
     | BlocksRecovered
     | EvictedFound

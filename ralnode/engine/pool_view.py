@@ -132,6 +132,10 @@ class PoolView:
         """Tell whether the blocks of many contents are still unknown after a start."""
         return self._contents.is_loading
 
+    def is_pacing(self, now_seconds: float) -> bool:
+        """Tell whether this node is in a burst of writes that have all been pushed; see pace.py."""
+        return now_seconds < self._state.pace.delays_announcements_until
+
     @property
     def is_drained(self) -> bool:
         """Tell whether this node is draining and has released all its replicas."""

@@ -33,6 +33,7 @@ from ralnode.engine.health.loss_detector import LossDetector
 from ralnode.engine.health.pool_status import has_left
 from ralnode.engine.health.unreadable_contents import Damaged
 from ralnode.engine.options import EngineOptions
+from ralnode.engine.pace import Pace
 from ralnode.engine.placement.changeover import Changeover
 from ralnode.engine.placement.eligibility import Eligibility
 from ralnode.engine.placement.plan_changes import PlanChanges
@@ -128,11 +129,13 @@ class EngineState:
         self.sync_scheduler = SyncScheduler(me.id, self.membership, options.rounds, rng)
         self.anti_entropy = AntiEntropy(gossip, self.node_records, self.content_set, self.sync_scheduler)
         self.burst = BurstDetector()
+        self.pace = Pace(me.id, self.burst)
         self.record_schedule = RecordSchedule(
             options.record_interval_seconds,
             options.announce_interval_seconds,
             lambda: len(self.membership.live()),
             self.burst,
+            self.pace,
         )
         self.clocks = ClockGuard(self.me, self.membership, self.node_records, self.content_set, self.name)
 

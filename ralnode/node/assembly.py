@@ -69,6 +69,7 @@ from ralnode.engine import events as ev
 from ralnode.engine.cluster.features import PATH_POLICY, SHORT_VECTORS, USERS
 from ralnode.engine.encoding.fields import INT_MAX
 from ralnode.engine.engine import Engine
+from ralnode.engine.events import Event
 from ralnode.engine.version_vector import EMPTY_VECTOR
 from ralnode.erasure.coordinator import Coordinator
 from ralnode.erasure.participant import Participant
@@ -447,17 +448,20 @@ def _open_erasures(node: Node) -> Coordinator:
 
 def _open_pushes(node: Node, stack: AsyncExitStack) -> None:
     """Build both ends of the pushes between writers and their peers. They reach `node.writes` only once it exists."""
+
+    def emit(event: Event) -> None:
+        node.core_loop.turn([event])
+
     node.push_targets = targets = Targets(node.engine, node.planner)
     stack.callback(targets.close)
     node.pusher = Pusher(
         engine=node.engine, storage=node.storage, namespace_db=node.namespace_db, targets=targets,
         recipients=Recipients(node.peer_calls, node.bandwidth, node.peer_vectors, node.engine),
-        wait_seconds=node.config.node.second_copy_wait_seconds,
+        wait_seconds=node.config.node.second_copy_wait_seconds, emit=emit,
         is_overcommitted=lambda: node.writes.room.is_overcommitted(),  # noqa: PLW0108
     )  # fmt: skip
     node.leases = Leases(
-        node.storage, node.gc_guard, node.engine,
-        emit=lambda event: node.core_loop.turn([event]),
+        node.storage, node.gc_guard, node.engine, emit=emit,
         discard=lambda keys: node.writes.committer.discard(keys),  # noqa: PLW0108
         delete_cached=node.inventory.delete_cached,
     )  # fmt: skip
@@ -465,7 +469,7 @@ def _open_pushes(node: Node, stack: AsyncExitStack) -> None:
     receiver = PushReceiver(
         storage=node.storage, engine=node.engine, namespace_db=node.namespace_db, leases=node.leases,
         limit=node.bandwidth, fault_boundary=node.fault_boundary, vectors=node.peer_vectors,
-        note_push=node.namespace_sync.note_push,
+        emit=emit, note_push=node.namespace_sync.note_push,
     )  # fmt: skip
     receiver.register(node.peer_calls)
     _on_close(stack, "the pushes of peers", receiver.close, limits.TASKS_STOP_SECONDS)

@@ -5,11 +5,17 @@ import pytest
 from ralnode.api import Instant, NodeInfo, Usage
 from ralnode.engine.burst import BurstDetector
 from ralnode.engine.cluster.record_schedule import RecordSchedule
+from ralnode.engine.pace import Pace
+
+
+def schedule_of(node_count, burst=None):
+    burst = burst or BurstDetector()
+    return RecordSchedule(5.0, 1.0, lambda: node_count, burst, Pace(b"me", burst))
 
 
 @pytest.mark.parametrize(("node_count", "factor"), [(1, 1.0), (50, 1.0), (200, 4.0), (1000, 20.0)])
 def test_in_a_large_cluster_updates_are_rarer(node_count: int, factor: float) -> None:
-    announcing = RecordSchedule(5.0, 1.0, lambda: node_count, BurstDetector())
+    announcing = schedule_of(node_count)
     announcing.record_soon(Instant(100.0, 0))
     announcing.announce_soon(Instant(100.0, 0))
     assert announcing.record_at == 100.0 + 5.0 * factor
@@ -17,7 +23,7 @@ def test_in_a_large_cluster_updates_are_rarer(node_count: int, factor: float) ->
 
 
 def test_what_a_user_did_is_published_at_once_however_large_the_cluster_is() -> None:
-    announcing = RecordSchedule(5.0, 1.0, lambda: 1000, BurstDetector())
+    announcing = schedule_of(1000)
     announcing.announce_soon(Instant(100.0, 0))
     announcing.announce_soon(Instant(100.0, 0), 0.0)
     assert announcing.is_due(1, Instant(100.0, 0))
@@ -29,14 +35,14 @@ def test_the_bytes_used_are_published_when_they_are_many_more_than_was_published
     used_bytes: int, is_told: bool
 ) -> None:
     announcing, published = (
-        RecordSchedule(5.0, 1.0, lambda: 4, BurstDetector()),
+        schedule_of(4),
         NodeInfo(b"n" * 32, "nas", 10**11, 2_100_000),
     )
     assert announcing.is_worth_publishing(published, Usage(10**11, used_bytes)) is is_told
 
 
 def test_a_burst_of_changes_is_announced_once_a_second_and_at_its_end() -> None:
-    schedule, announced = RecordSchedule(5.0, 1.0, lambda: 3, burst := BurstDetector()), []
+    schedule, announced = schedule_of(3, burst := BurstDetector()), []
     for version in range(1, 81):
         burst.note_changes(1, version / 32)
         schedule.announce_change(now := Instant(version / 32, 0))

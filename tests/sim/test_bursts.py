@@ -2,14 +2,17 @@
 
 from collections import Counter
 from itertools import count
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
 from simulator.simulation import NodeSpec, cluster
+from stand_ins.simulated_pushes import PushShell
 
 from ralnode.api import Health, Held
 from ralnode.engine import events as ev
 from ralnode.engine.replication import have
+from ralnode.files.push import leases, push, pusher, recipients
 
 pytestmark = pytest.mark.slow
 
@@ -51,6 +54,20 @@ class Burst:
         for peer in engine.live_others():
             self.c["n0"].exchanges.begin(ev.SyncWith(engine.peer(peer), body, have_request=1 << 40))
 
+    def count_effects(self, seconds):
+        """Run for a time, and return how many effects of each type all nodes have had."""
+        counts = Counter()
+        with pytest.MonkeyPatch.context() as monkeypatch:
+            for node in self.c.up():
+
+                def carry(effects, original=node._carry):
+                    counts.update(map(type, effects))
+                    original(effects)
+
+                monkeypatch.setattr(node, "_carry", carry)
+            self.c.run(seconds)
+        return counts
+
     def green_nodes(self):
         return [node for node in self.c.up() if node.engine.status(node.now).health is Health.HEALTHY]
 
@@ -59,17 +76,48 @@ class Burst:
         return {sum(node.disk.held(key) is Held.COPY for node in self.c.up()) for key in leaves}
 
 
-def test_a_burst_causes_few_pulls_and_saves(light_parts, monkeypatch):
-    burst, counts = Burst(light_parts), Counter()
+class PushedBurst(Burst):
+    """A burst whose files go through the real code of pushes."""
+
+    def __init__(self, parts, monkeypatch):
+        super().__init__(parts)
+        for module in (leases, push, pusher, recipients):
+            monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: self.c["n0"].now.seconds))
+        self.shells = {}
+        self.shells.update({node.id: PushShell(node, self.shells) for node in self.c.up()})
+        self.writer, *self.peers = self.shells.values()
+
+    def add(self, number):
+        async def step(_name):
+            pass
+
+        for name in (f"burst/{number}a", f"burst/{number}b"):
+            content = self.c.world.contents.make(name, 1, 4096)
+            self.writer.loop.create_task(self.writer.write(content, name, step, is_sync=False))
+
+    def is_pacing(self):
+        return self.c["n0"].engine.is_pacing(self.c["n0"].now.seconds)
+
+
+@pytest.fixture
+def paced(light_parts, monkeypatch):
+    """Yield a burst of pushed files that has gone on for long enough to be paced on all nodes."""
+    burst = PushedBurst(light_parts, monkeypatch)
     burst.start(burst.add)
-    for node in burst.c.up():
+    burst.c.run(3)
+    assert burst.is_pacing()
+    yield burst
+    for shell in burst.shells.values():
+        shell.stop()
+    burst.c.run(0)
+    for shell in burst.shells.values():
+        shell.loop.close()
 
-        def carry(effects, original=node._carry):
-            counts.update(map(type, effects))
-            original(effects)
 
-        monkeypatch.setattr(node, "_carry", carry)
-    burst.c.run(15)
+def test_a_burst_causes_few_pulls_and_saves(light_parts):
+    burst = Burst(light_parts)
+    burst.start(burst.add)
+    counts = burst.count_effects(15)
     assert counts[ev.PullNames] <= 75, "at most one pull for each file"
     assert counts[ev.SaveState] <= 36, "three nodes save each other's records every five seconds"
 
@@ -133,3 +181,43 @@ def test_a_write_that_waits_for_its_copies_is_not_delayed_by_a_burst(light_parts
         root = burst.c.add_source("n0", 2).root
         burst.urge_peers()
         assert burst.within(0.2, lambda root=root: min(burst.copy_counts(root)) >= 2)
+
+
+def test_a_burst_of_pushed_files_causes_fewer_plans_until_its_pushes_fail(paced):
+    assert paced.count_effects(15)[ev.ComputePlan] <= 25
+    for peer in paced.peers:
+        peer.is_silent = True
+    assert paced.within(0.6, lambda: not paced.is_pacing())
+    assert paced.count_effects(15)[ev.ComputePlan] >= 40, "three nodes plan once a second"
+
+
+@pytest.mark.parametrize("writer", ["n0", "n1"])
+def test_a_file_that_was_not_pushed_suspends_the_pace_on_all_nodes(paced, writer):
+    plan_count = 0
+    for _ in range(5):
+        root = paced.c.add_source(writer, 2).root
+        plan_count += paced.count_effects(2.5)[ev.ComputePlan]
+        assert min(paced.copy_counts(root)) >= 2
+    assert plan_count >= 33, "three nodes plan once a second"
+    assert paced.within(4, paced.is_pacing)
+
+
+def test_the_status_is_true_during_a_paced_burst_and_green_soon_after_it(paced):
+    def is_all_green():
+        green = paced.green_nodes()
+        assert all(min(paced.copy_counts(root)) >= 2 for node in green for root in node.tree().values())
+        return len(green) == 3
+
+    assert not paced.within(3, is_all_green)
+    paced.is_running = False
+    assert paced.within(4.5, is_all_green)
+
+
+def test_a_machine_that_gets_no_pushes_sees_the_names_of_a_paced_burst_within_four_seconds(paced):
+    left_out = paced.c["n2"]
+    paced.writer.pusher.recipients.spare(left_out.id, 3600)
+    for _ in range(3):
+        names = set(paced.c["n0"].tree())
+        assert paced.within(4, lambda names=names: names <= set(left_out.tree()))
+        paced.c.run(0.3)
+    assert paced.is_pacing()

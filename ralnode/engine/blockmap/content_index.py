@@ -18,6 +18,7 @@ from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.blockmap.block_table import UNUSED_KEYS_MAX
 from ralnode.engine.blockmap.dag_indexer import ASKED_FILES_MAX
 from ralnode.engine.blockmap.key_sets import distinct
+from ralnode.engine.blockmap.root_numbers import Numbers
 from ralnode.engine.events import Effect
 from ralnode.engine.state import Change, EngineState
 
@@ -25,6 +26,8 @@ _LOGGED_NAMES_MAX: Final = 5
 """Names that one change writes into the event log."""
 _GATHER_SECONDS: Final = 0.1
 """The contents of a burst that arrive within this time are listed together."""
+_PUSHED_CONTENTS_MAX: Final = 1000
+"""A change with more new contents than this is too large to be pushed."""
 _SWEEP_SECONDS: Final = 0.001
 _TIDY_SECONDS: Final = 2.0
 """The block table is tidied when it has not changed for this long."""
@@ -171,13 +174,25 @@ class ContentIndex:
             state.releaser.stored(now.seconds)
         self._has_dropped |= bool(len(taken.expired) or len(taken.erased))
         if len(taken.new) and (isinstance(event, ev.NamesChanged) or not state.content_set.is_loading):
-            state.recent_authors.update(dict.fromkeys(state.content_set.authors_at(taken.new), now.unix_ms))
+            self._note_new_contents(taken.new, now)
         if any(map(len, taken)) or event.blocks or was_partial:
             state.burst.note_contents_changed(now.seconds)
             state.wake_releaser(now)
             state.changes |= Change.CONTENTS
         elif state.planning.needs_files:
             state.changes |= Change.PLAN_INPUTS
+
+    def _note_new_contents(self, numbers: Numbers, now: Instant) -> None:
+        """Remember who has added these contents, and let the pace follow whether they are pushed."""
+        state = self._state
+        authors = state.content_set.authors_at(numbers)
+        state.recent_authors.update(dict.fromkeys(authors, now.unix_ms))
+        if state.me.id not in authors:
+            state.pace.note_contents_of_peers(authors, now.seconds)
+        elif len(numbers) <= _PUSHED_CONTENTS_MAX:
+            state.pace.note_own_contents(state.content_set.roots.at(numbers), now.seconds)
+        else:
+            state.pace.suspend(now.seconds)
 
     def lists_recalled(self, event: ev.ListsRecalled, _now: Instant) -> None:
         self._state.indexer.recall(event.lists)

@@ -9,6 +9,7 @@ from typing import Final
 
 from ralnode.api import Instant, NodeInfo, Usage, limits
 from ralnode.engine.burst import BurstDetector
+from ralnode.engine.pace import PACE_DELAY_SECONDS, Pace
 
 _NEVER: Final = float("inf")
 _USED_HYSTERESIS_BYTES: Final = 64 * limits.MIB
@@ -40,6 +41,7 @@ class RecordSchedule:
         announce_interval_seconds: float,
         count_nodes: Callable[[], int],
         burst: BurstDetector,
+        pace: Pace,
     ) -> None:
         self._record_at = self._progress_at = _NEVER
         self._announce_at = _NEVER
@@ -47,7 +49,10 @@ class RecordSchedule:
         self._announce_interval_seconds = announce_interval_seconds
         self._announced = 0
         self._burst = burst
+        self._pace = pace
         self._quiet_at = _NEVER
+        self._interval_ends_at = _NEVER
+        """The end of the usual interval after the first change of a burst that has not been announced."""
         self._count_nodes = count_nodes
 
     @property
@@ -56,7 +61,13 @@ class RecordSchedule:
 
     @property
     def wake_at(self) -> float:
-        return min(self.record_at, self._announce_at, self._quiet_at)
+        return min(self.record_at, self._announce_at, self._burst_announcement_at)
+
+    @property
+    def _burst_announcement_at(self) -> float:
+        usual_at = min(self._interval_ends_at, self._quiet_at)
+        paced_at = min(usual_at + PACE_DELAY_SECONDS, self._pace.delays_announcements_until)
+        return max(usual_at, paced_at)
 
     @property
     def _stretch_factor(self) -> float:
@@ -91,15 +102,16 @@ class RecordSchedule:
         """
         if self._burst.is_active(now.seconds):
             self._quiet_at = now.seconds + _QUIET_SECONDS
-            self.announce_soon(now)
+            interval_seconds = self._announce_interval_seconds * self._stretch_factor
+            self._interval_ends_at = min(self._interval_ends_at, now.seconds + interval_seconds)
         else:
             self.announce_soon(now, 0.0)
 
     def is_due(self, version: int, now: Instant) -> bool:
         """Tell whether to announce this version now. A true answer counts as the announcement."""
-        if now.seconds < min(self._announce_at, self._quiet_at):
+        if now.seconds < min(self._announce_at, self._burst_announcement_at):
             return False
-        self._announce_at = self._quiet_at = _NEVER
+        self._announce_at = self._interval_ends_at = self._quiet_at = _NEVER
         is_new = version != self._announced
         self._announced = version
         return is_new

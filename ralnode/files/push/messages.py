@@ -73,6 +73,8 @@ class NamesRequest(NamedTuple):
     delta: bytes = b""
     may_defer: bool = False
     """Whether the receiver may answer before the rows are on its disk. Release 0.3.0 neither sends nor reads this."""
+    is_pacing: bool = False
+    """Whether the receiver's plans may wait (engine/pace.py). Releases up to 0.5.0 neither send nor read this."""
 
 
 def in_calls(blocks: Sequence[Block]) -> Iterator[Sequence[Block]]:
@@ -175,18 +177,19 @@ def decode_check_answer(body: bytes, key_count: int) -> States:
 
 
 def encode_names(request: NamesRequest) -> bytes:
-    head = [request.lease, request.feature_count, request.vector_field, request.may_defer]
+    head = [request.lease, request.feature_count, request.vector_field, request.may_defer, request.is_pacing]
     return _joined(head, request.delta)
 
 
 def decode_names(body: bytes) -> NamesRequest:
     """Decode a request. Its version vector and its delta are validated when they are used."""
     with well_formed():
-        (lease, feature_count, vector, *later), start = _split(body, 3, 4)
+        (lease, feature_count, vector, *later), start = _split(body, 3, 5)
         lease = fields.binary(lease, "the lease", LEASE_BYTES)
         feature_count = fields.integer(feature_count, "the features")
         may_defer = bool(later) and later[0] is True
-        return NamesRequest(lease, feature_count, vector, body[start:], may_defer)
+        is_pacing = len(later) > 1 and later[1] is True
+        return NamesRequest(lease, feature_count, vector, body[start:], may_defer, is_pacing)
 
 
 def encode_names_answer(*, had_lease: bool) -> bytes:

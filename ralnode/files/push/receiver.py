@@ -28,6 +28,7 @@ from ralnode.dag import cid as cids
 from ralnode.engine.blockmap.key_sets import distinct
 from ralnode.engine.cluster.fault_boundary import PeerFaultBoundary
 from ralnode.engine.encoding.vectors import VectorField
+from ralnode.engine.events import Event, WritePushed
 from ralnode.engine.placement.space_offer import SWAP_BYTES_MIN, has_failed
 from ralnode.engine.pool_view import PoolView
 from ralnode.engine.version_vector import VersionVector
@@ -52,6 +53,8 @@ class PushReceiver:
     limit: BandwidthLimit | None
     fault_boundary: PeerFaultBoundary
     vectors: PeerVectors
+    emit: Callable[[Event], object]
+    """A function that passes an event to the engine."""
     note_push: Callable[[NodeId], None] = lambda _peer: None
     """A function that is called with each peer whose pushed delta has been merged."""
 
@@ -183,6 +186,8 @@ class PushReceiver:
                 raise PeerError("the two nodes do not use the same features of the pool yet")
             await self.namespace_db.merge(request.delta, base, may_defer=request.may_defer)
             self.note_push(peer)
+            if request.is_pacing:
+                self.emit(WritePushed(peer))
         lease_id = (peer, request.lease)
         if had_lease := lease_id in self.leases:  # only the lease keeps the blocks until the engine has the rows
             self.namespace_db.gate.after_flush(partial(self.leases.end, lease_id))

@@ -197,7 +197,8 @@ class GroupCommit:
         """Write files without `sync`, and set `is_written` once only a peer is left to wait for."""
         try:
             is_pushed = self._pusher.wants_second_copy(max(policy.copies for _, policy in files))
-            async with self._pusher.second_copy(partial(_push_blocks, files)) if is_pushed else nullcontext():
+            roots = [file.block.key for file, _ in files]
+            async with self._pusher.second_copy(partial(_push_blocks, files), roots) if is_pushed else nullcontext():
                 results = await self._write_here(files)
                 is_written.set()
         finally:

@@ -36,7 +36,8 @@ def with_second_copy(
     if blocks is None:
         return without_second_copy(pusher)
     groups = groups_of_blocks(cids.short_keys(blocks), np.array(list(blocks.values()), np.uint16))
-    return pusher.second_copy(lambda push: push.store_from_disk(list(blocks), groups, placement))
+    pushed_roots = [root for root, _ in dags if cids.is_hash(root) and cids.to_key(root) in blocks]
+    return pusher.second_copy(lambda push: push.store_from_disk(list(blocks), groups, placement), pushed_roots)
 
 
 @asynccontextmanager

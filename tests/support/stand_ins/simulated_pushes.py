@@ -98,7 +98,7 @@ class PushShell:
         discard = Committer(self, self.guard, self, engine, None).discard
         # The simulation preloads no blocks, so `delete_cached` is never called.
         self.leases = Leases(self, self.guard, engine, node.send_event, discard, delete_cached=None)
-        shared = {"storage": self, "engine": engine, "namespace_db": self}
+        shared = {"storage": self, "engine": engine, "namespace_db": self, "emit": node.send_event}
         boundary = SimpleNamespace(around=nullcontext)
         vectors = PeerVectors(None, lambda _peer: True, engine.version_vector)
         PushReceiver(**shared, vectors=vectors, leases=self.leases, limit=None, fault_boundary=boundary).register(self)
@@ -119,7 +119,7 @@ class PushShell:
         blocks = self._world.blocks(keys)
         await step("begun")
         if not is_sync:
-            async with self.pusher.second_copy(lambda push: push.store(blocks, placement)):
+            async with self.pusher.second_copy(lambda push: push.store(blocks, placement), [content.source.root]):
                 await asyncio.sleep(0.05)
                 await step("stored")
                 self.node.add(content, path)
