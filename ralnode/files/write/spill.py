@@ -29,8 +29,8 @@ from ralnode.dag import cid as cids
 from ralnode.dag.build import Leaf
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.engine.pool_view import PoolView
+from ralnode.files.push.group_guess import ArrivingFile
 from ralnode.files.write.commit import Committer, content_of
-from ralnode.files.write.group_guess import ArrivingFile
 from ralnode.files.write.spill_parts import build_part, divide
 from ralnode.namespace.model.rows import Content, node_of
 from ralnode.namespace.query import by_path

@@ -16,8 +16,8 @@ from ralnode.dag import cid as cids
 from ralnode.dag.build import Built, Leaf, make_leaf
 from ralnode.dag.profile import V1_2025
 from ralnode.engine.blockmap.groups import anchor_of
+from ralnode.files.push.group_guess import ArrivingFile
 from ralnode.files.write.file_dags import build_tree
-from ralnode.files.write.group_guess import ArrivingFile
 
 _FILES_MAX: Final = 16
 """The most files that get a part of their own at a time. Each part is a row that every node must merge and erase."""

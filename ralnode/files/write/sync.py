@@ -35,6 +35,7 @@ from ralnode.dag.keys import KeyList
 from ralnode.dag.walk import Dag
 from ralnode.engine.blockmap.block_rows import CACHED, COPY
 from ralnode.engine.blockmap.groups import Groups
+from ralnode.files.push.group_guess import GroupGuess
 from ralnode.files.push.push import Push
 from ralnode.files.push.pusher import Pusher
 from ralnode.files.push.targets import Placement
@@ -42,7 +43,6 @@ from ralnode.files.write.admission import Admission
 from ralnode.files.write.commit import Committer, Dags
 from ralnode.files.write.copy_check import CopyCheck
 from ralnode.files.write.destination import Destination
-from ralnode.files.write.group_guess import GroupGuess
 from ralnode.files.write.sound_copies import SoundCopies
 from ralnode.files.write.spill import Spiller
 from ralnode.namespace.model.rows import Content

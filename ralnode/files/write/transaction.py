@@ -32,12 +32,12 @@ from ralnode.dag.drive import drive
 from ralnode.dag.walk import Dag, enumerate_dag
 from ralnode.engine.blockmap.block_rows import ABSENT
 from ralnode.engine.blockmap.key_sets import NO_KEYS, Flags
+from ralnode.files.push.group_guess import GroupGuess, guessed_groups
 from ralnode.files.push.preloader import Preloader
 from ralnode.files.push.targets import Placement
 from ralnode.files.write.admission import InterruptedWrite, SpaceRequest
 from ralnode.files.write.commit import Dags, UncommittedBlocks
 from ralnode.files.write.destination import Destination
-from ralnode.files.write.group_guess import GroupGuess, guessed_groups
 from ralnode.files.write.packed_dags import PackedDags
 from ralnode.files.write.room_account import Claim
 from ralnode.files.write.second_copy import with_second_copy, without_second_copy

@@ -20,8 +20,8 @@ from ralnode.api._folders import is_within
 from ralnode.api._room import Shortage
 from ralnode.api.quantities import format_size
 from ralnode.engine.pool_view import PoolView
+from ralnode.files.push.group_guess import GroupGuess
 from ralnode.files.write.destination import Destinations
-from ralnode.files.write.group_guess import GroupGuess
 from ralnode.files.write.spill import Spill, Spiller
 
 IDLE_SECONDS: Final = 3600.0

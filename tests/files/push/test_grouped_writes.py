@@ -19,7 +19,7 @@ from ralnode.dag.build import make_leaf
 from ralnode.dag.profile import V0_2015, V1_2025
 from ralnode.engine.blockmap.groups import anchor_of, group_of_file
 from ralnode.files.push import pusher, recipients, targets
-from ralnode.files.write.group_guess import GroupGuess
+from ralnode.files.push.group_guess import GroupGuess
 from ralnode.namespace.write.add_rules import AddTarget
 from ralnode_planner_rendezvous.groups import HEAVY_PARTS
 
