@@ -107,6 +107,8 @@ class WriteTransaction:
         self._spooled: list[Record] = []
         self._spooled_counts: UncommittedBlocks | None = None
         self._is_sized = False
+        self._announced_bytes = 0
+        """The size of the file, if this transaction stores exactly one whole file of a known size. Otherwise 0."""
         self._put_bytes = 0
         self._limit_bytes = 0
         self._staged_bytes = 0
@@ -168,6 +170,7 @@ class WriteTransaction:
         self._spill.unseen_bytes = size.stored_bytes
         request.most_charged_bytes = most_charged_bytes(size.content_bytes, size.name_count)
         self._is_sized = bool(size.content_bytes)
+        self._announced_bytes = size.content_bytes if size.name_count == 1 else 0
         self._claim.needs_own_room = not size.is_linked
         fits_policy = await admission.fits_policy(self.destination, self._claim, size.content_bytes)
         if fits_policy and await self._take_room(size.stored_bytes):
@@ -225,6 +228,7 @@ class WriteTransaction:
         """
         self._put_bytes += earlier_bytes
         self._is_sized = False
+        self._announced_bytes = 0
         self._limit_bytes = self.destination.policy.quota_bytes
 
     def expect_whole_file(self, size_bytes: int) -> None:
@@ -240,25 +244,28 @@ class WriteTransaction:
         """
         keys = cids.short_keys([block.key for block in blocks])
         self._track(keys)
-        files = self.group_guess.add(blocks, file_ends)
+        files = self.group_guess.add(blocks, file_ends, self._announced_bytes)
         if self._reservation is None and self._writes.pusher.targets.has_groups:
             self._spill.files.update((key, file) for key, file in zip(keys.tolist(), files, strict=True) if file)
         if self._options.spool is not None and len(self._keys) >= _SPOOLED_KEYS:
             await self._spool_keys(self._options.spool)
         await self._count_against_quota(blocks)
         size_bytes = sum(len(block.data) for block in blocks)
+        groups = guessed_groups(keys, files, self._writes.pusher.targets.grouped_bytes_max)
+        due, held_back = self._preloader.choose(blocks, files)
 
         def stored() -> None:
             self._staged_bytes += size_bytes
+            if not self.is_spilling:
+                self._preloader.note_stored(held_back)
             if then is not None:
                 then()
 
         await self._ensure_writer().add(blocks, stored)
         if not self.is_spilling:
-            groups = guessed_groups(keys, files, self._writes.pusher.targets.grouped_bytes_max)
             if self.destination.policy.sync:
                 self.group_guess.note_preloaded(keys, groups)
-            await self._preloader.add(blocks, groups)
+            await self._preloader.send([blocks[at] for at in due], groups[due])
 
     async def _count_against_quota(self, blocks: Sequence[Block]) -> None:
         """Count arriving blocks, and raise QuotaError once a file of unknown size has outgrown its quota."""
@@ -478,6 +485,7 @@ class WriteTransaction:
         if self._spooled_counts is not None:
             self._writes.committer.uncommitted.remove_all(self._spooled_counts)
         self._spooled, self._spooled_counts = [], None
+        self._preloader.stop()
         self._writes.spiller.close(self._spill)
         self._writes.room.release(self._claim)
         self._writes.open.pop(self.id, None)
