@@ -17,12 +17,9 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api.disk_errors import describe, is_full
-from ralnode.api.limits import MIB
 from ralnode.api.migrations import read_user_version
+from ralnode.namespace.integrity import wal_file
 
-_WAL_HEADER_BYTES: Final = 32
-_COPY_BYTES_MAX: Final = 16 * MIB
-"""The most of the WAL that is copied into memory. It is four times the usual size."""
 _CHECKPOINT_PAGES: Final = 900
 """The length of the WAL at which a commit starts a checkpoint. It is a little below SQLite's default, so that a few
 deferred commits do not push the WAL beyond the size at which it is truncated.
@@ -59,8 +56,10 @@ class WalFlusher:
         self._is_deferring = False
         self._deferred_at = 0.0
         """While `has_unflushed`, the monotonic time of the oldest deferred commit."""
-        self._unwritten: bytes | None = None
-        """After a failed fsync, the WAL as it was before. The kernel may drop its own copy at any time."""
+        self._durable_end: wal_file.WalEnd | None = None
+        """While `has_unflushed`, the position at which the oldest deferred commit begins, or None if that is unknown."""
+        self._unwritten: wal_file.WalTail | None = None
+        """After a failed fsync, the deferred commits as they were before. The kernel may drop its own copy at any time."""
 
     def close(self) -> None:
         if self._descriptor is not None:
@@ -102,6 +101,7 @@ class WalFlusher:
         if self._unwritten is not None:
             self.flush()
         self._db.execute("BEGIN IMMEDIATE")
+        end = self._find_end() if self._is_deferring and not self.has_unflushed else None
         if self.has_unflushed:
             with self._syncing_if_long():
                 yield
@@ -112,7 +112,20 @@ class WalFlusher:
             self._commit_after_deferred()
         else:
             self._db.execute("COMMIT")
+        if not self.has_unflushed:
+            self._note_durable_end(end)
         self.has_unflushed = self._is_deferring
+
+    def _find_end(self) -> wal_file.WalEnd:
+        with _as_sqlite_error():
+            return wal_file.find_end(self._wal())
+
+    def _note_durable_end(self, end: wal_file.WalEnd | None) -> None:
+        """Remember the end that the WAL had before a commit, if that commit has begun there."""
+        self._durable_end = None
+        with suppress(OSError):  # the commit stands, and its flush copies the whole WAL
+            if end is not None and wal_file.was_appended_at(self._wal(), end):
+                self._durable_end = end
 
     @contextmanager
     def _syncing_if_long(self) -> Iterator[None]:
@@ -139,7 +152,7 @@ class WalFlusher:
     def _commit_after_deferred(self) -> None:
         _touch_header(self._db)  # SQLite syncs only if the transaction has written a page
         with _as_sqlite_error():
-            before = _copy(self._wal())
+            before = wal_file.copy_tail(self._wal(), self._durable_end)
         try:
             self._db.execute("COMMIT")
         except sqlite3.Error as error:
@@ -155,9 +168,9 @@ class WalFlusher:
     def _sync(self) -> None:
         with _as_sqlite_error():
             if self._unwritten is None:
-                self._unwritten = _copy(self._wal())
+                self._unwritten = wal_file.copy_tail(self._wal(), self._durable_end)
             else:
-                _rewrite(self._wal(), self._unwritten)
+                wal_file.rewrite(self._wal(), self._unwritten)
             os.fdatasync(self._wal())
         self._unwritten = None
 
@@ -171,16 +184,3 @@ def _as_sqlite_error() -> Iterator[None]:
         translated = sqlite3.OperationalError(describe(error))
         translated.sqlite_errorcode = sqlite3.SQLITE_FULL if is_full(error) else sqlite3.SQLITE_IOERR
         raise translated from error
-
-
-def _copy(wal: int) -> bytes:
-    return os.pread(wal, min(os.fstat(wal).st_size, _COPY_BYTES_MAX), 0)
-
-
-def _rewrite(wal: int, copy: bytes) -> None:
-    """Write the whole WAL again: its start from the copy, and any remainder from the page cache."""
-    if os.pread(wal, _WAL_HEADER_BYTES, 0) != copy[:_WAL_HEADER_BYTES]:
-        return  # SQLite has begun a new WAL, which it does only when the database has all earlier commits
-    offset, end = 0, os.fstat(wal).st_size if len(copy) == _COPY_BYTES_MAX else len(copy)
-    while offset < end and (part := copy[offset : offset + MIB] or os.pread(wal, MIB, offset)):
-        offset += os.pwrite(wal, part, offset)
