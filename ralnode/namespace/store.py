@@ -422,11 +422,12 @@ class NamespaceStore:
             raise PeerError("its list of files is being checked")
         table.db.execute("BEGIN")
         try:
-            if repair_state.has_gaps(table):
-                raise PeerError("its list of files is being repaired from the other machines")
-            self._sent_number = max(self._sent_number, table.version_vector().get(self._writer, 0))
-            for frame in frames_for(table, vector, is_short=is_short):
-                write(frame)
+            with table.lookups.during_transaction():
+                if repair_state.has_gaps(table):
+                    raise PeerError("its list of files is being repaired from the other machines")
+                self._sent_number = max(self._sent_number, table.version_vector().get(self._writer, 0))
+                for frame in frames_for(table, vector, is_short=is_short):
+                    write(frame)
         finally:
             table.db.execute("ROLLBACK")
 
@@ -543,7 +544,7 @@ class NamespaceStore:
         """Run the body as one atomic transaction. Raises LocalError if the disk fails."""
         db, numbers = self.table.db, (self._writer, self._number_at_start, self._sent_number)
         try:
-            with self._flusher.transaction():
+            with self._flusher.transaction(), self.table.lookups.during_transaction():
                 yield
                 is_full = has_more_rows_than(self.table, limits.NAME_ROWS_MAX - 1)
                 size_bytes = self.table.size_bytes()

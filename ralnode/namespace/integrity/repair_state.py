@@ -69,7 +69,7 @@ def missing_runs(taken: Iterable[tuple[int, int]], first: int, last: int) -> lis
 
 
 def has_gaps(table: Table) -> bool:
-    return table.db.execute("SELECT 1 FROM meta WHERE key = ? AND value != 0", (GAPS,)).fetchone() is not None
+    return table.value(GAPS) not in (0, None)
 
 
 def close_gaps(batch: WriteBatch, filled_by: Sequence[tuple[Writer, str, int, int]]) -> None:

@@ -32,6 +32,7 @@ from ralnode.namespace.integrity.verification import (
 )
 from ralnode.namespace.model import link_index, state_index
 from ralnode.namespace.model.change_log import ChangeLog
+from ralnode.namespace.model.lookup_cache import LookupCache
 from ralnode.namespace.model.rows import KINDS, Content, Dot, Kind, Row, Writer, split
 from ralnode.namespace.model.schema import SCHEMA as SCHEMA
 from ralnode.namespace.model.value_lists import value_list
@@ -158,6 +159,7 @@ class Table:
         except LocalError:
             self.db.close()
             raise
+        self.lookups = LookupCache(self.db)
         self._writers: dict[Writer, int] = {}
         self._writer_of: dict[int, Writer] = {}
         self.policy_cache: tuple[int, dict[str, dict[str, dict[str, int]]]] = (-1, {})
@@ -206,7 +208,7 @@ class Table:
 
     def size_bytes(self) -> int:
         """Return the size of the file, as it will be once this transaction has left the WAL."""
-        return self.number("PRAGMA page_count") * self._page_bytes
+        return self.lookups.get(self.number, "PRAGMA page_count") * self._page_bytes
 
     def trim_wal(self, *, at_any_size: bool = False) -> None:
         """Truncate the WAL after a large commit. If a reader prevents that, a later call does it."""
@@ -228,17 +230,14 @@ class Table:
 
     def value(self, key: str, otherwise: Any = 0) -> Any:
         """Return a value from the `meta` table, or `otherwise` if it was never set."""
-        found = self.db.execute("SELECT value FROM meta WHERE key = ?", (key,)).fetchone()
-        return found[0] if found else otherwise
+        return self.lookups.meta(key, otherwise)
 
     def values(self, *keys: str) -> tuple[int, ...]:
-        """Return several integers from the `meta` table in one query, with 0 for those that were never set."""
-        query = "SELECT " + ", ".join(["coalesce((SELECT value FROM meta WHERE key = ?), 0)"] * len(keys))
-        return tuple(self.db.execute(query, keys).fetchone())
+        """Return several integers from the `meta` table, with 0 for those that were never set."""
+        return tuple(self.lookups.meta(key, 0) or 0 for key in keys)
 
     def set_value(self, key: str, value: Any) -> None:
-        update = "UPDATE SET value = excluded.value WHERE value IS NOT excluded.value"
-        self.db.execute(f"INSERT INTO meta VALUES(?, ?) ON CONFLICT(key) DO {update}", (key, value))
+        self.lookups.set_meta(key, value)
 
     # --- writers ----------------------------------------------------------------------------------------------------
 
@@ -253,6 +252,7 @@ class Table:
         """Forget what was read in a transaction that is rolled back. `blank_deletions` stays, since too high a count is
         safe.
         """
+        self.lookups.clear()
         self.policy_cache = (-1, {})
         self.usage_bounds.clear()
         self.row_count_cache = (0, 0)
@@ -276,8 +276,8 @@ class Table:
     def version_vector(self) -> VersionVector:
         """Return, for each writer, the number up to which this table has seen all changes."""
         if self._is_reader:
-            return self.vectors.for_reading_connection(self.db)
-        return self.vectors.for_writing_connection(self.db)
+            return self.lookups.get(self.vectors.for_reading_connection, self.db)
+        return self.lookups.get(self.vectors.for_writing_connection, self.db)
 
     # --- rows -------------------------------------------------------------------------------------------------------
 
@@ -365,6 +365,9 @@ class Table:
 
     def shown_at(self, path: str) -> Row | None:
         """Return the row that is shown at a path, or None. A folder that contains something may have no row."""
+        return self.lookups.get(self._read_shown, path)
+
+    def _read_shown(self, path: str) -> Row | None:
         found = self.db.execute(_SHOWN_AT, split(path)).fetchone()
         return self.row(found) if found else None
 
@@ -378,6 +381,9 @@ class Table:
 
     def kind_at(self, path: str) -> Kind | None:
         """Return the kind of the row that is shown at a path, or None if there is no such row."""
+        return self.lookups.get(self._read_kind, path)
+
+    def _read_kind(self, path: str) -> Kind | None:
         found = self.db.execute("SELECT kind FROM rows WHERE parent = ? AND shown = ?", split(path)).fetchone()
         return Kind(found[0]) if found else None
 
