@@ -137,3 +137,22 @@ def test_commits_beyond_the_largest_copy_are_written_again_from_the_file(databas
         monkeypatch.setattr(os, "pwrite", lambda _file, part, _offset: parts.append(part) or len(part))
         wal_file.rewrite(wal.fileno(), wal_file.copy_tail(wal.fileno(), durable))
         assert b"".join(parts) == wal.read()
+
+
+def test_commits_are_synced_again_as_soon_as_none_waits_for_a_flush(database):
+    def is_syncing():
+        (level,) = database.db.execute("PRAGMA synchronous").fetchone()
+        (checkpoint_pages,) = database.db.execute("PRAGMA wal_autocheckpoint").fetchone()
+        assert (level == 2) == (checkpoint_pages > 0)
+        return level == 2
+
+    with pytest.raises(KeyError), database.flusher.deferring():
+        raise KeyError
+    assert is_syncing()
+    database.commit(1, is_deferred=True)
+    assert not is_syncing()
+    database.flusher.flush()
+    assert is_syncing()
+    database.commit(1, is_deferred=True)
+    with database.flusher.transaction():
+        assert is_syncing()

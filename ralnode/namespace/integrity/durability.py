@@ -54,6 +54,8 @@ class WalFlusher:
         self._path = wal
         self._descriptor: int | None = None
         self._is_deferring = False
+        self._is_syncing: bool | None = True
+        """Whether the connection syncs its commits, or None after a failed attempt to change that."""
         self._deferred_at = 0.0
         """While `has_unflushed`, the monotonic time of the oldest deferred commit."""
         self._durable_end: wal_file.WalEnd | None = None
@@ -82,14 +84,22 @@ class WalFlusher:
     def deferring(self) -> Iterator[None]:
         """Let the enclosed commits return without an fsync. Ask `can_defer` first."""
         try:
-            self._db.execute("PRAGMA wal_autocheckpoint = 0")  # SQLite ignores the errors of such a checkpoint
-            self._db.execute("PRAGMA synchronous = NORMAL")
             self._is_deferring = True
             yield
         finally:
             self._is_deferring = False
-            self._db.execute("PRAGMA synchronous = FULL")
-            self._db.execute(f"PRAGMA wal_autocheckpoint = {_CHECKPOINT_PAGES}")
+            if not self.has_unflushed:
+                self._set_syncing(is_on=True)
+
+    def _set_syncing(self, *, is_on: bool) -> None:
+        """Turn SQLite's fsyncs and checkpoints at a commit on or off. They stay off during a run of deferred commits."""
+        if self._is_syncing == is_on:
+            return
+        self._is_syncing = None
+        self._db.execute(f"PRAGMA synchronous = {'FULL' if is_on else 'NORMAL'}")
+        # SQLite ignores the errors of such a checkpoint.
+        self._db.execute(f"PRAGMA wal_autocheckpoint = {_CHECKPOINT_PAGES if is_on else 0}")
+        self._is_syncing = is_on
 
     @contextmanager
     def transaction(self) -> Iterator[None]:
@@ -100,6 +110,7 @@ class WalFlusher:
         """
         if self._unwritten is not None:
             self.flush()
+        self._set_syncing(is_on=not self._is_deferring)
         self._db.execute("BEGIN IMMEDIATE")
         end = self._find_end() if self._is_deferring and not self.has_unflushed else None
         if self.has_unflushed:
@@ -163,6 +174,7 @@ class WalFlusher:
     def flush(self) -> None:
         """Make all commits durable. Unlike a commit, this does not lengthen the WAL, so it works on a full disk."""
         self._sync()
+        self._set_syncing(is_on=True)
         self.has_unflushed = False
 
     def _sync(self) -> None:
