@@ -43,7 +43,7 @@ def note_paths(table: Table, paths: Iterable[str]) -> None:
     groups = [split(path) for path in paths]
     parents = {parent for parent, _ in groups if parent}
     groups += {split(folder) for parent in parents for folder in (*folders_above(parent), parent)}
-    table.db.executemany("INSERT OR IGNORE INTO touched VALUES(?, ?)", groups)
+    table.execute_for_each("INSERT OR IGNORE INTO touched VALUES(?, ?)", groups)
 
 
 def resolve_noted(table: Table) -> set[Root]:

@@ -222,6 +222,11 @@ class Table:
                 finally:
                     self.db.execute(f"PRAGMA busy_timeout = {waiting_ms}")
 
+    def execute_for_each(self, statement: str, records: Sequence[Sequence[Any]]) -> None:
+        """Run a statement once for each record. Unlike `executemany`, this costs nothing if there is none."""
+        if records:
+            self.db.executemany(statement, records)
+
     # --- small values -----------------------------------------------------------------------------------------------
 
     def number(self, query: str, values: Sequence[Any] | Mapping[str, Any] = ()) -> int:

@@ -207,7 +207,7 @@ class _Merge:
             for is_erased in {each[-1] for each in pending.joined}:
                 db.execute(_JOIN.format(more=f", {BLANK}" if is_erased else ""), (is_erased,))
             db.execute("DELETE FROM joined")
-        db.executemany("INSERT OR IGNORE INTO changes VALUES(?, ?, ?, ?)", pending.changes)
+        self._table.execute_for_each("INSERT OR IGNORE INTO changes VALUES(?, ?, ?, ?)", pending.changes)
         note_paths(self._table, pending.paths)
         self._batch.rows.drain(self._batch.touched)
 

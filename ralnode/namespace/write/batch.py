@@ -342,18 +342,23 @@ class WriteBatch:
 
     def delete(self, path: str) -> None:
         """Move a file, or a folder with everything in it, to the trash, and release its holds. Raises NotFoundError."""
-        self.unlink(path)
-        self.release(held_within(self.table, path))
+        held = held_within(self.table, path)
+        self._unlink(path, {row.path for row in held})
+        if held:  # the rows that have just ended at their paths are held too
+            self.release(held_within(self.table, path))
 
     def unlink(self, path: str) -> None:
         """End the rows at and below a path but keep their holds, as for files that live on elsewhere. Raises
         NotFoundError.
         """
+        self._unlink(path, {row.path for row in held_within(self.table, path)})
+
+    def _unlink(self, path: str, held: set[str]) -> None:
+        """Do what `unlink` does, given the paths at and below `path` that have held rows."""
         found = self.table.shown_at(path)
         if found is None and not self.table.has_below(path):
             raise NotFoundError(f"there is no file or folder {path!r}. Nothing was changed")
         twins = twins_of(self.table, found) if found else []
-        held = {row.path for row in held_within(self.table, path)}
         below = (row for each in sorted(held - {path}) for row in self.table.live_at(each))
         # These rows stay held; see `Hold.was_moved`.
         self.end([*(row for row in twins if row.path in held), *below], until_offset_ms(is_held=True))
@@ -380,7 +385,7 @@ class WriteBatch:
                 f"AND NOT {encodings.CONFLICT_COPY} AND kind != {Kind.FOLDER}",  # several rows of a folder are one folder
                 {"parent": parent, "name": name},
             ).fetchall()
-            self.table.db.executemany(
+            self.table.execute_for_each(
                 f"UPDATE rows SET {encodings.FLAG_CONFLICT_COPY} WHERE writer = ? AND number = ?", found
             )
             self.rows.changed.update(found)
@@ -664,7 +669,7 @@ class WriteBatch:
             ended.append((self.clock, until, *self.rows.key(row)))
             self.rows.touch(row.path, row.content.root)
             self._ended_roots.add(row.content.root)
-        self.table.db.executemany(
+        self.table.execute_for_each(
             "UPDATE rows SET ended = min(ended, ?), until = min(until, ?), shown = NULL WHERE writer = ? AND number = ?",
             ended,
         )

@@ -90,10 +90,10 @@ class RowWriter:
         if self._has_changed_many:
             db.execute("INSERT OR FAIL INTO changes SELECT ?, ?, writer, number FROM changed", (self._me, last))
             db.execute("DELETE FROM changed")
-        db.executemany(
+        self.table.execute_for_each(
             "INSERT OR IGNORE INTO changes VALUES(?, ?, ?, ?)", [(self._me, last, *row) for row in self.changed]
         )
-        db.executemany(
+        self.table.execute_for_each(
             "UPDATE entries SET said = max(?, min(said, 1 << 62) + 1), writer = ?, number = ? WHERE id = ?",
             [(self.clock, self._me, last, entry) for entry in self.changed_entries],
         )
@@ -211,7 +211,7 @@ class RowWriter:
 
     def update(self, rows: Sequence[Row], assignments: str) -> None:
         keys = [self.key(row) for row in rows]
-        self.table.db.executemany(f"UPDATE rows SET {assignments} WHERE writer = ? AND number = ?", keys)
+        self.table.execute_for_each(f"UPDATE rows SET {assignments} WHERE writer = ? AND number = ?", keys)
         self.changed.update(keys)
         for row in rows:
             self.table.change_log.note(row.path)
