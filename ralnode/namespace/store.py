@@ -389,12 +389,16 @@ class NamespaceStore:
         """Return the delta for a peer if it is small and quick to make, or else None. It is empty if the peer lacks
         nothing. Raises what `write_delta` does.
         """
-        if vector.get(self._writer, 0) > max(self._number_at_start, self._sent_number):
+        if self._reveals_rollback(vector):
             with self._transaction():
                 self._renumber_if_rolled_back(vector)
         if not self.table.version_vector().ahead_of(VersionVector.of(vector)):
             return b""
         return bounded_delta(self.table, partial(self.write_delta, vector, self.table, is_short=is_short))
+
+    def must_check(self, vector: Mapping[Writer, int]) -> bool:
+        """Tell whether `check_peer_vector` could change anything. Any thread may ask between two changes."""
+        return not vector or self._reveals_rollback(vector)
 
     def check_peer_vector(self, vector: Mapping[Writer, int]) -> NamesChanged | None:
         """Examine a requesting peer's version vector. Call this before `write_delta`.
@@ -565,15 +569,18 @@ class NamespaceStore:
         if not self.has_unflushed:
             self._note_flushed()
 
+    def _reveals_rollback(self, vector: Mapping[Writer, int]) -> bool:
+        return vector.get(self._writer, 0) > max(self._number_at_start, self._sent_number)
+
     def _renumber_if_rolled_back(self, vector: Mapping[Writer, int]) -> None:
         """Switch to a new writer if a peer has seen numbers of the current one that this node never sent.
 
         That happens when the node was restored to an earlier state. The changes since its start get dots of the new
         writer, or peers would ignore them as already seen.
         """
-        peer_counter = vector.get(self._writer, 0)
-        if peer_counter <= max(self._number_at_start, self._sent_number):
+        if not self._reveals_rollback(vector):
             return
+        peer_counter = vector[self._writer]
         old, db = self.table.local_id_of(self._writer), self.table.db
         token = hashlib.blake2b(self._writer + peer_counter.to_bytes(8, "big"), digest_size=4).digest()
         since, last = self._number_at_start, self.table.version_vector().get(self._writer, 0)

@@ -156,3 +156,14 @@ async def test_a_long_change_syncs_the_commits_before_it_and_fails_with_them(att
             await attic.put("long")
     await attic.put("later")
     assert names_in_files(attic, tmp_path) == ["deferred", "later"]
+
+
+async def test_an_ordinary_pull_flushes_but_does_not_count_as_a_change(attic):
+    await attic.put("old")
+    await attic.namespace_db.delta_for({})
+    vector = attic.files.version_vector
+    await defer(attic, "new")
+    change_count = attic.namespace_db.change_count
+    assert b"new" in await attic.namespace_db.delta_for(vector)
+    assert not attic.names.has_unflushed
+    assert attic.namespace_db.change_count == change_count

@@ -410,6 +410,8 @@ class NamespaceDb:
             async with self._lock:
                 if self.is_damaged.is_set():
                     raise PeerError("its list of files is damaged, and is being repaired")
+                if not self.store.must_check(vector):
+                    return
                 if changed := await self._run_change(partial(self.store.check_peer_vector, vector)):
                     await self.gate.pass_on(changed)
 
