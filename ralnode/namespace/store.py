@@ -287,8 +287,7 @@ class NamespaceStore:
         """Shrink the file if enough of it is unused, and no commit waits for its flush. Raises sqlite3.Error."""
         if self.table.is_checked and not self.has_unflushed:
             self._compactor.run(self.table.db, self.table.folder)
-            if empties_wal:
-                self.table.trim_wal(at_any_size=True)
+            self.table.trim_wal(at_any_size=empties_wal)
             self.size_bytes = self.table.size_bytes()
 
     def accept_loss(self, now_ms: int) -> NamesChanged:

@@ -167,3 +167,10 @@ async def test_an_ordinary_pull_flushes_but_does_not_count_as_a_change(attic):
     assert b"new" in await attic.namespace_db.delta_for(vector)
     assert not attic.names.has_unflushed
     assert attic.namespace_db.change_count == change_count
+
+
+async def test_the_periodic_compaction_trims_a_wal_that_its_commit_has_left_long(attic, monkeypatch):
+    await attic.put("a")
+    monkeypatch.setattr("ralnode.namespace.model.table.WAL_BYTES_KEPT", 1000)
+    await attic.namespace_db.compact()
+    assert wal_of(attic).stat().st_size == 0
