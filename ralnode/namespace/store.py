@@ -96,7 +96,8 @@ class NamespaceStore:
         self._conflict_copies: dict[int, set[str]] = {}
         """The names of the conflict copies that were reported to the engine, by the id of their top-level name."""
         self._writer: Writer = self.node + token
-        self._number_at_start = self._sent_number = self.table.version_vector().get(self._writer, 0)
+        self._number_at_start: int = self.table.version_vector().get(self._writer, 0)
+        self._sent_number = self._number_at_start
         """This writer's number at the start, and the highest that it has sent. No peer can have seen a higher one."""
         with self._transaction():
             if not self.table.value("is_used"):
