@@ -22,7 +22,7 @@ from copy_jobs import JOBS, MIB, run_job
 from drives import Drive, JobCost, our_drive
 from measured import cpu_seconds, written_bytes
 from pools.spawned_node import SOURCE
-from releases.installed import RELEASES, V0_3, V0_5, release
+from releases.installed import RELEASES, V0_4, V0_5, release
 from s3_load import Endpoint
 
 BUCKET = "bench"
@@ -148,8 +148,8 @@ def compare(sides, folder, arguments):
 
 def main():
     parser = options(__doc__)
-    with_mount = RELEASES[RELEASES.index(V0_3) :]
-    parser.add_argument("--release", choices=with_mount, default=RELEASES[-1], help="default: the latest")
+    with_groups = RELEASES[RELEASES.index(V0_4) :]
+    parser.add_argument("--release", choices=with_groups, default=RELEASES[-1], help="default: the latest")
     parser.add_argument("--cases", nargs="+", choices=CASES, default=CASES, help="default: all; a PUT has its GET")
     parser.add_argument("--factor", type=partial(positive, kind=float), default=1, help="scale the size of each job")
     parser.add_argument("--pairs", type=positive, default=sized(5, 1), help="default: %(default)s")

@@ -90,6 +90,7 @@ def our_drive(program: Sequence[str], folder: Path, capacity_bytes: int) -> Iter
         return is_settled([pool.status(machine) for machine in range(MACHINE_COUNT)])
 
     with pool, mount_on(0) as mount:
+        wait_for(lambda: pool.nodes[0].client.command("plan_regroup"), what="file groups, which a new pool has")
         pids = [*mount.pids, *(node_pid(node.socket) for node in pool.nodes)]
         endpoints = [Endpoint(int(url.rpartition(":")[2]), "all", pool.secret) for url in pool.urls]
         yield Drive(mount.path, pids, disks, mount_on, has_copies), endpoints
