@@ -8,7 +8,7 @@ comparing it with a related vector, and computing its digests all take time only
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from hashlib import blake2b
 from itertools import compress
 from operator import is_not
@@ -149,7 +149,9 @@ class VersionVector(Mapping[bytes, int]):
         """Tell whether rows have been dropped here whose end `other` has not seen."""
         return any(each.gone > other.counters(writer).seen for writer, each in self.changes_from(other).items())
 
-    def _unshared_indexes(self, other: VersionVector) -> Iterator[int]:
+    def _unshared_indexes(self, other: VersionVector) -> Iterable[int]:
+        if self._buckets is other._buckets:
+            return ()
         return compress(range(_BUCKET_COUNT), map(is_not, self._buckets, other._buckets))
 
     # --- deriving -----------------------------------------------------------------------------------------------------
