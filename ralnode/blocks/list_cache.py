@@ -33,6 +33,8 @@ small pool has no cache file.
 RANGE_BLOCKS: Final = 32_768
 """The approximate number of blocks in one range request to the store."""
 _WAITING_FRAMES_MAX: Final = 64
+_BATCH_DIVISOR: Final = 512
+"""The divisor of the leaves recalled so far that gives the size of the next batch."""
 
 
 class ListCache:
@@ -64,7 +66,7 @@ class ListCache:
         """
         if self._held is None:
             return
-        async for lists, end in self._read():
+        async for lists, end in self._read_batches():
             self._end, self._saved_count = end, self._saved_count + len(lists.roots)
             emit(ListsRecalled(lists))
         for first, last in key_ranges(self._storage.usage().block_count, RANGE_BLOCKS) if self._saved_count else ():
@@ -113,6 +115,23 @@ class ListCache:
             while (frame := await asyncio.to_thread(list_file.read_frame, self._path, end)) is not None:
                 end = frame[1]
                 yield frame
+
+    async def _read_batches(self) -> AsyncIterator[tuple[BlockLists, int]]:
+        """Join the frames into batches that grow with the block table, up to about `FRAME_LEAVES` leaves.
+
+        Each batch visits every shard of the table, so batches of a fixed size would make a start take quadratic time.
+        """
+        frames: list[BlockLists] = []
+        read_count = recalled_count = end = 0
+        async for lists, end in self._read():
+            frames.append(lists)
+            read_count += len(lists.keys)
+            if read_count - recalled_count >= min(FRAME_LEAVES, recalled_count // _BATCH_DIVISOR):
+                yield BlockLists.joined(frames), end
+                frames = []
+                recalled_count = read_count
+        if frames:
+            yield BlockLists.joined(frames), end
 
     async def _write(self, path: Path, start: int, lists: BlockLists) -> int:
         frame = list_file.encode(lists)

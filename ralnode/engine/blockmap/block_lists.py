@@ -5,7 +5,7 @@ or from its list cache, and the engine puts them into the block table.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from itertools import compress
+from itertools import chain, compress
 from typing import NamedTuple
 
 import numpy as np
@@ -53,6 +53,14 @@ class BlockLists(NamedTuple):
             np.concatenate([NO_KEYS, *(leaves.keys for _, leaves, _ in files)]),
             np.concatenate([NO_KEYS, *(interior for _, _, interior in files)]),
         )
+
+    @classmethod
+    def joined(cls, parts: Sequence[BlockLists]) -> BlockLists:
+        """Concatenate one or more parts."""
+        if len(parts) == 1:
+            return parts[0]
+        roots, *columns = zip(*parts, strict=True)
+        return cls(list(chain.from_iterable(roots)), *map(np.concatenate, columns))
 
     def only(self, chosen: Flags) -> BlockLists:
         """Return the lists of the chosen roots."""
