@@ -24,8 +24,8 @@ Numbers: TypeAlias = npt.NDArray[np.uint32]
 NO_NUMBERS: Final = np.empty(0, np.uint32)
 UNKNOWN: Final = 0
 """The number of every root that has none. No set contains it."""
-_BUCKET_MASK: Final = 4095
-"""A million roots make buckets of 2 KB, which `find` searches faster than Python could probe a table."""
+_BUCKET_MASK: Final = 16_383
+"""Five million roots make buckets of 2.4 KB, which `find` searches faster than Python could probe a table."""
 _FREE_PARTS: Final = 16
 """Numbers are reused only when more than one in this many is free, since the leaves of a content with a high number are
 found faster.
