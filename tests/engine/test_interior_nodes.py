@@ -1,6 +1,7 @@
 """Which metadata are fetched, from whom, and when again."""
 
 from random import Random
+from unittest.mock import patch
 
 from ralnode.api import Address, NodeId, Peer, Source
 from ralnode.engine.blockmap.interior_nodes import InteriorScheduler
@@ -85,3 +86,13 @@ def test_small_files_of_one_node_are_asked_for_together_and_each_is_answered_for
     again = interiors.schedule(sources_at([*small.values(), large]), LIVE, 1)
     assert sum(len(effect.sources) for effect in again) == 10, "in the one request that may still begin"
     assert {effect.peer.id for effect in again} <= LIVE.keys() - {ADDER}
+
+
+def test_a_turn_seeks_no_peer_for_the_backlog_once_its_requests_are_full(monkeypatch) -> None:
+    monkeypatch.setattr("ralnode.engine.blockmap.interior_nodes._TOGETHER_MAX", 2)
+    interiors = InteriorScheduler(ROOTS, Random(1))
+    backlog = [Source(b"%d" % number, "x", 100, 10, 100, 1, 50, author=ADDER) for number in range(200)]
+    interiors.want(backlog)
+    with patch.object(interiors, "_choose", wraps=interiors._choose) as choose:
+        effects = interiors.schedule(sources_at(backlog), LIVE, 1)
+    assert choose.call_count == len(effects) == 4

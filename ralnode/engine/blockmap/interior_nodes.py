@@ -145,6 +145,8 @@ class InteriorScheduler:
             if wanted.holder is not None or wanted.retry_at > now_seconds or (is_full and not wanted.is_small):
                 continue
             with_room = [node for node, (_, count) in together.items() if count + len(wanted.numbers) <= _TOGETHER_MAX]
+            if is_full and not with_room:
+                break  # a node that joins has thousands of further groups
             wanted.holder = self._choose(with_room if is_full else live, wanted)
             if wanted.holder is None:
                 if not is_full:
