@@ -9,7 +9,7 @@ import pytest
 from simulator.simulation import NodeSpec, cluster
 from stand_ins.simulated_pushes import PushShell
 
-from ralnode.api import Health, Held
+from ralnode.api import Health, Held, UnavailableError
 from ralnode.engine import events as ev
 from ralnode.engine.replication import have
 from ralnode.files.push import leases, push, pusher, recipients
@@ -221,3 +221,14 @@ def test_a_machine_that_gets_no_pushes_sees_the_names_of_a_paced_burst_within_fo
         assert paced.within(4, lambda names=names: names <= set(left_out.tree()))
         paced.c.run(0.3)
     assert paced.is_pacing()
+
+
+def test_a_write_whose_block_and_name_reach_different_peers_is_not_paced(paced):
+    holder = min(paced.peers, key=lambda shell: shell.node.id)
+
+    async def refuse(*_arguments, **_options):
+        raise UnavailableError("the disk does not answer")
+
+    holder.merge = refuse
+    paced.c.run(2)
+    assert not paced.within(3, paced.is_pacing)
