@@ -257,7 +257,7 @@ class BlocksPushed:
 
 @dataclass(frozen=True, slots=True)
 class WritePushed:
-    """A second machine has a write of this node, or this node has a write of a peer that is pacing (pace.py)."""
+    """A push has succeeded: one of this node's own, or one from a peer that is pacing (pace.py)."""
 
     writer: NodeId
     roots: tuple[Root, ...] = ()

@@ -2,7 +2,7 @@
 
 Announcements and plans are how a new file normally gets its copies. A pushed write (files/push/) is on a second machine
 without them, so one announcement and one plan can serve the writes of several seconds. The pace lasts only while
-successful pushes keep coming. Any new content that was not pushed suspends it.
+successful pushes keep coming. A writer suspends its pace for any new content that it has not pushed.
 
 Only the writer knows whether all its pushes have succeeded, so it tells its peers in each push whether it is pacing.
 """
@@ -17,9 +17,9 @@ from ralnode.engine.burst import BurstDetector
 
 PACE_DELAY_SECONDS: Final = 2.0
 """The most time that the pace adds to the usual delay of an announcement or a plan."""
-_PAUSE_SECONDS: Final = 0.75
+_PUSH_GAP_SECONDS_MAX: Final = 0.75
 """A writer's pace ends this long after its last successful push. A slow machine makes shorter pauses all the time."""
-_PUSH_SECONDS: Final = 0.25
+_PUSH_DEADLINE_SECONDS: Final = 0.25
 """A content counts as not pushed if its push has not succeeded this long after its commit."""
 _SUSPENSION_SECONDS: Final = 3.0
 """A content that was not pushed suspends the pace for this long, which lets every node list it and plan for it."""
@@ -53,7 +53,7 @@ class Pace:
         """Return the time at which the pace ends if no push follows the one at `pushed_at`."""
         if pushed_at < self._suspended_until:
             return _LONG_AGO
-        return min(pushed_at + _PAUSE_SECONDS, self._next_deadline)
+        return min(pushed_at + _PUSH_GAP_SECONDS_MAX, self._next_deadline)
 
     @property
     def _next_deadline(self) -> float:
@@ -63,11 +63,11 @@ class Pace:
         """Expect a push for each of these contents, which this node has just committed."""
         self._suspend_if_overdue(now_seconds)
         for root in roots:
-            self._push_deadlines.setdefault(root, now_seconds + _PUSH_SECONDS)
+            self._push_deadlines.setdefault(root, now_seconds + _PUSH_DEADLINE_SECONDS)
 
     def note_contents_of_peers(self, authors: Iterable[NodeId], now_seconds: float) -> None:
         """Suspend the pace unless all the authors of some new contents are pacing."""
-        if any(now_seconds >= self._pushed_at.get(author, _LONG_AGO) + _PAUSE_SECONDS for author in authors):
+        if any(now_seconds >= self._pushed_at.get(author, _LONG_AGO) + _PUSH_GAP_SECONDS_MAX for author in authors):
             self.suspend(now_seconds)
 
     def note_push(self, writer: NodeId, roots: Iterable[Root], now_seconds: float) -> None:

@@ -396,7 +396,7 @@ class NamespaceStore:
             return b""
         return bounded_delta(self.table, partial(self.write_delta, vector, self.table, is_short=is_short))
 
-    def must_check(self, vector: Mapping[Writer, int]) -> bool:
+    def needs_vector_check(self, vector: Mapping[Writer, int]) -> bool:
         """Tell whether `check_peer_vector` could change anything. Any thread may ask between two changes."""
         return not vector or self._reveals_rollback(vector)
 

@@ -183,7 +183,7 @@ class ContentIndex:
             state.changes |= Change.PLAN_INPUTS
 
     def _note_new_contents(self, numbers: Numbers, now: Instant) -> None:
-        """Remember who has added these contents, and let the pace follow whether they are pushed."""
+        """Remember who has added these contents, and tell `Pace` which of them await a push."""
         state = self._state
         authors = state.content_set.authors_at(numbers)
         state.recent_authors.update(dict.fromkeys(authors, now.unix_ms))

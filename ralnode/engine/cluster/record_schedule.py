@@ -52,7 +52,7 @@ class RecordSchedule:
         self._pace = pace
         self._quiet_at = _NEVER
         self._interval_ends_at = _NEVER
-        """The end of the usual interval after the first change of a burst that has not been announced."""
+        """The time at which the oldest unannounced change of a burst is due without pacing."""
         self._count_nodes = count_nodes
 
     @property

@@ -23,11 +23,11 @@ from ralnode.engine.blockmap.key_sets import NO_KEYS
 
 _KEY_COUNT: Final = 1 << 64
 _CHANCE_MIN: Final = 0.75
-"""The chance of being final from which a group counts as likely. On three machines, less than a tenth of the preloaded
+"""A group is likely if it has this chance of being final. On three machines, less than a tenth of the preloaded
 files' bytes then go to the wrong peer. Trusting every guess sends a quarter there.
 """
 _UNSIZED_GROWTH: Final = 0.5
-"""The share by which a file of unknown size is assumed to grow still."""
+"""A file of unknown size is assumed to grow by this share of its size so far."""
 
 
 class ArrivingFile:

@@ -44,7 +44,7 @@ class DagExpander:
     def __init__(self, finder: BlockFinder, namespace_db: NamespaceDb) -> None:
         self._finder = finder
         self._namespace_db = namespace_db
-        self._last_plain: tuple[str, int] | None = None
+        self._last_path_without_import: tuple[str, int] | None = None
         """The last path that had nothing to expand above it, and the namespace's `change_count` before that lookup."""
 
     async def expand_above(self, path: str, *, must_exist: bool = False) -> bool:
@@ -55,11 +55,13 @@ class DagExpander:
         cannot be fetched. Nothing is changed then.
         """
         question = (path, self._namespace_db.change_count)
-        if question == self._last_plain:  # a mount asks when it reserves room for a file, and again when it commits
+        if (
+            question == self._last_path_without_import
+        ):  # a mount asks when it reserves room for a file, and again when it commits
             return False
         found = await self._namespace_db.read(partial(imported_folder_above, path=path))
         if found is None:
-            self._last_plain = question
+            self._last_path_without_import = question
             return False
         if must_exist and not await self.is_within(path):
             return False

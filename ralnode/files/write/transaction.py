@@ -252,7 +252,7 @@ class WriteTransaction:
         await self._count_against_quota(blocks)
         size_bytes = sum(len(block.data) for block in blocks)
         groups = guessed_groups(keys, files, self._writes.pusher.targets.grouped_bytes_max)
-        due, held_back = self._preloader.choose(blocks, files)
+        due, held_back = self._preloader.split_due(blocks, files)
 
         def stored() -> None:
             self._staged_bytes += size_bytes

@@ -54,7 +54,7 @@ class WalFlusher:
         self._path = wal
         self._descriptor: int | None = None
         self._is_deferring = False
-        self._is_syncing: bool | None = True
+        self._syncs_at_commit: bool | None = True
         """Whether the connection syncs its commits, or None after a failed attempt to change that."""
         self._deferred_at = 0.0
         """While `has_unflushed`, the monotonic time of the oldest deferred commit."""
@@ -93,13 +93,13 @@ class WalFlusher:
 
     def _set_syncing(self, *, is_on: bool) -> None:
         """Turn SQLite's fsyncs and checkpoints at a commit on or off. They stay off during a run of deferred commits."""
-        if self._is_syncing == is_on:
+        if self._syncs_at_commit == is_on:
             return
-        self._is_syncing = None
+        self._syncs_at_commit = None
         self._db.execute(f"PRAGMA synchronous = {'FULL' if is_on else 'NORMAL'}")
-        # SQLite ignores the errors of such a checkpoint.
+        # SQLite ignores the errors of an automatic checkpoint.
         self._db.execute(f"PRAGMA wal_autocheckpoint = {_CHECKPOINT_PAGES if is_on else 0}")
-        self._is_syncing = is_on
+        self._syncs_at_commit = is_on
 
     @contextmanager
     def transaction(self) -> Iterator[None]:

@@ -2,7 +2,7 @@
 raise OSError.
 
 A WAL is a header and a sequence of frames (https://sqlite.org/fileformat2.html#walformat). Every committed frame repeats
-the header's salt, which changes when SQLite begins the file anew. A transaction writes consecutive frames behind the
+the header's salt, which changes when SQLite begins the file anew. A transaction writes consecutive frames after the
 last commit, and marks only its last frame as a commit. The frames of a failed transaction stay until they are
 overwritten, so the file alone does not tell where the last commit ends.
 
@@ -30,7 +30,7 @@ _COPY_BYTES_MAX: Final = 16 * MIB
 
 
 class WalEnd(NamedTuple):
-    """A position in a WAL behind which no frame is committed."""
+    """A position in a WAL after which no frame is committed."""
 
     header: bytes
     offset: int
@@ -58,7 +58,7 @@ def find_end(wal: int) -> WalEnd:
 
 
 def was_appended_at(wal: int, end: WalEnd) -> bool:
-    """Tell whether the only transaction since `find_end` has begun exactly at that end.
+    """Tell whether the transaction just committed began at `end`. No other may have run since `find_end`.
 
     A transaction that began earlier has either not reached the end, or has overwritten the commit frame before it.
     """
@@ -69,7 +69,7 @@ def was_appended_at(wal: int, end: WalEnd) -> bool:
 
 
 def copy_tail(wal: int, durable: WalEnd | None) -> WalTail:
-    """Copy the commits behind the durable ones, or all commits if it is unknown where the durable ones end."""
+    """Copy the commits after the durable ones, or all commits if it is unknown where the durable ones end."""
     end = find_end(wal)
     start = 0
     if durable is not None and durable.header == end.header:

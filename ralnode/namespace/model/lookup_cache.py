@@ -1,7 +1,7 @@
 """`LookupCache` answers the lookups that the steps of one transaction repeat, such as the version vector or the row at
 a path.
 
-Nothing is kept outside `during_transaction`. Within it, SQLite's own count of changed records ends every answer, so no
+Nothing is kept outside `during_transaction`. Within it, all answers are dropped when SQLite's `total_changes` moves, so no
 write has to announce itself. Only a rollback does not move that count, and must be followed by `clear`.
 """
 

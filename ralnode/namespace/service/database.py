@@ -89,7 +89,7 @@ class NamespaceDb:
         if names.table.is_checked:
             self.is_checked.set()
         self.store = names
-        """The synchronous store, for its size and capacity. Only the writer thread may call its methods."""
+        """The synchronous store, for its size and capacity. Its methods belong to the writer thread, unless they say otherwise."""
         self._folder = folder
         self._monitor = monitor.file(FILE) if monitor else FileMonitor(FILE)
         self._monitor.retry = self._rewrite_header
@@ -410,7 +410,7 @@ class NamespaceDb:
             async with self._lock:
                 if self.is_damaged.is_set():
                     raise PeerError("its list of files is damaged, and is being repaired")
-                if not self.store.must_check(vector):
+                if not self.store.needs_vector_check(vector):
                     return
                 if changed := await self._run_change(partial(self.store.check_peer_vector, vector)):
                     await self.gate.pass_on(changed)

@@ -344,7 +344,7 @@ class WriteBatch:
         """Move a file, or a folder with everything in it, to the trash, and release its holds. Raises NotFoundError."""
         held = held_within(self.table, path)
         self._unlink(path, {row.path for row in held})
-        if held:  # the rows that have just ended at their paths are held too
+        if held:  # look again, because `_unlink` has added held rows
             self.release(held_within(self.table, path))
 
     def unlink(self, path: str) -> None:
