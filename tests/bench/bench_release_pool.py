@@ -9,21 +9,23 @@ import shutil
 import statistics
 import sys
 import tempfile
+import time
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from pairs import Figure, collect, has_programs, options, positive, report, sized, span
+from pairs import Figure, collect, has_programs, leave_out, options, positive, report, sized, span
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 
 from copy_jobs import JOBS, MIB, run_job
-from drives import Drive, JobCost, our_drive
+from drives import SYNC_SECONDS, Drive, JobCost, our_drive
 from measured import cpu_seconds, written_bytes
 from pools.spawned_node import SOURCE
 from releases.installed import RELEASES, V0_4, V0_5, release
 from s3_load import Endpoint
+from waits import wait_for
 
 BUCKET = "bench"
 CPU_BARS_BESIDE_0_5 = {"rsync": 0.8, "put": 0.8, "rm": 0.85}
@@ -35,6 +37,12 @@ LARGE_MIB = sized(64, 8)
 class Side(NamedTuple):
     drive: Drive
     endpoints: list[Endpoint]
+
+
+class LargeFileCost(NamedTuple):
+    written_per_byte: float
+    seconds: float
+    is_kept_by_writer: bool
 
 
 class S3Job(NamedTuple):
@@ -105,29 +113,43 @@ def compare_over_s3(case, sides, arguments, cpu_bar):
     yield from ratios_of(f"GET {job.title}", count, gets, USUAL_BAR)
 
 
-def written_shares(side, size_bytes):
-    """Write a new file through the mount, and return what each process has written for each of its bytes."""
-    content = os.urandom(size_bytes)
-    before = [written_bytes(pid) for pid in side.drive.pids]
-    side.drive.measure(partial((side.drive.path / content[:8].hex()).write_bytes, content))
-    return [(written_bytes(pid) - earlier) / size_bytes for pid, earlier in zip(side.drive.pids, before, strict=True)]
+def write_large_file(content, side):
+    """Write a file through the mount, and return what it cost until its copies were made."""
+    drive = side.drive
+    written_before = sum(map(written_bytes, drive.pids))
+    planned_before = planned_count_of_writer(drive)
+    with drive.disks.delayed(SYNC_SECONDS):
+        began = time.perf_counter()
+        (drive.path / content[:8].hex()).write_bytes(content)
+        wait_for(lambda: drive.first_status()["health"] == "healthy", what="the copies")
+        seconds = time.perf_counter() - began
+    drive.wait_for_rest()
+    written = sum(map(written_bytes, drive.pids)) - written_before
+    is_kept = planned_count_of_writer(drive) - planned_before >= len(content) // MIB
+    return LargeFileCost(written / len(content), seconds, is_kept)
+
+
+def planned_count_of_writer(drive):
+    return next(node["planned_count"] for node in drive.first_status()["nodes"] if node["is_me"])
 
 
 def compare_written_bytes(sides, arguments):
-    """Yield the mean of the bytes written for each byte of a large file. A median would hide the occasional waste.
-
-    A file that both peers have stored in full is replaced by another, because its writer keeps no copy.
-    """
+    """Yield means for the large files whose writer keeps a copy. A median would hide the occasional waste."""
     size_bytes = round(LARGE_MIB * MIB * arguments.factor)
-    new, old = [], []
-    for side, totals in zip(sides, (new, old), strict=True):
-        while len(totals) < arguments.pairs:
-            shares = written_shares(side, size_bytes)
-            if min(shares[-2:]) < 1:
-                totals.append(sum(shares))
-    detail = f"{min(new):.2f} to {max(new):.2f}; the release wrote {statistics.mean(old):.2f}"
-    what = "bytes written for each byte of a large file"
-    yield Figure(what, statistics.mean(new), "", WRITTEN_BAR, at_least=False, detail=detail)
+    pairs = [
+        in_turn(sides, number, partial(write_large_file, os.urandom(size_bytes)))
+        for number in range(2 * arguments.pairs)
+    ]
+    new, old = ([cost for cost in costs if cost.is_kept_by_writer] for costs in zip(*pairs, strict=True))
+    if not new or not old:
+        leave_out("the bytes written for a large file, since its writer never kept a copy; raise --pairs")
+        return
+    new_written, old_written = (statistics.mean(cost.written_per_byte for cost in costs) for costs in (new, old))
+    detail = f"{len(new)} files; the release wrote {old_written:.2f} for {len(old)} files"
+    yield Figure("a large file: bytes written for each byte", new_written, "", WRITTEN_BAR, False, detail)
+    new_seconds, old_seconds = (statistics.mean(cost.seconds for cost in costs) for costs in (new, old))
+    detail = f"{new_seconds:.2f} s against {old_seconds:.2f} s"
+    yield Figure("a large file: time until it is healthy", new_seconds / old_seconds, "×", USUAL_BAR, False, detail)
 
 
 def compare(sides, folder, arguments):

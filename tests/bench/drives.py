@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from interop.gateways import GatewayPool
 from measured import cpu_seconds, node_pid
@@ -41,6 +41,8 @@ class Drive:
     disks: SlowDisks
     mount_on: Callable[[int], AbstractContextManager[Mounted]]
     has_copies: Callable[[], bool]
+    first_status: Callable[[], Any] | None = None
+    """Returns the status of the first machine, if the drive is a pool of ralnode."""
 
     def measure(self, work: Callable[[], object], sync_seconds: float = SYNC_SECONDS) -> JobCost:
         """Time some work on a drive that is at rest. CPU and fsyncs count until it is at rest again."""
@@ -93,4 +95,4 @@ def our_drive(program: Sequence[str], folder: Path, capacity_bytes: int) -> Iter
         wait_for(lambda: pool.nodes[0].client.command("plan_regroup"), what="file groups, which a new pool has")
         pids = [*mount.pids, *(node_pid(node.socket) for node in pool.nodes)]
         endpoints = [Endpoint(int(url.rpartition(":")[2]), "all", pool.secret) for url in pool.urls]
-        yield Drive(mount.path, pids, disks, mount_on, has_copies), endpoints
+        yield Drive(mount.path, pids, disks, mount_on, has_copies, pool.status), endpoints
