@@ -135,6 +135,7 @@ def test_the_top_folder_shows_its_extended_attributes_while_the_node_is_away(nod
         (mount / "file").touch()
         os.setxattr(mount.path, "user.id", b"42")
         restart(mount)
+        mount.path.chmod(0o700)  # this waits until the start has read the attributes, and reads none itself
         node.stop()
         names = os.listxattr(mount.path)
         node.start()
