@@ -78,10 +78,11 @@ async def test_a_node_whose_disk_another_program_has_filled_frees_an_erased_file
 
 async def test_both_machines_mark_only_the_file_that_overfilled_the_pool(tmp_path, monkeypatch):
     monkeypatch.setattr("ralnode.engine.health.pool_status._CERTAIN_SECONDS", 0.5)
-    expected = {"films": Health.NO_ROOM, "photos": Health.HEALTHY}
+    expected = Health.NO_ROOM, {"films": Health.NO_ROOM, "photos": Health.HEALTHY}
 
-    def marks(node):
-        return {entry.name: entry.health for entry in node.status().entries}
+    def verdict(node):
+        status = node.status()
+        return status.health, {entry.name: entry.health for entry in status.entries}
 
     home = Home(tmp_path)
     async with home.node("large", "200 MB") as large:
@@ -89,7 +90,6 @@ async def test_both_machines_mark_only_the_file_that_overfilled_the_pool(tmp_pat
             await add(large, tmp_path / "photos", 8 * MIB)
             await until(lambda: len(small.engine.content_set) == 1 and is_whole(large, small))
             await add(large, tmp_path / "films", 30 * MIB)
-            await until(lambda: marks(large) == marks(small) == expected)
+            await until(lambda: [verdict(large), verdict(small)], equals=[expected] * 2)
         async with home.node("small", "20 MB") as small:
-            await until(lambda: marks(large) == marks(small) == expected)
-            assert large.status().health is small.status().health is Health.NO_ROOM
+            await until(lambda: [verdict(large), verdict(small)], equals=[expected] * 2)
