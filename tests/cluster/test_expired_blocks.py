@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock
 import pytest
 from page.nodes import page_of
 from pools.home_nodes import Home, add, know_each_other, whole
-from waits import until
+from waits import NEVER_SECONDS, until
 
 from ralnode.api import Block, Held, PeerError, UnavailableError
 from ralnode.api._wall_clock import wall_ms
@@ -18,6 +18,7 @@ from ralnode.control.commands.mutations import join_code
 from ralnode.core.clock import clock
 from ralnode.dag.cid import short_keys
 from ralnode.engine.events import CopiesListed
+from ralnode.erasure import coordinator
 from ralnode.identity.join_code import JoinCode
 from ralnode.internal.extension import NodeExtension
 from ralnode.namespace.model.rows import DAY_MS
@@ -212,6 +213,12 @@ async def test_a_block_whose_latest_content_is_merely_unknown_stays(tmp_path, ca
         await nas.admin.confirm_time()
         assert [await held_after_check(nas, key) for key in (orphan, lost)] == [Held.CACHED] * 2
         assert not nas.expired_blocks.journal.head.stretches
+
+
+@pytest.fixture(autouse=True)
+def patient_calls(monkeypatch):
+    """Keep an erasure from taking a stall of this process for a peer that does not answer."""
+    monkeypatch.setattr(coordinator, "_CALL_SECONDS", NEVER_SECONDS)
 
 
 @pytest.fixture
