@@ -72,6 +72,7 @@ async def test_the_first_listing_after_a_start_has_what_was_written_meanwhile(po
     await leave_b_behind(pool)
     b = await pool.start("b")
     assert await notes(b) == ["notes/one", "notes/two"]
+    await until(lambda: not b.catch_up.is_behind())  # it catches up again if gossip finds the peer only after the pull
     assert kinds(b) == []
 
 
