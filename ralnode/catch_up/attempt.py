@@ -66,6 +66,8 @@ class Attempt:
         self._answered_at = _NEVER
         self._was_unreachable = False
         self._failure_count = 0
+        self._paused_seconds = 0.0
+        """The time for which this node has paused before it met the peer."""
         self._request_task: asyncio.Task[None] | None = None
         self._pull_task: asyncio.Task[None] | None = None
 
@@ -77,7 +79,7 @@ class Attempt:
     def state(self) -> State:
         """Return the peer's present row in the table of states."""
         now = time.monotonic()
-        progress_at = max(self.began_at, self._parts.sync.progress_at(self._peer))
+        progress_at = max(self.began_at + self._paused_seconds, self._parts.sync.progress_at(self._peer))
         facts = PeerFacts(
             reason=self.reason,
             is_online=self._is_peer_online(),
@@ -92,6 +94,14 @@ class Attempt:
         """Start the requests, unless they are running. They stop by themselves when the peer is offline."""
         if self._request_task is None or self._request_task.done():
             self._request_task = self._parts.tasks.spawn("catching up", self._request_until_over())
+
+    def note_pause(self, since: float) -> None:
+        """Do not count a pause of this node against the search for the peer, whose answer may be waiting unread."""
+        if self.reason is not Reason.ABSENCE or self.has_met_peer:
+            return
+        self._paused_seconds += time.monotonic() - max(since, self.began_at)
+        if self.state() is State.SEARCHING:
+            self.start()
 
     def abandon(self) -> None:
         """End the attempt. A pull in progress finishes, but no longer counts."""

@@ -46,6 +46,8 @@ class CatchUp:
         """The unfinished attempt for each peer with which this node has not caught up."""
         self._online: frozenset[NodeId] = frozenset()
         self._reviewed_at = seconds_since_boot()
+        self._awake_at = time.monotonic()
+        """The monotonic time of the latest review. Unlike `_reviewed_at`, it leaves out the machine's sleep."""
         self._paused_seconds = 0.0
         """The sum of all pauses since the start."""
         self._returned_at = 0.0
@@ -158,6 +160,7 @@ class CatchUp:
         self._reviewed_at = now
         if gap_seconds > PAUSE_SECONDS:
             self._resume(gap_seconds)
+        self._awake_at = time.monotonic()
         if not any(map(self._is_other_storing_machine, self._online)):
             self._alone_at = time.monotonic()
         online = frozenset(() if self._engine.me.laptop else self._engine.live_others())
@@ -178,6 +181,8 @@ class CatchUp:
             self._return_from_absence()
             return
         self.contact.note_pause()
+        for unfinished in self._attempts.values():
+            unfinished.note_pause(since=self._awake_at)
         for peer in self._online:
             attempt = self._attempts.get(peer)
             if attempt is None or attempt.reason is Reason.ROUTINE:

@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -10,7 +11,7 @@ from waits import NEVER_SECONDS, until
 
 from ralnode.api import Health, PeerError, UnavailableError
 from ralnode.api.problems import NAMES_BEHIND, NAMES_IN_DOUBT
-from ralnode.catch_up import gate, last_contact, states
+from ralnode.catch_up import attempt, gate, last_contact, states
 from ralnode.catch_up.reliability import are_names_reliable
 from ralnode.catch_up.states import State
 from ralnode.control.commands.registry import Origin, run
@@ -322,6 +323,20 @@ async def test_a_short_pause_starts_no_search_for_a_machine_that_is_off(pool, mo
     assert kinds(a) == []
     pause(a, monkeypatch, is_long=True)
     assert kinds(a) == [NAMES_BEHIND]
+
+
+async def test_a_pause_just_after_the_start_does_not_use_up_the_search_for_a_peer(pool, monkeypatch):
+    a = await leave_b_behind(pool)
+    await pool.stop("a")
+    b = await pool.start("b")
+    assert state_of(b, a) is states.State.SEARCHING
+    later = SimpleNamespace(monotonic=lambda: time.monotonic() + 2 * NEVER_SECONDS)
+    for module in (attempt, gate):
+        monkeypatch.setattr(module, "time", later)
+    pause(b, monkeypatch, is_long=False)
+    assert state_of(b, a) is states.State.SEARCHING
+    monkeypatch.setattr(states, "SEARCH_SECONDS", 0.01)
+    await until(lambda: state_of(b, a), equals=states.State.OFFLINE)
 
 
 async def test_machines_that_were_off_together_are_at_risk_until_the_one_that_ran_last_returns(pool, monkeypatch):
