@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import http.client
 import random
+import re
 import shutil
 import statistics
 import subprocess
@@ -17,17 +18,18 @@ import tempfile
 import threading
 import time
 from collections.abc import Collection, Iterator
-from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
-from filling import drop_cache, fill
-from many_files import CAPACITY_BYTES, FILE_BYTES, Node, figure, syncthing_scan, write_file
+from filling import BLOCKS_PER_FILE, content_of, drop_cache, fill
+from many_files import CAPACITY_BYTES, FILE_BYTES, FILES_PER_FOLDER, Node, figure, path_of, syncthing_scan, write_file
 from measured import POLL_SECONDS, QUIET_SECONDS, Measured
+from memory_limit import drop_page_cache, limited_cgroup
 from pairs import Figure, has_programs, options, report, sized
 
 from ralnode.api import Health, Liveness, RalnodeError
 from ralnode.cliapi.process import new_join_code
+from ralnode.identity.data_dir import DataDir, Standing
 
 FOLDER = "Camera"
 NEW_FILES = sized(5, 1)
@@ -36,12 +38,13 @@ SAMPLE_FOLDERS = 20
 """Of 500 files each."""
 PROBE_SECONDS = 0.1
 PEAK_MIB_MAX = 450
+"""For each million files."""
 TINY_PEAK_MIB_MAX, TINY_WRITTEN_MIB_MAX = 130, 250
 """With up to 100,000 files of one block."""
 STALL_SECONDS_MAX = 0.1
-SMALL_BYTES_PER_FILE, SMALL_BYTES_MIN = 4500, 100 << 20
-"""The third node's capacity with `--shortcut`."""
-STEPS = ("add", "alone", "join", "repair", "reorganise")
+SMALL_BYTES_PER_FILE, SMALL_BYTES_PER_BLOCK, SMALL_BYTES_MIN = 750, 75, 40 << 20
+"""The third node's capacity with `--shortcut`. Most of it goes to the names and interior blocks, which every node keeps."""
+STEPS = ("add", "alone", "join", "restart", "repair", "reorganise")
 OWN_FILES = ("identity.key", "NODE", "boot.json", "node.json", "*lock")
 SYNCTHING_FILES = sized(100_000, 20)
 GRACE = 'repair_grace = "{0}s"\nrepair_grace_last_copy = "{0}s"'.format(sized(30, 2))
@@ -50,7 +53,10 @@ GRACE = 'repair_grace = "{0}s"\nrepair_grace_last_copy = "{0}s"'.format(sized(30
 class Trial:
     """One pool of so many files of so many blocks."""
 
-    def __init__(self, top: Path, count: int, blocks: int, *, has_shortcut: bool) -> None:
+    def __init__(self, top: Path, count: int, blocks: int, *, has_shortcut: bool, cgroup: Path | None) -> None:
+        self._cgroup = cgroup
+        self._stack = ExitStack()
+        self._running: dict[Node, Measured] = {}
         self._has_shortcut = has_shortcut
         self.figures: list[Figure] = []
         self._top, self._count, self._blocks = top, count, blocks
@@ -61,47 +67,79 @@ class Trial:
         self._first = Node(top / "first", code.read_text(), GRACE)
         peer = f'{GRACE}\nknown_peers = ["127.0.0.1:{self._first.ports.transport}"]'
         self._second = Node(top / "second", self._first.code, peer)
-        small = SMALL_BYTES_PER_FILE * count + SMALL_BYTES_MIN
+        small = (SMALL_BYTES_PER_FILE + SMALL_BYTES_PER_BLOCK * blocks) * count + SMALL_BYTES_MIN
         self._third = Node(top / "third", self._first.code, peer, small if has_shortcut else CAPACITY_BYTES)
+        self._nodes = [self._first, self._second, self._third]
 
     def run(self, steps: Collection[str]) -> None:
-        for number in range(0 if (self._top / "files").exists() else self._count):
-            write_file(self._top, number, self._blocks * FILE_BYTES)
-        if "add" in steps:
-            self._add()
-        if "alone" in steps:
-            with self._first.run() as first:
+        """Take these steps. A node starts when a step first needs it, and only the step `restart` starts it again."""
+        with self._stack:
+            if "add" in steps:
+                self._add()
+            if "join" in steps and self._has_shortcut:
+                self._copy_first_node()
+            if "alone" in steps:
+                first = self._start(self._first)
                 self._restart("restart", first, [self._first])
                 self._add_single_files(first)
                 self._search(first)
                 self._add_more(first)
-        if "join" in steps:
-            self._join()
-        if "repair" in steps:
-            self._restart_and_repair(reorganises="reorganise" in steps)
-        elif "reorganise" in steps:
-            with self._first.run() as first:
-                self._settle(first, [self._first])
-                self._reorganise(first)
-        if "add" in steps and self._count == SYNCTHING_FILES and has_programs("syncthing"):
+            if "join" in steps:
+                self._join()
+            if "restart" in steps:
+                self._restart_all()
+            if "repair" in steps:
+                self._repair("a peer" if "restart" in steps else "cache")
+            if "reorganise" in steps:
+                self._reorganise()
+        has_originals = "add" in steps and not self._has_shortcut
+        if has_originals and self._count == SYNCTHING_FILES and has_programs("syncthing"):
             self.figures += syncthing_scan(self._top).figures(f"{self._title}: Syncthing's first scan")
             self.figures += syncthing_scan(self._top, is_first=False).figures(f"{self._title}: Syncthing's restart")
 
-    def _add(self) -> None:
-        folder = (self._top / "files" / FOLDER).resolve()
-        chunk_bytes = next(folder.rglob("*.jpg")).stat().st_size // self._blocks
-        with self._first.run() as first:
-            first.wait_until(lambda: self._first.status() is not None)
-            if not self._has_shortcut:
-                self._add_folder("add", first, folder, chunk_bytes)
-                return
-        with ProcessPoolExecutor(1) as process:  # which gives its memory back
-            process.submit(fill, self._first.config, folder, chunk_bytes).result()
+    def _start(self, node: Node) -> Measured:
+        """Start a node unless it is running, and return its process."""
+        if node in self._running:
+            return self._running[node]
+        if self._cgroup is None:
+            process = self._stack.enter_context(node.run())
+        else:
+            drop_page_cache(node.folder)
+            members = self._stack.enter_context(limited_cgroup(self._cgroup, node.name))
+            process = self._stack.enter_context(node.run())
+            members.write_text(str(process.process.pid))
+        self._running[node] = process
+        return process
 
-    def _add_folder(self, what: str, first: Measured, folder: Path, chunk_bytes: int) -> None:
+    def _stop_all(self) -> None:
+        self._stack.close()
+        self._running.clear()
+
+    def _add(self) -> None:
+        with DataDir(self._first.folder / "data") as data:
+            data.declare_standing(Standing.FOUNDER)  # or it would wait for the pool whose secret it was given
+        first = self._start(self._first)
+        first.wait_until(lambda: self._first.status() is not None)
+        if self._has_shortcut:
+            self._stop_all()
+            fill(self._first.config, self._count, self._blocks)
+            return
+        for number in range(self._count):
+            file = self._top / "files" / path_of(number)
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_bytes(content_of(number, self._blocks))
+        self._add_folder("add", first, self._top / "files" / FOLDER)
+        self._stop_all()
+
+    def _copy_first_node(self) -> None:
+        copy = self._second.folder / "data"
+        if not copy.exists():
+            shutil.copytree(self._first.folder / "data", copy, ignore=shutil.ignore_patterns(*OWN_FILES))
+
+    def _add_folder(self, what: str, first: Measured, folder: Path) -> None:
         before_mib = first.written_mib()
         with self._step(what, self._first, first):
-            self._cli(self._first, "add", str(folder), "--chunk-size", str(chunk_bytes))
+            self._cli(self._first, "add", str(folder), "--chunk-size", str(FILE_BYTES))
             self._settle(first, [self._first])
         bar_mib = TINY_WRITTEN_MIB_MAX if self._is_tiny else None
         self._note(f"{what}: written", first.written_mib() - before_mib, "MiB", bar_mib)
@@ -111,7 +149,7 @@ class Trial:
         for number in range(count := min(MORE_FILES, self._count // 10)):
             write_file(self._top / "more", number, self._blocks * FILE_BYTES)
         folder = (self._top / "more" / "files" / FOLDER).rename(self._top / f"more-{random.getrandbits(32)}")
-        self._add_folder(f"{count:,} more files", first, folder, FILE_BYTES)
+        self._add_folder(f"{count:,} more files", first, folder)
 
     def _restart(self, what: str, first: Measured, nodes: list[Node]) -> None:
         with self._step(what, self._first, first, cpu_bar=30, is_new=True):
@@ -127,6 +165,9 @@ class Trial:
             self._cli(self._first, "add", str(file))
             first.wait_until_quiet()
             cpu.append(first.cpu_seconds() - before - idle_share * (time.monotonic() - began))
+            self._cli(self._first, "get", file.name, "-o", f"{file}.copy")
+            if Path(f"{file}.copy").read_bytes() != file.read_bytes():
+                raise SystemExit(f"{file.name} reads back changed")
         self._note("one more file: CPU", statistics.median(cpu), "s", 0.02)
 
     def _search(self, first: Measured) -> None:
@@ -137,54 +178,57 @@ class Trial:
         self._note("search: CPU", first.cpu_seconds() - before, "s", 0.3)
 
     def _join(self) -> None:
-        nodes = [self._first, self._second, self._third]
-        if self._has_shortcut and not (self._second.folder / "data").exists():
-            shutil.copytree(*(node.folder / "data" for node in nodes[:2]), ignore=shutil.ignore_patterns(*OWN_FILES))
-        with ExitStack() as stack:
-            first, second = (stack.enter_context(node.run()) for node in nodes[:2])
-            with self._step("the second node starts", self._second, second, is_new=True):
-                self._settle(second, nodes[:2])
-            with self._step("serving a node that joins", self._first, first):
-                third = stack.enter_context(self._third.run())
-                with self._step("joining", self._third, third, is_new=True):
-                    self._settle(third, nodes)
-                for each in (first, second):
-                    each.wait_until_quiet()
-        drop_cache(self._second.config)  # or it would repair without fetching anything
+        first, second = map(self._start, self._nodes[:2])
+        with self._step("the second node starts", self._second, second, is_new=True):
+            self._settle(second, self._nodes[:2])
+        with (
+            self._step("serving a node that joins, the first", self._first, first),
+            self._step("serving a node that joins, the second", self._second, second),
+        ):
+            third = self._start(self._third)
+            with self._step("joining", self._third, third, is_new=True):
+                self._settle(third, self._nodes)
+            for each in (first, second):
+                each.wait_until_quiet()
 
-    def _restart_and_repair(self, *, reorganises: bool) -> None:
-        nodes = [self._first, self._second, self._third]
-        with ExitStack() as stack:
-            first, second, third = (stack.enter_context(node.run()) for node in nodes)
-            with self._step("three nodes restart, the second", self._second, second, is_new=True):
-                self._restart("three nodes restart, the first", first, nodes)
-            with (
-                self._step("repair from cache", self._first, first),
-                self._step("repair from a peer", self._second, second),
-            ):
-                third.process.kill()
-                self._settle(second, nodes[:2])
-            self._read_back(self._second)
-            offline = [
-                node.folder.name
-                for node in nodes[:2]
-                if any(f"{name} is offline" in (node.folder / "log").read_text() for name in ("first", "second"))
-            ]
-            self._note("nodes that took a live one for offline", len(offline), "nodes", 0)
-            if reorganises:
-                self._reorganise(first)
+    def _restart_all(self) -> None:
+        self._stop_all()
+        drop_cache(self._second.config)  # or it would repair without fetching anything
+        first, second, _ = map(self._start, self._nodes)
+        with self._step("three nodes restart, the second", self._second, second, is_new=True):
+            self._restart("three nodes restart, the first", first, self._nodes)
+
+    def _repair(self, source_of_second: str) -> None:
+        first, second, third = map(self._start, self._nodes)
+        self._settle(third, self._nodes)
+        survivors = self._nodes[:2]
+        with (
+            self._step("the first repairs from cache", self._first, first),
+            self._step(f"the second repairs from {source_of_second}", self._second, second),
+        ):
+            third.process.kill()
+            del self._running[self._third]
+            self._settle(second, survivors)
+        self._read_back(self._second)
+        mistaken = [node for node in survivors if re.search("(first|second) is offline", node.read_log())]
+        self._note("nodes that took a live one for offline", len(mistaken), "nodes", 0)
 
     def _read_back(self, node: Node) -> None:
-        folders, count = sorted((self._top / "files" / FOLDER).iterdir()), 0
-        for folder in random.sample(folders, min(SAMPLE_FOLDERS, len(folders))):
-            self._cli(node, "get", f"{FOLDER}/{folder.name}", "-o", str(copy := self._top / f"copy-{folder.name}"))
-            if any(file.read_bytes() != (copy / file.name).read_bytes() for file in folder.iterdir()):
-                raise SystemExit(f"{folder.name} reads back changed")
-            count += sum(1 for _ in folder.iterdir())
+        starts = range(0, self._count, FILES_PER_FOLDER)
+        copy = self._top / "copy"
+        count = 0
+        for start in random.sample(starts, min(SAMPLE_FOLDERS, len(starts))):
+            self._cli(node, "get", str(Path(path_of(start)).parent), "-o", str(copy))
+            for number in range(self._count)[start : start + FILES_PER_FOLDER]:
+                if (copy / Path(path_of(number)).name).read_bytes() != content_of(number, self._blocks):
+                    raise SystemExit(f"{path_of(number)} reads back changed")
+                count += 1
             shutil.rmtree(copy)
         self._note("read back equal", count, "files")
 
-    def _reorganise(self, first: Measured) -> None:
+    def _reorganise(self) -> None:
+        first = self._start(self._first)
+        self._settle(first, list(self._running))
         steps = {"rename": ("mv", FOLDER, "Moved"), "remove": ("rm", "-y", "Moved"), "purge": ("rm", "-y", "--trash")}
         for what, arguments in steps.items():
             with self._step(what, self._first, first, cpu_bar=5 * max(1, self._count / 100_000)):
@@ -201,11 +245,13 @@ class Trial:
             process.reset_peak()
         prober = threading.Thread(target=probe, args=(node.ports.page, waits, is_over), daemon=True)
         prober.start()
+        began = time.monotonic()
         yield
         is_over.set()
         prober.join()
+        self._note(f"{what}: wall", time.monotonic() - began, "s")
         self._note(f"{what}: CPU", process.cpu_seconds() - before, "s", cpu_bar)
-        bar_mib = TINY_PEAK_MIB_MAX if self._is_tiny else PEAK_MIB_MAX
+        bar_mib = TINY_PEAK_MIB_MAX if self._is_tiny else PEAK_MIB_MAX * max(1, self._count / 1_000_000)
         self._note(f"{what}: peak memory", process.peak_mib(), "MiB", bar_mib)
         self._note(f"{what}: longest stall", max(waits), "s", STALL_SECONDS_MAX)
 
@@ -260,19 +306,27 @@ def main() -> int:
     )
     parser.add_argument("--blocks", type=int, default=10, help="of each file (default: %(default)s)")
     parser.add_argument("--steps", nargs="+", choices=STEPS, default=STEPS, help="default: all, in this order")
-    shortcut = "for a million files: fill the first node directly, copy it to the second, and let the third join with a small share"
+    shortcut = "for millions of files: fill the first node directly, copy it to the second, and let the third join with a small share"
     parser.add_argument("--shortcut", action="store_true", help=shortcut)
     kept = "keep files and nodes in this folder, so that a later run can take the next steps"
     parser.add_argument("--keep", type=Path, metavar="FOLDER", help=kept)
+    limited = "run each node under the service's MemoryMax, in a new cgroup below this one"
+    parser.add_argument("--cgroup", type=Path, metavar="FOLDER", help=limited)
     arguments, figures = parser.parse_args(), []
     if min(arguments.files) < 10 or arguments.blocks < 1:
         parser.error("it takes at least 10 files of one block")
+    if arguments.shortcut and arguments.blocks not in BLOCKS_PER_FILE:
+        parser.error(f"--shortcut takes {BLOCKS_PER_FILE[0]} to {BLOCKS_PER_FILE[-1]} --blocks")
     if arguments.keep and (len(arguments.files) > 1 or not arguments.keep.is_dir()):
         parser.error("--keep takes a folder that exists, and one number of --files")
     for count in arguments.files:
         with tempfile.TemporaryDirectory() as top:
             trial = Trial(
-                (arguments.keep or Path(top)).resolve(), count, arguments.blocks, has_shortcut=arguments.shortcut
+                (arguments.keep or Path(top)).resolve(),
+                count,
+                arguments.blocks,
+                has_shortcut=arguments.shortcut,
+                cgroup=arguments.cgroup,
             )
             trial.run(arguments.steps)
             figures += trial.figures

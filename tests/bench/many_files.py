@@ -113,10 +113,14 @@ def figure(what: str, value: float, unit: str, bar: float | None = None, detail:
     return Figure(what, value, unit, bar, at_least=False, detail=detail)
 
 
+def path_of(number: int) -> str:
+    return f"Camera/{number // FILES_PER_FOLDER:04}/IMG_{number:07}.jpg"
+
+
 def write_file(top: Path, number: int, size_bytes: int) -> None:
-    folder = top / "files" / "Camera" / f"{number // FILES_PER_FOLDER:04}"
-    folder.mkdir(parents=True, exist_ok=True)
-    (folder / f"IMG_{number:07}.jpg").write_bytes(os.urandom(size_bytes))
+    file = top / "files" / path_of(number)
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_bytes(os.urandom(size_bytes))
 
 
 def warm_cache(top: Path) -> None:
