@@ -20,7 +20,7 @@ from pools.home_nodes import Home
 from pools.spawned_pool import Pool
 from waits import LIMIT_SECONDS, free_port, until, wait_for
 
-from ralnode.api import Facts, RalnodeError, StorageFullError, UnavailableError
+from ralnode.api import Facts, NotFoundError, RalnodeError, StorageFullError, UnavailableError
 from ralnode.cli.client import NodeClient
 from ralnode.control.app import control_app
 from ralnode.control.fd_receiver import FdReceiver
@@ -212,7 +212,10 @@ def test_the_oldest_trash_gives_way_and_no_more(case, trash_is_old):
     data = case.write(7 * MB)
     assert case.await_copies()["copies"] == 3
     assert case.pool.doors.read(case.path) == data
-    assert case.node.engine.content_set.trash_bytes // MB == 1
+    # The trash's total would not do: a slow write through a mount also leaves a version of the half-written file there.
+    assert case.pool.run(case.node.tree.versions("other/1"))[0].size_bytes == MB
+    with pytest.raises(NotFoundError):
+        case.pool.run(case.node.tree.versions("other/0"))
 
 
 @pytest.mark.release_cases(spare=4)
