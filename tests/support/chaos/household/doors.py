@@ -11,12 +11,14 @@ import subprocess
 import time
 from contextlib import closing, suppress
 from enum import StrEnum
+from itertools import takewhile
 from urllib.parse import urlencode
 
 from pools.entrances import signed_for_s3
 from stand_ins.webdav_drive import sign_in
 
 from chaos.ledger import digest_of, is_within
+from ralnode.api._refusals import _RATE_LIMIT_NOTICE
 
 _PATIENCE_SECONDS = 220
 """A client gives up only long after the referee has complained."""
@@ -26,6 +28,7 @@ class Reason(StrEnum):
     QUOTA = "a quota"
     ROOM = "no room"
     MACHINE_OFF = "a machine that is off"
+    ROOM_OR_MACHINE_OFF = "no room, or a machine that is off"
     RIGHTS = "rights"
     NO_ANSWER = "no connection"
     OTHER = "another reason"
@@ -226,7 +229,8 @@ class Mounted:
 def mount_refusal(mount, path, error):
     """Return the Refusal for the text of a program's error. It has the mount's last words about the path's folder.
 
-    SQLite hides the errno, so those words also give its reason.
+    SQLite hides the errno, so those words also give its reason. If the log has reached its limit of lines since then,
+    the refusal's own line may be missing, and either reason may hold.
     """
     folder = re.escape(path.rpartition("/")[0])
     lines = mount.read_log().splitlines()  # the mount does not repeat an equal line, so an old one may apply
@@ -235,8 +239,12 @@ def mount_refusal(mount, path, error):
     reason = reasons[found[0]] if found else Reason.OTHER
     subject = f"{folder}/" if reason in (Reason.QUOTA, Reason.ROOM) else f"{folder}/|a file: |the node does not answer"
     words = next((line for line in reversed(lines) if re.search(subject, line)), "")
-    if words and re.match("SQLITE_(FULL|IOERR|CANTOPEN|CORRUPT)", error):
-        reason = Reason.ROOM if "no room" in words else Reason.MACHINE_OFF
+    if re.match("SQLITE_(FULL|IOERR|CANTOPEN|CORRUPT)", error):
+        later_lines = takewhile(lambda line: line != words, reversed(lines))
+        if any(_RATE_LIMIT_NOTICE in line for line in (words, *later_lines)):
+            reason = Reason.ROOM_OR_MACHINE_OFF
+        elif words:
+            reason = Reason.ROOM if "no room" in words else Reason.MACHINE_OFF
     return Refusal(reason, f"{words} {error}")
 
 
