@@ -11,24 +11,23 @@ import subprocess
 import time
 from contextlib import closing, suppress
 from enum import StrEnum
-from itertools import takewhile
 from urllib.parse import urlencode
 
 from pools.entrances import signed_for_s3
 from stand_ins.webdav_drive import sign_in
 
 from chaos.ledger import digest_of, is_within
-from ralnode.api._refusals import _RATE_LIMIT_NOTICE
 
 _PATIENCE_SECONDS = 220
 """A client gives up only long after the referee has complained."""
+_ROUTINE_ANSWER = re.compile(r" \((?!EIO|ENOSPC|EDQUOT)E[A-Z]+\): ")
+"""Matches a mount's line about an answer that working programs provoke, such as ENOENT."""
 
 
 class Reason(StrEnum):
     QUOTA = "a quota"
     ROOM = "no room"
     MACHINE_OFF = "a machine that is off"
-    ROOM_OR_MACHINE_OFF = "no room, or a machine that is off"
     RIGHTS = "rights"
     NO_ANSWER = "no connection"
     OTHER = "another reason"
@@ -229,8 +228,7 @@ class Mounted:
 def mount_refusal(mount, path, error):
     """Return the Refusal for the text of a program's error. It has the mount's last words about the path's folder.
 
-    SQLite hides the errno, so those words also give its reason. If the log has reached its limit of lines since then,
-    the refusal's own line may be missing, and either reason may hold.
+    SQLite hides the errno, so those words also give its reason.
     """
     folder = re.escape(path.rpartition("/")[0])
     lines = mount.read_log().splitlines()  # the mount does not repeat an equal line, so an old one may apply
@@ -238,13 +236,10 @@ def mount_refusal(mount, path, error):
     found = re.search("|".join(reasons), error)
     reason = reasons[found[0]] if found else Reason.OTHER
     subject = f"{folder}/" if reason in (Reason.QUOTA, Reason.ROOM) else f"{folder}/|a file: |the node does not answer"
-    words = next((line for line in reversed(lines) if re.search(subject, line)), "")
-    if re.match("SQLITE_(FULL|IOERR|CANTOPEN|CORRUPT)", error):
-        later_lines = takewhile(lambda line: line != words, reversed(lines))
-        if any(_RATE_LIMIT_NOTICE in line for line in (words, *later_lines)):
-            reason = Reason.ROOM_OR_MACHINE_OFF
-        elif words:
-            reason = Reason.ROOM if "no room" in words else Reason.MACHINE_OFF
+    failures = (line for line in reversed(lines) if not _ROUTINE_ANSWER.search(line))
+    words = next((line for line in failures if re.search(subject, line)), "")
+    if words and re.match("SQLITE_(FULL|IOERR|CANTOPEN|CORRUPT)", error):
+        reason = Reason.ROOM if "no room" in words else Reason.MACHINE_OFF
     return Refusal(reason, f"{words} {error}")
 
 

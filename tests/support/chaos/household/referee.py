@@ -199,7 +199,6 @@ class Referee:
             Reason.QUOTA: self._doubt_quota,
             Reason.ROOM: self._doubt_room,
             Reason.MACHINE_OFF: self._doubt_machine_off,
-            Reason.ROOM_OR_MACHINE_OFF: lambda each: self._doubt_room(each) and self._doubt_machine_off(each),
             Reason.NO_ANSWER: self._doubt_no_answer,
             Reason.OTHER: lambda _request: "nothing stood in its way",
         }[refusal.reason](request)

@@ -53,7 +53,8 @@ class Household(Trial):
         self._resources = Resources(peer_ports={node.peer_ports["tcp"] for node in self.nodes})
         self._memory_file = folder / memory_log.FILE
         self._memory_log = memory_log.MemoryLog(self._memory_file)
-        self._mounts = [Mount(self.attic), Mount(self.laptop)]
+        # Only at debug level does a mount log every refusal, and the referee needs the reasons.
+        self._mounts = [Mount(self.attic, "--debug"), Mount(self.laptop, "--debug")]
         self._history = History(self.nodes, lambda path: any(is_within(path, each) for each in _KEPT_FOLDERS))
         self._is_killed = False
         self._is_measuring = True
