@@ -132,6 +132,27 @@ async def test_a_peer_gets_no_preloads_in_place_of_a_busy_owner(nodes):
         assert await peers_with(nodes, [block]) == ([ready] if ready in owners else [])
 
 
+async def test_a_backlog_that_is_being_read_when_the_write_ends_still_arrives(nodes, monkeypatch):
+    writer = nodes[0]
+    doubtful, anchor = doubtful_leaves_and_anchor(6)
+    content_by_key = {block.key: block.data for block in doubtful}
+    may_answer = asyncio.Event()
+
+    async def read_slowly(keys):
+        await may_answer.wait()
+        return [content_by_key[key] for key in keys]
+
+    monkeypatch.setattr(writer.pusher, "storage", SimpleNamespace(get_many=read_slowly))
+    async with await begin(writer) as transaction:
+        await put(transaction, doubtful)
+        await transaction.put([anchor])
+    sending = list(transaction._preloader._sending)
+    transaction.close()
+    may_answer.set()
+    await asyncio.gather(*sending)
+    assert await peers_with(nodes, doubtful)
+
+
 async def test_an_unreadable_backlog_fails_no_write_and_is_given_up_when_the_write_ends(nodes, monkeypatch):
     writer = nodes[0]
     doubtful, anchor = doubtful_leaves_and_anchor(5)
