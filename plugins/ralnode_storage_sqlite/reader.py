@@ -253,14 +253,15 @@ class Reader:
         epoch = None if uncached or job.linked else self._verified.epoch
         if epoch is not None:
             self._tampering.is_tampered(job.file, descriptor)
-        start = pieces[0][1].offset
-        length = pieces[-1][1].offset + pieces[-1][1].length - start
+        start, length = _extent(pieces)
         if uncached:
             self._disk.drop_cache(descriptor, start, length)
-        if len(pieces) > 1:
-            self._disk.will_read(descriptor, start, length)
+        spans = list(_spans(pieces))
+        if len(spans) > 1:
+            for span in spans:
+                self._disk.will_read(descriptor, *_extent(span))
         outcome = ReadResult()
-        for span in _spans(pieces):
+        for span in spans:
             outcome.add(self._read_span(descriptor, span, epoch, job.linked))
         if uncached:
             self._disk.drop_cache(descriptor, start, length)
@@ -272,10 +273,9 @@ class Reader:
         """Read and verify neighbouring blocks with one call, or singly after an error. If `epoch` is None, hash even
         those verified recently.
         """
-        start = span[0][1].offset
-        end = span[-1][1].offset + span[-1][1].length
+        start, length = _extent(span)
         try:
-            data = self._read_twice(descriptor, end - start, start)
+            data = self._read_twice(descriptor, length, start)
         except OSError as error:
             if len(span) == 1:
                 return ReadResult(failed=[ReadFailure(span, error, linked, self._is_readable_elsewhere(descriptor))])
@@ -285,7 +285,7 @@ class Reader:
             verify = partial(self._verify_unless_recent, epoch)
         if len(span) == 1:
             return verify(span[0], data)
-        view = memoryview(data)[: end - start]
+        view = memoryview(data)[:length]
         return _combined(verify(piece, _cut(view, piece[1], start)) for piece in span)
 
     def _read_twice(self, descriptor: int, length: int, offset: int) -> bytes:
@@ -320,6 +320,12 @@ def within_bytes(pieces: Sequence[Piece], limit_bytes: int) -> Sequence[Piece]:
         if count and size_bytes > limit_bytes:
             return pieces[:count]
     return pieces
+
+
+def _extent(pieces: Sequence[Piece]) -> tuple[int, int]:
+    """Return the offset and length of the range that holds these blocks, which are in ascending order in one file."""
+    first, last = pieces[0][1], pieces[-1][1]
+    return first.offset, last.offset + last.length - first.offset
 
 
 def _cut(view: memoryview, place: Place, start: int) -> bytes:
