@@ -62,7 +62,9 @@ PLAN_SECONDS_BUDGET: Final = 5.0
 """The time that a planner may take according to its contract. A slower plan is logged as a warning."""
 
 PLAN_SECONDS_MAX: Final = 120.0
-"""The time after which a plan is abandoned. Its thread cannot be stopped, and no new plan starts until it ends."""
+"""The time after which a plan for up to a million blocks is abandoned. Its thread cannot be stopped, and no new plan
+starts until it ends.
+"""
 
 SAVE_RETRY_SECONDS: Final = 10.0
 """The pause between attempts to save the engine's state while the disk is full or read-only."""

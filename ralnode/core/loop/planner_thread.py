@@ -24,7 +24,7 @@ from ralnode.engine.events import ComputePlan, PlanComputed
 from ralnode.engine.placement.plan_computation import place
 
 _BUDGET_BLOCKS: Final = 1_000_000
-"""The number of blocks that the planner's time budget covers. For a larger pool, the budget grows in proportion."""
+"""The number of blocks that the planner's budget and time limit cover. For a larger pool, both grow in proportion."""
 
 
 @dataclass(eq=False)
@@ -50,13 +50,15 @@ class PlannerThread:
             reason = "it is still busy with an earlier view"
             await self.inbox.put(PlanComputed(effect.epoch, None, 0.0, reason))
             return
+        size_factor = max(1, effect.task.snapshot.demand.block_count / _BUDGET_BLOCKS)
+        budget_seconds = self.budget_seconds * size_factor
+        seconds_max = self.seconds_max * size_factor
         try:
-            async with asyncio.timeout(self.seconds_max):
+            async with asyncio.timeout(seconds_max):
                 outcome = await self._in_thread(effect)
             self._thread = None  # it has answered, but may stay alive for a moment
         except TimeoutError:
-            outcome = PlanComputed(effect.epoch, None, self.seconds_max, f"no plan within {self.seconds_max:.0f} s")
-        budget_seconds = self.budget_seconds * max(1, effect.task.snapshot.demand.block_count / _BUDGET_BLOCKS)
+            outcome = PlanComputed(effect.epoch, None, seconds_max, f"no plan within {seconds_max:.0f} s")
         if outcome.outcome is not None and outcome.seconds > budget_seconds:
             self.log_event(
                 "warning", f"the planner took {outcome.seconds:.1f} s of the {budget_seconds:.0f} s it may take"

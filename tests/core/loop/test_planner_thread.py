@@ -11,6 +11,7 @@ import pytest
 from waits import LIMIT_SECONDS
 
 from ralnode.api import Blocks, Demand, Plan, PlanNode, View
+from ralnode.core.loop import planner_thread
 from ralnode.core.loop.planner_thread import PlannerThread
 from ralnode.engine.blockmap.block_rows import Rows
 from ralnode.engine.blockmap.snapshot import Snapshot
@@ -95,6 +96,16 @@ async def test_a_slow_planner_is_reported_and_its_plan_taken(bench: Any) -> None
     assert found.seconds >= 0.02
     assert bench.said[0][0] == "warning"
     assert "of the 0 s it may take" in bench.said[0][1]
+
+
+async def test_the_time_limit_grows_with_the_pool(bench, monkeypatch):
+    """With a fixed limit, a slow machine in a large pool abandoned every plan, and so could repair nothing."""
+    seconds_max = 0.001
+    seconds_for_each_block = LIMIT_SECONDS
+    monkeypatch.setattr(planner_thread, "_BUDGET_BLOCKS", seconds_max / seconds_for_each_block)
+    found = await computed(bench, lambda view: time.sleep(0.05) or PLAN, seconds_max=seconds_max)
+    assert found.reason == ""
+    assert is_taken(found)
 
 
 async def test_a_planner_that_hangs_is_given_up_and_not_called_again_meanwhile(bench: Any) -> None:
