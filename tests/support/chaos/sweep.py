@@ -24,7 +24,10 @@ from typing import NamedTuple
 
 from chaos import shim
 
-STEPS = ("start", "key", "small", "put", "large", "capacity", "read", "move", "delete", "stop", "restart", "reread")
+STEPS = (
+    *("start", "key", "small", "put", "large", "capacity", "read", "move", "delete", "touch"),
+    *("stop", "restart", "reread"),
+)
 _GROWS, _SYNCS, _BY_PATH, _OPENS = 4, 8, 16, 32
 """As in shim_disk.c."""
 

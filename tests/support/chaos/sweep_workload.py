@@ -1,12 +1,13 @@
 """The requests of the error sweep, and what the pool may hold after the answers that they got."""
 
 import hashlib
-from contextlib import closing
+from contextlib import closing, contextmanager
 from dataclasses import asdict
 from http.client import HTTPConnection, HTTPException
-from itertools import count
+from itertools import count, islice
 
 from interop.gateways import is_open
+from mounting.clients import RawMount
 from pools.spawned_pool import write_tree
 from stand_ins.webdav_drive import sign_in
 from waits import wait_for
@@ -14,6 +15,7 @@ from waits import wait_for
 from ralnode.api import NotFoundError, RalnodeError, UnavailableError
 from ralnode.cli.upload_frames import count_upload, pack
 from ralnode.control.protocol.frames import Tag
+from ralnode_command_mount import messages
 
 REFUSALS = (RalnodeError, OSError, HTTPException)
 
@@ -28,6 +30,8 @@ _LATE = {"late": _content("late", 9_000)}
 _LAST = {"last": _content("last", 9_000)}
 _PUT = {"small/put": _content("put", 7_000)}
 _PATHS = (*_SMALL, *_LARGE, *_PUT, *_LATE, *_LAST, "moved")
+_FIRST_MTIME_NS = 4 * 10**18
+"""A date in 2096, which is later than any that the folder has by itself."""
 
 
 def write_sources(folder):
@@ -43,6 +47,9 @@ class Workload:
         self._key_numbers = count()
         self._states = [{}]
         """Each content by path that the answers allow."""
+        self._mtimes_ns = count(_FIRST_MTIME_NS, 10**9)
+        self._flushed_mtime_ns = 0
+        """The latest date of the folder `small` whose flush has succeeded."""
 
     def key(self):
         name = f"key{next(self._key_numbers)}"
@@ -66,6 +73,10 @@ class Workload:
         found = {path: content for path in _PATHS if (content := self._read(path)) is not None}
         sizes = [{path: len(content) for path, content in state.items()} for state in (found, *self._states)]
         assert found in self._states, f"the pool has {sizes[0]}, but the answers allow only {sizes[1:]}"
+        if self._flushed_mtime_ns:
+            with self._as_mount() as ask:
+                folder = messages.MountEntry.from_wire(ask(messages.Stat("small")))
+            assert folder.attributes.mtime_ns >= self._flushed_mtime_ns, "a flushed date was lost"
 
     def move(self):
         self._change(
@@ -79,6 +90,14 @@ class Workload:
             lambda: self._node.client.command("rm", {"path": "small/c", "now": True}),
         )
 
+    def touch(self):
+        """Set a folder's date in a deferred commit and flush it, twice. The second flush follows a durable one."""
+        with self._as_mount() as ask:
+            for mtime_ns in islice(self._mtimes_ns, 2):
+                ask(messages.TouchFolder("small", mtime_ns))
+                ask(messages.Flush())
+                self._flushed_mtime_ns = mtime_ns
+
     def late(self):
         self._add("late", _LATE)
 
@@ -90,6 +109,20 @@ class Workload:
         self._states = [*self._states, *(state for state in changed if state not in self._states)]
         request()
         self._states = changed
+
+    @contextmanager
+    def _as_mount(self):
+        """Yield a function that sends a mount's request, and returns its answer or raises OSError."""
+
+        def ask(request):
+            code, answer = mount.ask(request)
+            if code:
+                raise OSError(code, answer)
+            return answer
+
+        with RawMount(self._node) as mount:
+            ask(messages.Hello("", is_read_only=False, features=messages.FEATURES))
+            yield ask
 
     def _add(self, name, files):
         top = self._sources / name
