@@ -20,8 +20,8 @@ from chaos.ledger import digest_of, is_within
 
 _PATIENCE_SECONDS = 220
 """A client gives up only long after the referee has complained."""
-_ROUTINE_ANSWER = re.compile(r" \((?!EIO|ENOSPC|EDQUOT)E[A-Z]+\): ")
-"""Matches a mount's line about an answer that working programs provoke, such as ENOENT."""
+_ROUTINE_ANSWER = re.compile(r" \((ENOENT|EEXIST|ENOTEMPTY|ENODATA|ENOSYS|ENOTSUP|ENOTTY|ERANGE)\): ")
+"""Matches a mount's line about an answer that working programs provoke."""
 
 
 class Reason(StrEnum):
@@ -231,7 +231,7 @@ def mount_refusal(mount, path, error):
     SQLite hides the errno, so those words also give its reason.
     """
     folder = re.escape(path.rpartition("/")[0])
-    lines = mount.read_log().splitlines()  # the mount does not repeat an equal line, so an old one may apply
+    lines = mount.read_log().splitlines()  # a repeated failure of the node is logged once, so an old line may apply
     reasons = {"quota exceeded": Reason.QUOTA, "No space": Reason.ROOM, "Input/output error": Reason.MACHINE_OFF}
     found = re.search("|".join(reasons), error)
     reason = reasons[found[0]] if found else Reason.OTHER
@@ -239,7 +239,7 @@ def mount_refusal(mount, path, error):
     failures = (line for line in reversed(lines) if not _ROUTINE_ANSWER.search(line))
     words = next((line for line in failures if re.search(subject, line)), "")
     if words and re.match("SQLITE_(FULL|IOERR|CANTOPEN|CORRUPT)", error):
-        reason = Reason.ROOM if "no room" in words else Reason.MACHINE_OFF
+        reason = Reason.ROOM if re.search("no room|ENOSPC", words) else Reason.MACHINE_OFF
     return Refusal(reason, f"{words} {error}")
 
 
