@@ -102,6 +102,7 @@ async def test_the_time_limit_grows_with_the_pool(bench, monkeypatch):
     """With a fixed limit, a slow machine in a large pool abandoned every plan, and so could repair nothing."""
     seconds_max = 0.001
     seconds_for_each_block = LIMIT_SECONDS
+    # With a limit that covers only a fraction of a block, this pool counts as huge.
     monkeypatch.setattr(planner_thread, "_BUDGET_BLOCKS", seconds_max / seconds_for_each_block)
     found = await computed(bench, lambda view: time.sleep(0.05) or PLAN, seconds_max=seconds_max)
     assert found.reason == ""

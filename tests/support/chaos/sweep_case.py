@@ -207,7 +207,7 @@ class Runner:
                 self._try(step)
             assert self._node.is_running or not again, f"it exits with {self._node.exit_code}"
         self._node.kill()
-        self._node.settings = ""  # no further call hangs, but a busy machine could exceed the short `disk_timeout`
+        self._node.settings = ""  # the fault is over, and a busy machine could exceed the short `disk_timeout`
         self._start()
         self._workload.read()
         for step in again if self._errors else ():

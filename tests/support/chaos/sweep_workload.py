@@ -31,7 +31,7 @@ _LAST = {"last": _content("last", 9_000)}
 _PUT = {"small/put": _content("put", 7_000)}
 _PATHS = (*_SMALL, *_LARGE, *_PUT, *_LATE, *_LAST, "moved")
 _FIRST_MTIME_NS = 4 * 10**18
-"""A date in 2096, which is later than any that the folder has by itself."""
+"""A date in 2096, which is later than the folder's real mtime."""
 
 
 def write_sources(folder):
@@ -49,7 +49,7 @@ class Workload:
         """Each content by path that the answers allow."""
         self._mtimes_ns = count(_FIRST_MTIME_NS, 10**9)
         self._flushed_mtime_ns = 0
-        """The latest date of the folder `small` whose flush has succeeded."""
+        """The last flushed mtime of the folder `small`."""
 
     def key(self):
         name = f"key{next(self._key_numbers)}"
@@ -91,7 +91,7 @@ class Workload:
         )
 
     def touch(self):
-        """Set a folder's date in a deferred commit and flush it, twice. The second flush follows a durable one."""
+        """Set a folder's date in a deferred commit and flush it, twice. The second flush copies only the WAL's tail."""
         with self._as_mount() as ask:
             for mtime_ns in islice(self._mtimes_ns, 2):
                 ask(messages.TouchFolder("small", mtime_ns))
