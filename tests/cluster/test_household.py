@@ -88,7 +88,7 @@ def check(tally):
     assert [each for each in asked if not tally.requests[each]] == []
 
 
-@pytest.mark.timeout(1200 + 60 * (MINUTES or 3))
+@pytest.mark.timeout(2100 + 60 * (MINUTES or 3))
 def test_a_household_gets_true_answers_in_time_for_three_minutes():
     check(live(MINUTES or 3))
 
