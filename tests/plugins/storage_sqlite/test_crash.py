@@ -160,7 +160,9 @@ async def check(folder: Path, truth: Truth, explain: Callable[[str], str]) -> No
 async def test_no_acknowledged_change_is_missing_after_kill_9(tmp_path: Path, victims: Victims) -> None:
     acknowledged_count = 0
     truth, folder = Truth(), tmp_path / "0"
-    for number in range(ROUNDS):
+    for number in range(5 * ROUNDS):  # a busy machine needs more rounds, because its children do less before the kill
+        if number >= ROUNDS and acknowledged_count > ROUNDS:
+            break
         if number % ROUNDS_PER_STORE == 0:
             shutil.rmtree(folder, ignore_errors=True)
             acknowledged_count += truth.acknowledged_count
