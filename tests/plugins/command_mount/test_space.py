@@ -24,12 +24,14 @@ from waits import wait_for
 
 pytestmark = [pytest.mark.slow, needs_fuse]
 
+CAPACITY_BYTES = 50_000_000
+
 
 @pytest.fixture(scope="module")
 def mount():
     with Pool() as pool:
         machine = pool.machine("solo")
-        machine.config.write_text(machine.config.read_text().replace("400 MB", "50 MB"))
+        machine.config.write_text(machine.config.read_text().replace("400 MB", f"{CAPACITY_BYTES} B"))
         with Mount(machine.start()) as mount:
             yield mount
         assert "Traceback" not in machine.read_log(), machine.read_log()
@@ -53,10 +55,13 @@ def free_bytes(folder):
 
 
 def fill(folder):
-    """Write files until not even a small one is accepted."""
+    """Write files until not even a small one is accepted.
+
+    Room can return during any round: when an open file is committed, it releases what it had reserved ahead.
+    """
     for size_bytes in (4 * MIB, MIB // 4, 20_000):
         with fails_with(errno.ENOSPC):
-            for number in range(100):
+            for number in range(CAPACITY_BYTES // size_bytes + 1):
                 (folder / f"filler {size_bytes} {number}").write_bytes(os.urandom(size_bytes))
 
 
