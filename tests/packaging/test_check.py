@@ -118,6 +118,11 @@ def test_root_lets_an_ordinary_user_run_the_quick_tier_of_ci_and_runs_the_slow_t
     assert "as-user" not in check("--all", USER_ID="1000")[1]
 
 
+def test_the_output_of_ci_ends_with_the_reason_why_a_step_in_the_background_failed(check):
+    done, _ = check("--all", failing="systemd-test")
+    assert "the stand-in fails" in done.stdout.partition("== times")[2]
+
+
 def test_a_path_runs_all_its_tests(check):
     assert "tests.xml tests/sim\n" in check("tests/sim")[1]
 

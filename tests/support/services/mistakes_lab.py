@@ -19,6 +19,8 @@ from services.guide_lab import PATIENCE_SECONDS, ROOT, boot_lab, run_in_terminal
 
 MACHINES = NAS, ATTIC = ("nas", "attic")
 REMEDIES_MAX = 8
+REPEATED_CHARS_MAX = 1200
+"""The length of the end of a failed case's transcript that is shown again after the last case."""
 TAKE_PICTURES = "mkdir -p 'Pictures/Our holiday' && cd Pictures && echo cat >cat.jpg && seq 700000 >'Our holiday/film'"
 CHECKSUMS = "find . -type f -exec sha256sum {} + | cut -c1-64 | sort -u"
 FIREWALL = "for rule in '6 sport 10090' '17 dport 9090'; do sudo ip rule %s ipproto $rule blackhole; done"
@@ -250,7 +252,7 @@ def play(case, owner):
         assert not owner.has_followed_remedy, "the remedy has not outlasted a reboot"
     assert case.cause in " ".join(owner.transcript.split()), f"no message has said: {case.cause}"
     if any("plan use" in line.command for line in case.lines):
-        assert not failed
+        assert not failed, f"these commands failed: {failed}"
         assert '"planner": "random/' in owner.must(ATTIC, "sudo ralnode status --json")
         owner.must(*SWAP_BACK)
 
@@ -281,9 +283,10 @@ def main():
                 print(f"ok    {name} ({time.monotonic() - began:.0f} s)", flush=True)
             except AssertionError as error:
                 print(f"{owner.transcript}WRONG {name}: {error}", flush=True)
-                wrong.append(name)
+                last_screens = owner.transcript[-REPEATED_CHARS_MAX:]
+                wrong.append(f"...{last_screens}WRONG {name}: {error}")
     if wrong:
-        raise SystemExit(f"these cases went wrong: {'; '.join(wrong)}")
+        raise SystemExit("\n".join(["These cases went wrong:", *wrong]))
 
 
 if __name__ == "__main__":
