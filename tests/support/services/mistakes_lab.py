@@ -23,8 +23,23 @@ REPEATED_CHARS_MAX = 1200
 """The length of the end of a failed case's transcript that is shown again after the last case."""
 TAKE_PICTURES = "mkdir -p 'Pictures/Our holiday' && cd Pictures && echo cat >cat.jpg && seq 700000 >'Our holiday/film'"
 CHECKSUMS = "find . -type f -exec sha256sum {} + | cut -c1-64 | sort -u"
-FIREWALL = "for rule in '6 sport 10090' '17 dport 9090'; do sudo ip rule %s ipproto $rule blackhole; done"
-"""Drops the answers of TCP (6) and all packets of UDP (17) on the nodes' ports."""
+FIREWALL_UNIT = """\
+[Unit]
+Before=ralnode.service
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=ip rule add ipproto 6 sport 10090 blackhole
+ExecStart=ip rule add ipproto 17 dport 9090 blackhole
+ExecStop=ip rule delete ipproto 6 sport 10090 blackhole
+ExecStop=ip rule delete ipproto 17 dport 9090 blackhole
+[Install]
+WantedBy=multi-user.target"""
+"""Drops the answers of TCP (6) and all packets of UDP (17) on the nodes' ports. At a boot, it starts before the node."""
+ENABLE_FIREWALL = (
+    f"echo '{FIREWALL_UNIT}' | sudo tee /etc/systemd/system/firewall.service && sudo systemctl enable --now firewall"
+)
+DISABLE_FIREWALL = "sudo systemctl disable --now firewall || true"
 MOUNT_DISK = (
     "echo '/.disk1 /mnt/disk1 none bind' | sudo tee /etc/fstab && sudo systemctl daemon-reload && "
     "sudo mkdir -p /mnt/disk1 && sudo mount /mnt/disk1"
@@ -186,7 +201,7 @@ class Owner:
         text = " ".join(screen.split())
         lines = [Line(machine, command) for command in local_remedy(screen)]
         if "firewalls of both machines let TCP 10090 and UDP 9090 through" in text and "does not answer" in text:
-            lines = [Line(each, f"{FIREWALL % 'delete'}; true") for each in MACHINES]
+            lines = [Line(each, DISABLE_FIREWALL) for each in MACHINES]
         elif "`ralnode invite`" in text and "If its address has changed" not in text:
             lines = [INVITE, JOIN]
         for line in lines:
@@ -236,12 +251,10 @@ def play(case, owner):
     for machine in MACHINES:
         owner.must(machine, TAKE_PICTURES)
         if case.has_firewall:
-            owner.must(machine, FIREWALL % "add")
+            owner.must(machine, ENABLE_FIREWALL)
     failed = [line for line in case.lines if owner.type(*line)[0] != 0]
     for machine in MACHINES:
         owner.reboot(machine)
-        if case.has_firewall:
-            owner.must(machine, FIREWALL % "add")
     for line in failed:
         owner.insist(line)
     owner.read_status_until_safe()
