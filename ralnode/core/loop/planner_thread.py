@@ -53,9 +53,12 @@ class PlannerThread:
         size_factor = max(1, effect.task.snapshot.demand.block_count / _BUDGET_BLOCKS)
         budget_seconds = self.budget_seconds * size_factor
         seconds_max = self.seconds_max * size_factor
+        overdue_seconds = max(self.seconds_max, budget_seconds)
         try:
             async with asyncio.timeout(seconds_max):
-                outcome = await self._in_thread(effect)
+                answer = self._in_thread(effect)
+                await self._warn_if_overdue(answer, overdue_seconds)
+                outcome = await answer
             self._thread = None  # it has answered, but may stay alive for a moment
         except TimeoutError:
             outcome = PlanComputed(effect.epoch, None, seconds_max, f"no plan within {seconds_max:.0f} s")
@@ -64,6 +67,14 @@ class PlannerThread:
                 "warning", f"the planner took {outcome.seconds:.1f} s of the {budget_seconds:.0f} s it may take"
             )
         await self.inbox.put(outcome)
+
+    async def _warn_if_overdue(self, answer: asyncio.Future[PlanComputed], seconds: float) -> None:
+        """Log a warning unless the answer comes within this time. A large pool's time limit can exceed an hour."""
+        await asyncio.wait([answer], timeout=seconds)
+        if not answer.done():
+            self.log_event(
+                "warning", f"the planner is still busy after {seconds:.0f} s; copying and erasing may wait for it"
+            )
 
     def _in_thread(self, effect: ComputePlan) -> asyncio.Future[PlanComputed]:
         """Run the planner in a new daemon thread. A pooled thread would keep the process from exiting if the planner

@@ -8,7 +8,7 @@ from typing import Any
 
 import numpy as np
 import pytest
-from waits import LIMIT_SECONDS
+from waits import LIMIT_SECONDS, NEVER_SECONDS, until
 
 from ralnode.api import Blocks, Demand, Plan, PlanNode, View
 from ralnode.core.loop import planner_thread
@@ -107,6 +107,19 @@ async def test_the_time_limit_grows_with_the_pool(bench, monkeypatch):
     found = await computed(bench, lambda view: time.sleep(0.05) or PLAN, seconds_max=seconds_max)
     assert found.reason == ""
     assert is_taken(found)
+
+
+async def test_an_overdue_plan_of_a_large_pool_is_logged_before_its_time_limit(bench, monkeypatch):
+    seconds_max = 0.001
+    monkeypatch.setattr(planner_thread, "_BUDGET_BLOCKS", seconds_max / NEVER_SECONDS)
+    go = threading.Event()
+    slow = planning(bench, lambda view: go.wait(NEVER_SECONDS) and PLAN, budget_seconds=0, seconds_max=seconds_max)
+    slow.begin(ComputePlan(1, VIEW, TASK))
+    ((level, text),) = await until(lambda: bench.said)
+    assert level == "warning"
+    assert "the planner is still busy" in text
+    go.set()
+    assert is_taken((await bench.until(PlanComputed))[0])
 
 
 async def test_a_planner_that_hangs_is_given_up_and_not_called_again_meanwhile(bench: Any) -> None:
