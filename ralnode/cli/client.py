@@ -10,6 +10,7 @@ import socket
 from collections.abc import Generator, Iterable, Iterator, Mapping
 from contextlib import closing
 from copy import copy
+from functools import cached_property
 from pathlib import Path
 from threading import Thread
 from typing import Any, Final, TypeVar
@@ -33,6 +34,32 @@ Ctrl-C.
 
 LINE_BYTES_MAX: Final = 64 << 20
 """The longest JSON line that is accepted. The status of 10,000 files on 50 nodes is about 10 MB."""
+
+
+class _NoNodeMessage:
+    """The message that no node runs. It is written only when somebody reads it, because its advice runs systemctl, and a
+    mount tries to connect several times a second.
+    """
+
+    def __init__(self, sockets: tuple[Path, ...]) -> None:
+        self._sockets = sockets
+
+    def __str__(self) -> str:
+        searched = " or ".join(map(str, self._sockets))
+        return f"no node is running here (looked at {searched}). {self._advice}"
+
+    @cached_property
+    def _advice(self) -> str:
+        from subprocess import TimeoutExpired
+
+        from ralnode.cli import systemd_service
+
+        if SYSTEM_SOCKET not in self._sockets or not systemd_service.is_installed():
+            return "Start one: ralnode run"
+        try:
+            return systemd_service.advice_if_stopped()
+        except (OSError, TimeoutExpired):
+            return "See: systemctl status ralnode"
 
 
 class NodeClient:
@@ -132,16 +159,7 @@ class NodeClient:
                 ) from None
             except OSError:
                 continue
-        searched = " or ".join(map(str, self._sockets))
-        advice = self._advice_if_stopped()
-        raise UnavailableError(f"no node is running here (looked at {searched}). {advice}")
-
-    def _advice_if_stopped(self) -> str:
-        from ralnode.cli import systemd_service
-
-        if SYSTEM_SOCKET in self._sockets and systemd_service.is_installed():
-            return systemd_service.advice_if_stopped()
-        return "Start one: ralnode run"
+        raise UnavailableError(_NoNodeMessage(self._sockets))
 
     def _refuse_other_node(self) -> None:
         if self._node:

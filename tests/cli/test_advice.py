@@ -1,6 +1,8 @@
 """What a command tells people to type or paste must work when they do so."""
 
+import subprocess
 import sys
+from unittest.mock import Mock
 
 import pytest
 from rich.console import Group
@@ -39,3 +41,17 @@ def test_the_advice_names_systemctl_only_for_an_installed_service(monkeypatch, t
     monkeypatch.setattr(systemd_service, "_SYSTEMD_RUNS", tmp_path / "none")
     with pytest.raises(UnavailableError, match=f"{advice}$"):
         client.NodeClient([tmp_path / socket]).command("status")
+
+
+def test_a_caller_that_only_waits_for_the_service_does_not_run_systemctl(monkeypatch, tmp_path):
+    systemctl = Mock(side_effect=subprocess.TimeoutExpired("systemctl", 100))
+    monkeypatch.setattr(client, "SYSTEM_SOCKET", tmp_path / "system")
+    monkeypatch.setattr(systemd_service, "_UNIT_FILES", [tmp_path])
+    monkeypatch.setattr(systemd_service, "_SYSTEMD_RUNS", tmp_path)
+    monkeypatch.setattr(systemd_service, "_systemctl", systemctl)
+    with pytest.raises(UnavailableError) as raised:
+        client.NodeClient([tmp_path / "system"]).command("status")
+    systemctl.assert_not_called()
+
+    assert str(raised.value).endswith("See: systemctl status ralnode")
+    systemctl.assert_called_once()
