@@ -265,8 +265,8 @@ class WebUi:
             await self._follow_users()
         with suppress(RalnodeError):  # the next round tries again, and the status reports the disk or the clock
             await self._accounts.end_reset_links(self._context.identity)
-        if self._wanted_host() != self._last_wanted_host:
-            await self._move()
+        if self._wanted_host() != self._last_wanted_host or self._move_lock.locked():
+            await self._move()  # this also waits for a move that another task has begun
 
     async def _follow_users(self) -> None:
         """End the sessions and tokens that users have lost, so that they stay ended if a right is given back."""

@@ -343,6 +343,29 @@ async def test_the_page_leaves_this_machine_only_with_a_password(tmp_path: Path)
         await web.ui.stop()
 
 
+async def test_a_command_that_shows_the_address_waits_for_a_move_under_way(web, monkeypatch):
+    move = web.ui._listener.move
+    has_begun = asyncio.Event()
+    may_move = asyncio.Event()
+
+    async def move_later(host):
+        has_begun.set()
+        await may_move.wait()
+        await move(host)
+
+    def wanted_host():
+        if has_begun.is_set():  # the command asks
+            may_move.set()
+        return "127.0.0.2"
+
+    monkeypatch.setattr(web.ui._listener, "move", move_later)
+    monkeypatch.setattr(web.ui, "_wanted_host", wanted_host)
+    web.ui._password_changed()
+    await has_begun.wait()
+    await web.ui.administer("show", {})
+    assert web.ui.url == f"http://127.0.0.2:{web.port}/"
+
+
 async def test_a_page_configured_to_listen_elsewhere_without_a_password_shows_nothing_there(tmp_path: Path) -> None:
     web = Web(tmp_path, listen_host="0.0.0.0")
     await web.ui.start()
