@@ -59,6 +59,7 @@ def test_the_status_lists_only_files_that_need_attention() -> None:
     console.print(status.overview(replace(STATUS, entries=(fine, *reversed(lost)))))
     lines = console.export_text().splitlines()
     assert [line.split("  ")[0] for line in lines if "unavailable" in line] == [f"lost {number}" for number in range(5)]
+    assert "... and 7 more" in lines
     assert "13 files, 13.0 MB: ralnode ls" in lines
 
 

@@ -43,7 +43,10 @@ def overview(status: ClusterStatus) -> RenderableType:
         from ralnode.cli.render import files
 
         unhealthy.sort(key=lambda entry: (_WORST_FIRST.index(entry.health), files.natural_key(entry.name)))
-        parts += [files.table(unhealthy[:FILES_SHOWN_MAX]), Text()]
+        parts.append(files.table(unhealthy[:FILES_SHOWN_MAX]))
+        if len(unhealthy) > FILES_SHOWN_MAX:
+            parts.append(Text(f"... and {len(unhealthy) - FILES_SHOWN_MAX:,} more"))
+        parts.append(Text())
     if status.entries:
         size = format_size(sum(entry.size_bytes for entry in status.entries))
         parts.append(Text(f"{count(sum(entry.file_count for entry in status.entries), 'file')}, {size}: ralnode ls"))
