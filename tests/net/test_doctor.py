@@ -81,6 +81,7 @@ def test_a_wrong_secret_is_distinguished_from_a_machine_that_does_not_answer(mac
     machines.start(1, WRONG, "--peer", there)
     wrong = machines.doctor(1, RALNODE_KNOWN_PEERS=there)
     assert wrong["is_running"]
-    assert found(wrong, "peers")["this is the only machine in the pool"] == "warning"
+    not_joined = [level for text, level in found(wrong, "peers").items() if "node1 has not joined its pool" in text]
+    assert not_joined == ["warning"], wrong
     assert found(wrong, "peers")[f"{there} belongs to another pool: it has another secret"] == "bad"
     assert any("1 node of another pool" in text for text in found(wrong, "mDNS")), wrong
