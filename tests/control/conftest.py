@@ -396,7 +396,7 @@ class ControlNode:
         self.gateways = getattr(self, "gateways", [])
         self.api = FakeControl(self)
         self.namespace.reader.open = self.api.open
-        self.catch_up = AsyncMock()
+        self.catch_up = AsyncMock(contact=SimpleNamespace(unix_ms=0, unheard_peers=set))
         self.extensions = Extensions()
         self.extensions.load(self)
         self.page = FakePage()
