@@ -24,6 +24,7 @@ from typing import Annotated, Final
 import typer
 
 from ralnode.api import NotFoundError, RefusedError, UnavailableError, UsageError
+from ralnode.cli.client import without_diagnosis
 from ralnode.cliapi.node import NodeClient, node_client
 from ralnode.cliapi.process import notify_ready
 from ralnode.cliapi.terminal import clean, global_options
@@ -157,11 +158,12 @@ def _mount(client: NodeClient, options: MountOptions, on_ready: Callable[[], Non
     if not options.guard:
         device.prepare_mount_point(options.mount_point)  # first, so that the cache and the key of a running mount stay
     rclone_session.store_old_cache(client, options)
-    run_mount(options, partial(_find_socket, client), on_ready)
+    run_mount(options, partial(_find_socket, without_diagnosis(client)), on_ready)
 
 
 def _wait_for_node(client: NodeClient) -> None:
     """Return when the node answers. Giving up would restart the unit, and each start delays other services anew."""
+    client = without_diagnosis(client)
     for attempt in count():
         try:
             with suppress(NotFoundError):  # the answer of an older node

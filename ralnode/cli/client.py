@@ -8,9 +8,8 @@ import contextlib
 import json
 import socket
 from collections.abc import Generator, Iterable, Iterator, Mapping
-from contextlib import closing
+from contextlib import closing, suppress
 from copy import copy
-from functools import cached_property
 from pathlib import Path
 from threading import Thread
 from typing import Any, Final, TypeVar
@@ -36,32 +35,6 @@ LINE_BYTES_MAX: Final = 64 << 20
 """The longest JSON line that is accepted. The status of 10,000 files on 50 nodes is about 10 MB."""
 
 
-class _NoNodeMessage:
-    """The message that no node runs. It is written only when somebody reads it, because its advice runs systemctl, and a
-    mount tries to connect several times a second.
-    """
-
-    def __init__(self, sockets: tuple[Path, ...]) -> None:
-        self._sockets = sockets
-
-    def __str__(self) -> str:
-        searched = " or ".join(map(str, self._sockets))
-        return f"no node is running here (looked at {searched}). {self._advice}"
-
-    @cached_property
-    def _advice(self) -> str:
-        from subprocess import TimeoutExpired
-
-        from ralnode.cli import systemd_service
-
-        if SYSTEM_SOCKET not in self._sockets or not systemd_service.is_installed():
-            return "Start one: ralnode run"
-        try:
-            return systemd_service.advice_if_stopped()
-        except (OSError, TimeoutExpired):
-            return "See: systemctl status ralnode"
-
-
 class NodeClient:
     """A client for the first of `sockets` on which a node listens. If `node` is given, commands are forwarded to that
     node.
@@ -70,6 +43,7 @@ class NodeClient:
     def __init__(self, sockets: Iterable[Path], node: str | None = None) -> None:
         self._sockets = tuple(sockets)
         self._node = node
+        self._may_diagnose = True
 
     def on(self, node: str) -> NodeClient:
         """Return a new client on the same sockets whose commands are forwarded to the node with this name or id."""
@@ -159,7 +133,21 @@ class NodeClient:
                 ) from None
             except OSError:
                 continue
-        raise UnavailableError(_NoNodeMessage(self._sockets))
+        searched = " or ".join(map(str, self._sockets))
+        advice = self._advice_if_stopped()
+        raise UnavailableError(f"no node is running here (looked at {searched}). {advice}")
+
+    def _advice_if_stopped(self) -> str:
+        from subprocess import TimeoutExpired
+
+        from ralnode.cli import systemd_service
+
+        if SYSTEM_SOCKET not in self._sockets or not systemd_service.is_installed():
+            return "Start one: ralnode run"
+        if self._may_diagnose:
+            with suppress(OSError, TimeoutExpired):
+                return systemd_service.advice_if_stopped()
+        return "See: systemctl status ralnode"
 
     def _refuse_other_node(self) -> None:
         if self._node:
@@ -167,6 +155,15 @@ class NodeClient:
                 f"this command works with the node on this machine only, not with {self._node!r}: leave --node out, or run it "
                 f"there. Nothing was changed"
             )
+
+
+def without_diagnosis(client: NodeClient) -> NodeClient:
+    """Return a copy of a client that does not ask systemd why the node is down. Use it to retry in a loop, because each
+    diagnosis runs systemctl several times.
+    """
+    copied = copy(client)
+    copied._may_diagnose = False
+    return copied
 
 
 def _target(path: str, params: Mapping[str, Any] | None) -> str:

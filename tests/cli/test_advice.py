@@ -11,6 +11,7 @@ from rich.text import Text
 from ralnode.api import UnavailableError
 from ralnode.cli import client, systemd_service
 from ralnode.cli.output import show_text
+from ralnode_command_mount import command as mount_command
 
 
 @pytest.mark.parametrize("kind", [str, Text, Group])
@@ -43,15 +44,36 @@ def test_the_advice_names_systemctl_only_for_an_installed_service(monkeypatch, t
         client.NodeClient([tmp_path / socket]).command("status")
 
 
-def test_a_caller_that_only_waits_for_the_service_does_not_run_systemctl(monkeypatch, tmp_path):
+@pytest.fixture
+def hung_systemctl(monkeypatch, tmp_path):
     systemctl = Mock(side_effect=subprocess.TimeoutExpired("systemctl", 100))
     monkeypatch.setattr(client, "SYSTEM_SOCKET", tmp_path / "system")
     monkeypatch.setattr(systemd_service, "_UNIT_FILES", [tmp_path])
     monkeypatch.setattr(systemd_service, "_SYSTEMD_RUNS", tmp_path)
     monkeypatch.setattr(systemd_service, "_systemctl", systemctl)
-    with pytest.raises(UnavailableError) as raised:
-        client.NodeClient([tmp_path / "system"]).command("status")
-    systemctl.assert_not_called()
+    return systemctl
 
-    assert str(raised.value).endswith("See: systemctl status ralnode")
-    systemctl.assert_called_once()
+
+def test_the_error_has_its_whole_text_as_a_string_even_if_systemctl_hangs(hung_systemctl):
+    with pytest.raises(UnavailableError) as raised:
+        client.NodeClient([client.SYSTEM_SOCKET]).command("status")
+
+    text = f"no node is running here (looked at {client.SYSTEM_SOCKET}). See: systemctl status ralnode"
+    assert raised.value.args == (text,)
+    hung_systemctl.assert_called_once()
+
+
+def test_a_mount_that_waits_for_the_service_does_not_run_systemctl(hung_systemctl, monkeypatch):
+    monkeypatch.setattr(mount_command, "time", Mock(sleep=Mock(side_effect=InterruptedError)))
+    with pytest.raises(InterruptedError):
+        mount_command._wait_for_node(client.NodeClient([client.SYSTEM_SOCKET]))
+    hung_systemctl.assert_not_called()
+
+
+def test_a_mount_that_reconnects_does_not_run_systemctl(hung_systemctl, monkeypatch):
+    monkeypatch.setattr(mount_command, "_reason_against_node", lambda _client: "")
+    monkeypatch.setattr(mount_command, "rclone_session", Mock())
+    monkeypatch.setattr(mount_command, "run_mount", lambda _options, find_socket, _on_ready: find_socket())
+    with pytest.raises(UnavailableError, match=r"See: systemctl status ralnode$"):
+        mount_command._mount(client.NodeClient([client.SYSTEM_SOCKET]), Mock(), Mock())
+    hung_systemctl.assert_not_called()
