@@ -62,8 +62,8 @@ PLAN_SECONDS_BUDGET: Final = 5.0
 """The time that a planner may take according to its contract. A slower plan is logged as a warning."""
 
 PLAN_SECONDS_MAX: Final = 120.0
-"""The time after which a plan for up to a million blocks is abandoned. Its thread cannot be stopped, and no new plan
-starts until it ends.
+"""The time after which a plan for up to a million blocks is abandoned. The limit grows in proportion for a larger
+pool. The plan's thread cannot be stopped, and no new plan starts until it ends.
 """
 
 SAVE_RETRY_SECONDS: Final = 10.0

@@ -52,16 +52,17 @@ class PlannerThread:
             return
         size_factor = max(1, effect.task.snapshot.demand.block_count / _BUDGET_BLOCKS)
         budget_seconds = self.budget_seconds * size_factor
-        seconds_max = self.seconds_max * size_factor
+        limit_seconds = self.seconds_max * size_factor
+        # The warning comes at a small pool's time limit, but never within the budget.
         overdue_seconds = max(self.seconds_max, budget_seconds)
         try:
-            async with asyncio.timeout(seconds_max):
+            async with asyncio.timeout(limit_seconds):
                 answer = self._in_thread(effect)
                 await self._warn_if_overdue(answer, overdue_seconds)
                 outcome = await answer
             self._thread = None  # it has answered, but may stay alive for a moment
         except TimeoutError:
-            outcome = PlanComputed(effect.epoch, None, seconds_max, f"no plan within {seconds_max:.0f} s")
+            outcome = PlanComputed(effect.epoch, None, limit_seconds, f"no plan within {limit_seconds:.0f} s")
         if outcome.outcome is not None and outcome.seconds > budget_seconds:
             self.log_event(
                 "warning", f"the planner took {outcome.seconds:.1f} s of the {budget_seconds:.0f} s it may take"
@@ -69,7 +70,7 @@ class PlannerThread:
         await self.inbox.put(outcome)
 
     async def _warn_if_overdue(self, answer: asyncio.Future[PlanComputed], seconds: float) -> None:
-        """Log a warning unless the answer comes within this time. A large pool's time limit can exceed an hour."""
+        """Warn if the plan takes longer than `seconds`. A hung planner could otherwise go unnoticed for an hour."""
         await asyncio.wait([answer], timeout=seconds)
         if not answer.done():
             self.log_event(

@@ -18,7 +18,7 @@ DISAGREEING_SECONDS: Final = 10.0
 """The time for which plans may differ without a caveat. They differ for a second or two after every change."""
 CHANGEOVER_SECONDS: Final = 180.0
 """The time for which plans may differ while nodes change their planner. It exceeds the time limit of a plan for a
-million blocks.
+million blocks. In a larger pool, the status may show `checking` until the change ends.
 """
 _GREEN: Final = (Health.HEALTHY, Health.FULL, Health.MOVING)
 

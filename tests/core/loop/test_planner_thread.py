@@ -99,7 +99,7 @@ async def test_a_slow_planner_is_reported_and_its_plan_taken(bench: Any) -> None
 
 
 async def test_the_time_limit_grows_with_the_pool(bench, monkeypatch):
-    """With a fixed limit, a slow machine in a large pool abandoned every plan, and so could repair nothing."""
+    """A fixed limit would make a slow machine in a large pool abandon every plan, and so repair nothing."""
     seconds_max = 0.001
     seconds_for_each_block = LIMIT_SECONDS
     # With a limit that covers only a fraction of a block, this pool counts as huge.

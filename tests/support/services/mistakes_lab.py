@@ -20,7 +20,7 @@ from services.guide_lab import PATIENCE_SECONDS, ROOT, boot_lab, run_in_terminal
 MACHINES = NAS, ATTIC = ("nas", "attic")
 REMEDIES_MAX = 8
 REPEATED_CHARS_MAX = 1200
-"""The length of the end of a failed case's transcript that is shown again after the last case."""
+"""The number of final characters of a failed transcript that the summary repeats."""
 TAKE_PICTURES = "mkdir -p 'Pictures/Our holiday' && cd Pictures && echo cat >cat.jpg && seq 700000 >'Our holiday/film'"
 CHECKSUMS = "find . -type f -exec sha256sum {} + | cut -c1-64 | sort -u"
 FIREWALL_UNIT = """\

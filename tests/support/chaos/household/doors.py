@@ -21,7 +21,7 @@ from chaos.ledger import digest_of, is_within
 _PATIENCE_SECONDS = 220
 """A client gives up only long after the referee has complained."""
 _ROUTINE_ANSWER = re.compile(r" \((ENOENT|EEXIST|ENOTEMPTY|ENODATA|ENOSYS|ENOTSUP|ENOTTY|ERANGE)\): ")
-"""Matches a mount's line about an answer that working programs provoke."""
+"""Matches a mount's log line for an errno that programs get in normal use."""
 
 
 class Reason(StrEnum):
