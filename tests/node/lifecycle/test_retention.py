@@ -23,6 +23,12 @@ def is_healthy(*nodes):
     return all(node.status().health is Health.HEALTHY and node.engine.copies().is_whole for node in nodes)
 
 
+def has_all_copies(*nodes):
+    """A repair evicts only the trash that it must, which may leave the pool full."""
+    green = (Health.HEALTHY, Health.FULL)
+    return all(node.status().health in green and node.engine.copies().is_whole for node in nodes)
+
+
 async def held(node):
     await node.trash.release_holds()
     return len(await node.namespace_db.read(lambda txn: find_holds(txn.table, [""])))
@@ -54,7 +60,7 @@ async def test_trash_older_than_a_week_gives_way_to_a_repair(tmp_path, monkeypat
                 await add(b, tmp_path / f"old{number}", 5_000_000)
                 await b.api.command("rm", {"path": f"old{number}"})
             await until(lambda: len(a.engine.content_set) == 7 and is_healthy(a, b, c))
-        await until(lambda: len(a.engine.active_plan.holders) == 2 and is_healthy(a, b))
+        await until(lambda: len(a.engine.active_plan.holders) == 2 and has_all_copies(a, b))
         kept = {source.name for source in a.engine.content_set.all()}
         assert {"film", "old5"} <= kept
         assert "old0" not in kept
