@@ -14,9 +14,11 @@ from pathlib import Path
 
 from measured import running
 from mounted import Mounted, mounted
+from pairs import sized
 from waits import free_port, wait_for
 
 _HOST = "127.0.0.1"
+_FIRST_FILE_BYTES = sized(512, 8) << 20
 
 
 @dataclass(frozen=True)
@@ -39,7 +41,7 @@ class Seaweed:
 
 @contextmanager
 def seaweed_server(program: str, home: Path) -> Iterator[Seaweed]:
-    """Start the server, and yield once it listens."""
+    """Start the server, and yield once it has stored a large file. The first one can fail while it creates its volumes."""
     home.mkdir()
     ports = {f"{part}.port{kind}": free_port() for part in ("master", "volume", "filer") for kind in ("", ".grpc")}
     command = [program, f"-logdir={home}", "server", f"-dir={home}", f"-ip={_HOST}", f"-ip.bind={_HOST}", "-filer"]
@@ -49,7 +51,12 @@ def seaweed_server(program: str, home: Path) -> Iterator[Seaweed]:
         try:
             server.wait_until(lambda: _is_listening(ports["filer.port.grpc"]), 0.2)
             filer = f"{_HOST}:{ports['filer.port']}.{ports['filer.port.grpc']}"
-            yield Seaweed(program, home, server.process.pid, filer)
+            seaweed = Seaweed(program, home, server.process.pid, filer)
+            with seaweed.mount() as mount:
+                wait_for(
+                    lambda: (mount.path / "first").write_bytes(bytes(_FIRST_FILE_BYTES)), 120, tolerated=(OSError,)
+                )
+            yield seaweed
         finally:
             server.process.kill()  # it takes seconds to stop by itself
 
