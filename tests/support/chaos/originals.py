@@ -29,8 +29,10 @@ def _left_out_says_safe(node, _client):
 
 
 def _page_says_safe(node, client):
+    page = client.watched_page()
+    (node.folder / "last-watched-page.html").write_text(page)  # It explains a complaint about the page.
     folder = re.escape(f"<b>{node.watched}</b>")
-    state = re.search(rf'{folder}.*?class="state[^>]*>([^<]*)', client.watched_page(), re.DOTALL)
+    state = re.search(rf'{folder}.*?class="state[^>]*>([^<]*)', page, re.DOTALL)
     return state is not None and state[1] == _UP_TO_DATE
 
 

@@ -29,6 +29,8 @@ _SIZES = (*[300, 5_000, 40_000] * 10, 300_000, 1_100_000)
 """The last has two leaves, and the one before it too when it comes in a CAR."""
 _WAIT_SECONDS = 5
 _WATCHER_SECONDS = 20
+_PAGE_KEY_DAYS = 3650
+"""The faults of one pool can let more days pass than the 90 for which a key of the page lasts by default."""
 _DRAFT = "draft"
 """A watched file whose name begins so stays on the disk until it has been edited once."""
 _TREE_SIZES = (*[300] * 30, 1_100_000)
@@ -40,16 +42,17 @@ class NodeEntrances(Entrances):
 
     def __init__(self, node, secret):
         self.client, self._ports, self._folder, self._secret = node.client, node.gateway_ports, node.folder, secret
-        self._token = self.client.command("token", {"action": "add", "name": "page", "scopes": ["admin"]})["secret"]
+        request = {"action": "add", "name": "page", "scopes": ["admin"], "days": _PAGE_KEY_DAYS}
+        self._token = self.client.command("token", request)["secret"]
         self._node = node
         self.await_open()
 
     def watched_page(self):
-        """Return the page that lists the watched folders, or an empty string if the node gives none."""
+        """Return the page that lists the watched folders, or the error if the node gives none."""
         try:
             return self._ask("page", "GET", "/watched", {"authorization": f"Bearer {self._token}"})[1].decode()
-        except REFUSALS:
-            return ""
+        except REFUSALS as error:
+            return repr(error)
 
     def delete(self, entrance, path):
         match entrance:
