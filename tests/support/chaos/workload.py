@@ -30,7 +30,7 @@ _SIZES = (*[300, 5_000, 40_000] * 10, 300_000, 1_100_000)
 _WAIT_SECONDS = 5
 _WATCHER_SECONDS = 20
 _PAGE_KEY_DAYS = 3650
-"""The faults of one pool can let more days pass than the 90 for which a key of the page lasts by default."""
+"""Faults can advance the date by more than a page key's default lifetime of 90 days."""
 _DRAFT = "draft"
 """A watched file whose name begins so stays on the disk until it has been edited once."""
 _TREE_SIZES = (*[300] * 30, 1_100_000)
