@@ -12,7 +12,7 @@ from collections import Counter
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
-from pools.entrances import ENTRANCES
+from pools.entrances import ENTRANCES, USABLE_ENTRANCES
 from releases.installed import release
 
 from chaos import shim
@@ -72,7 +72,9 @@ class Tally:
             lines.append(f"{fault.name:26}{self.faults[fault.name]:6}{longest:30.1f} s{fault.detection_seconds:15} s")
         lines += ["", f"{'entrance':14}" + "".join(f"{outcome:>12}" for outcome in _OUTCOMES)]
         for entrance in ENTRANCES:
-            lines.append(f"{entrance:14}" + "".join(f"{self.requests[f'{entrance}/{each}']:12}" for each in _OUTCOMES))
+            counts = "".join(f"{self.requests[f'{entrance}/{each}']:12}" for each in _OUTCOMES)
+            remark = "" if entrance in USABLE_ENTRANCES else "  NOT TESTED, since this machine cannot use FUSE"
+            lines.append(f"{entrance:14}{counts}{remark}")
         pools = ", ".join(f"{count} in {layout} pools" for layout, count in sorted(self.layouts.items()))
         lines += ["", f"{self.faults.total()} faults in {self.seconds:.0f} s: {pools}"]
         lines += [", ".join(f"{count} {what}" for what, count in sorted(self.audit.items()))]
