@@ -32,6 +32,8 @@ CPU_BARS_BESIDE_0_5 = {"rsync": 0.8, "put": 0.8, "rm": 0.85}
 USUAL_BAR = 1.1
 WRITTEN_BAR = 2.2
 LARGE_MIB = sized(64, 8)
+SPARE_PAIR_COUNT = 8
+"""A writer keeps only two of three large files. Further pairs are written while a pool's writer has kept none."""
 
 
 class Side(NamedTuple):
@@ -136,13 +138,18 @@ def planned_count_of_writer(drive):
 def compare_written_bytes(sides, arguments):
     """Yield means for the large files whose writer keeps a copy. A median would hide the occasional waste."""
     size_bytes = round(LARGE_MIB * MIB * arguments.factor)
-    pairs = [
-        in_turn(sides, number, partial(write_large_file, os.urandom(size_bytes)))
-        for number in range(2 * arguments.pairs)
-    ]
-    new, old = ([cost for cost in costs if cost.is_kept_by_writer] for costs in zip(*pairs, strict=True))
+    wanted_count = 2 * arguments.pairs
+    new, old = [], []
+    for number in range(wanted_count + SPARE_PAIR_COUNT):
+        if number >= wanted_count and new and old:
+            break
+        new_cost, old_cost = in_turn(sides, number, partial(write_large_file, os.urandom(size_bytes)))
+        if new_cost.is_kept_by_writer:
+            new.append(new_cost)
+        if old_cost.is_kept_by_writer:
+            old.append(old_cost)
     if not new or not old:
-        leave_out("the bytes written for a large file, since its writer never kept a copy; raise --pairs")
+        leave_out("the bytes written for a large file, since its writer never kept a copy")
         return
     new_written, old_written = (statistics.mean(cost.written_per_byte for cost in costs) for costs in (new, old))
     detail = f"{len(new)} files; the release wrote {old_written:.2f} for {len(old)} files"
