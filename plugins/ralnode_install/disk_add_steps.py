@@ -218,7 +218,7 @@ def _start_steps(disk: Disk, pool: _Pool) -> list[Step]:
                 step.do()
         units.reload_units()
         node_units.copy_address_filter(MAIN, unit)
-        node_units.start_now_and_at_boot(unit)
+        units.start_now_and_at_boot(f"{unit}.service")
 
     def has_joined() -> bool:
         node = disk.status()

@@ -124,9 +124,8 @@ def _unit_steps(
     for unit in map(layout.unit_of, [layout.config, *layout.disk_configs] if start else ()):
         if unit not in nodes.faults:
             what = f"start {unit}.service, now and at every boot"
-            yield Step(
-                what, partial(node_units.start_now_and_at_boot, unit), partial(node_units.runs_now_and_at_boot, unit)
-            )
+            start_unit = partial(units.start_now_and_at_boot, f"{unit}.service")
+            yield Step(what, start_unit, partial(node_units.runs_now_and_at_boot, unit))
 
 
 def _put_program(layout: Layout, program: Program) -> None:

@@ -63,11 +63,6 @@ def runs_now_and_at_boot(unit: str) -> bool:
     return show(unit, "UnitFileState") == "enabled" and show(unit, "ActiveState") == "active"
 
 
-def start_now_and_at_boot(unit: str) -> None:
-    systemctl("reset-failed", f"{unit}.service", may_fail=True)
-    systemctl("enable", "--now", f"{unit}.service")
-
-
 def stop_for_good(unit: str | None = None) -> None:
     """Stop and disable one unit, or the units of all nodes."""
     names = {unit} if unit else {*running(), *enabled()}

@@ -24,6 +24,23 @@ def restart(unit: str) -> None:
     systemctl("restart", unit)
 
 
+def start_now_and_at_boot(unit: str) -> None:
+    """Enable a unit and start it unless it runs, also one that has failed too often. Raises LocalError.
+
+    If the unit is already starting, systemd only waits for that attempt. It may have begun before a fault was mended,
+    so a new attempt follows if it fails.
+    """
+    was_starting = show(unit, "ActiveState") == "activating"
+    systemctl("reset-failed", unit, may_fail=True)
+    try:
+        systemctl("enable", "--now", unit)
+    except LocalError:
+        if not was_starting:
+            raise
+        systemctl("enable", unit)  # The error may also have come from enabling, and must then be reported.
+        restart(unit)
+
+
 def show(unit: str, name: str) -> str:
     """Read one property of a unit."""
     return systemctl("show", "--value", f"--property={name}", unit, may_fail=True).strip()

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from ralnode.api import LocalError, OccupiedError, RefusedError, UnavailableError
 from ralnode.api.files import atomic_write
-from ralnode.internal.units import systemctl
+from ralnode.internal.units import start_now_and_at_boot, systemctl
 from ralnode_command_mount import guard
 from ralnode_command_mount.fuse import device
 from ralnode_command_mount.smb import configuration, samba
@@ -81,7 +81,7 @@ def remove_mount_point(places: Places, mount_point: Path) -> None:
 def start_unit(unit: Path) -> None:
     """Start a unit now and at every boot. Raise LocalError."""
     systemctl("daemon-reload", journal=unit.name)
-    systemctl("enable", "--now", unit.name)
+    start_now_and_at_boot(unit.name)
 
 
 def stop_mount(places: Places, unit: Path, mount_point: Path, *, may_fail: bool = False) -> None:

@@ -1,0 +1,93 @@
+"""Starting a unit while systemd is in the middle of an earlier attempt."""
+
+from pathlib import Path
+from subprocess import CompletedProcess
+
+import pytest
+
+from ralnode.api import LocalError
+from ralnode.cli import system
+from ralnode.internal.layout import Layout
+from ralnode_command_mount.smb.machine import start_unit
+from ralnode_install.install_steps import packaged_install_steps
+from ralnode_install.plan import Plan
+
+
+class Systemd:
+    """Stands in for systemctl. Like systemd, it lets a start share the result of an attempt that is under way."""
+
+    def __init__(self):
+        self.state = "inactive"
+        self.does_current_attempt_work = False
+        self.does_new_attempt_work = True
+        self.can_enable = True
+        self.is_enabled = False
+        self.new_attempt_count = 0
+
+    def run(self, line, **_options):
+        verb = line[1]
+        if verb not in ("enable", "restart"):
+            return CompletedProcess(line, 0, self.state if "--property=ActiveState" in line else "", "")
+        if verb == "enable" and not self.can_enable:
+            return CompletedProcess(line, 1, "", "Read-only file system")
+        self.is_enabled |= verb == "enable"
+        if verb == "enable" and "--now" not in line:
+            return CompletedProcess(line, 0, "", "")
+        if verb == "enable" and self.state == "activating":
+            has_started = self.does_current_attempt_work
+        else:
+            self.new_attempt_count += 1
+            has_started = self.does_new_attempt_work
+        self.state = "active" if has_started else "failed"
+        return CompletedProcess(line, 0 if has_started else 1, "", "")
+
+
+@pytest.fixture
+def systemd(monkeypatch):
+    systemd = Systemd()
+    monkeypatch.setattr(system, "run", systemd.run)
+    monkeypatch.setattr(Layout, "is_running_system", True)
+    return systemd
+
+
+def install_now(root):
+    *_, start = packaged_install_steps(Layout(root), Plan(), start=True)
+    start.do()
+
+
+def start_share(_root):
+    start_unit(Path("ralnode-smb-photos.service"))
+
+
+pytestmark = pytest.mark.parametrize("start", [install_now, start_share])
+
+
+def test_an_attempt_from_before_the_remedy_does_not_fail_the_start(systemd, start, tmp_path):
+    systemd.state = "activating"
+    start(tmp_path)
+    assert systemd.state == "active"
+    assert systemd.is_enabled
+
+
+def test_a_slow_attempt_that_works_is_not_interrupted(systemd, start, tmp_path):
+    systemd.state = "activating"
+    systemd.does_current_attempt_work = True
+    start(tmp_path)
+    assert systemd.state == "active"
+    assert systemd.new_attempt_count == 0
+
+
+@pytest.mark.parametrize("state", ["inactive", "failed", "activating"])
+def test_a_fault_that_remains_is_reported_after_one_new_attempt(systemd, start, tmp_path, state):
+    systemd.state = state
+    systemd.does_new_attempt_work = False
+    with pytest.raises(LocalError, match="See: journalctl -u ralnode"):
+        start(tmp_path)
+    assert systemd.new_attempt_count == 1
+
+
+def test_a_new_attempt_does_not_hide_that_the_unit_cannot_be_enabled(systemd, start, tmp_path):
+    systemd.state = "activating"
+    systemd.can_enable = False
+    with pytest.raises(LocalError, match="Read-only file system"):
+        start(tmp_path)
