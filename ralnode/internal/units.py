@@ -25,10 +25,10 @@ def restart(unit: str) -> None:
 
 
 def start_now_and_at_boot(unit: str) -> None:
-    """Enable a unit and start it unless it runs, also one that has failed too often. Raises LocalError.
+    """Enable a unit, and start it if it is not running. Reset systemd's limit on failed starts first. Raises LocalError.
 
-    If the unit is already starting, systemd only waits for that attempt. It may have begun before a fault was mended,
-    so a new attempt follows if it fails.
+    If a start is in progress, systemd waits for it and begins no new one. That attempt may have begun before the owner
+    mended a fault. If it fails, the unit is therefore started once more.
     """
     was_starting = show(unit, "ActiveState") == "activating"
     systemctl("reset-failed", unit, may_fail=True)
@@ -37,7 +37,7 @@ def start_now_and_at_boot(unit: str) -> None:
     except LocalError:
         if not was_starting:
             raise
-        systemctl("enable", unit)  # The error may also have come from enabling, and must then be reported.
+        systemctl("enable", unit)  # If enabling was what failed, this raises that error again.
         restart(unit)
 
 

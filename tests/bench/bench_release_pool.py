@@ -32,8 +32,8 @@ CPU_BARS_BESIDE_0_5 = {"rsync": 0.8, "put": 0.8, "rm": 0.85}
 USUAL_BAR = 1.1
 WRITTEN_BAR = 2.2
 LARGE_MIB = sized(64, 8)
-SPARE_PAIR_COUNT = 8
-"""A writer keeps only two of three large files. Further pairs are written while a pool's writer has kept none."""
+EXTRA_PAIRS_MAX = 8
+"""The writing node keeps a copy of about two files in three. Extra pairs follow until it has kept one in each pool."""
 
 
 class Side(NamedTuple):
@@ -140,7 +140,7 @@ def compare_written_bytes(sides, arguments):
     size_bytes = round(LARGE_MIB * MIB * arguments.factor)
     wanted_count = 2 * arguments.pairs
     new, old = [], []
-    for number in range(wanted_count + SPARE_PAIR_COUNT):
+    for number in range(wanted_count + EXTRA_PAIRS_MAX):
         if number >= wanted_count and new and old:
             break
         new_cost, old_cost = in_turn(sides, number, partial(write_large_file, os.urandom(size_bytes)))
@@ -149,7 +149,7 @@ def compare_written_bytes(sides, arguments):
         if old_cost.is_kept_by_writer:
             old.append(old_cost)
     if not new or not old:
-        leave_out("the bytes written for a large file, since its writer never kept a copy")
+        leave_out("the bytes written for a large file, since its writer never kept a copy; raise --pairs")
         return
     new_written, old_written = (statistics.mean(cost.written_per_byte for cost in costs) for costs in (new, old))
     detail = f"{len(new)} files; the release wrote {old_written:.2f} for {len(old)} files"

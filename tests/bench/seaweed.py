@@ -41,7 +41,7 @@ class Seaweed:
 
 @contextmanager
 def seaweed_server(program: str, home: Path) -> Iterator[Seaweed]:
-    """Start the server, and yield once it has stored a large file. That upload can fail while volumes are created."""
+    """Start the server, and yield once it has stored a large file. Early uploads can fail while it creates volumes."""
     home.mkdir()
     ports = {f"{part}.port{kind}": free_port() for part in ("master", "volume", "filer") for kind in ("", ".grpc")}
     command = [program, f"-logdir={home}", "server", f"-dir={home}", f"-ip={_HOST}", f"-ip.bind={_HOST}", "-filer"]

@@ -14,18 +14,21 @@ from ralnode_install.plan import Plan
 
 
 class Systemd:
-    """Stands in for systemctl. Like systemd, it lets a start share the result of an attempt that is under way."""
+    """Stands in for systemctl. Like systemd, a start waits for an attempt in progress and returns its result."""
 
     def __init__(self):
         self.state = "inactive"
-        self.does_current_attempt_work = False
-        self.does_new_attempt_work = True
+        self.will_current_attempt_succeed = False
+        self.will_new_attempt_succeed = True
+        self.has_hit_start_limit = False
         self.can_enable = True
         self.is_enabled = False
         self.new_attempt_count = 0
 
     def run(self, line, **_options):
         verb = line[1]
+        if verb == "reset-failed":
+            self.has_hit_start_limit = False
         if verb not in ("enable", "restart"):
             return CompletedProcess(line, 0, self.state if "--property=ActiveState" in line else "", "")
         if verb == "enable" and not self.can_enable:
@@ -34,10 +37,12 @@ class Systemd:
         if verb == "enable" and "--now" not in line:
             return CompletedProcess(line, 0, "", "")
         if verb == "enable" and self.state == "activating":
-            has_started = self.does_current_attempt_work
+            has_started = self.will_current_attempt_succeed
+        elif self.has_hit_start_limit:
+            has_started = False
         else:
             self.new_attempt_count += 1
-            has_started = self.does_new_attempt_work
+            has_started = self.will_new_attempt_succeed
         self.state = "active" if has_started else "failed"
         return CompletedProcess(line, 0 if has_started else 1, "", "")
 
@@ -51,27 +56,35 @@ def systemd(monkeypatch):
 
 
 def install_now(root):
-    *_, start = packaged_install_steps(Layout(root), Plan(), start=True)
-    start.do()
+    *_, start_step = packaged_install_steps(Layout(root), Plan(), start=True)
+    start_step.do()
 
 
 def start_share(_root):
     start_unit(Path("ralnode-smb-photos.service"))
 
 
+# Every test runs with both commands.
 pytestmark = pytest.mark.parametrize("start", [install_now, start_share])
 
 
-def test_an_attempt_from_before_the_remedy_does_not_fail_the_start(systemd, start, tmp_path):
+def test_the_unit_is_started_again_if_the_attempt_in_progress_fails(systemd, start, tmp_path):
     systemd.state = "activating"
     start(tmp_path)
     assert systemd.state == "active"
     assert systemd.is_enabled
 
 
+def test_a_unit_that_has_failed_too_often_is_started(systemd, start, tmp_path):
+    systemd.state = "failed"
+    systemd.has_hit_start_limit = True
+    start(tmp_path)
+    assert systemd.state == "active"
+
+
 def test_a_slow_attempt_that_works_is_not_interrupted(systemd, start, tmp_path):
     systemd.state = "activating"
-    systemd.does_current_attempt_work = True
+    systemd.will_current_attempt_succeed = True
     start(tmp_path)
     assert systemd.state == "active"
     assert systemd.new_attempt_count == 0
@@ -80,7 +93,7 @@ def test_a_slow_attempt_that_works_is_not_interrupted(systemd, start, tmp_path):
 @pytest.mark.parametrize("state", ["inactive", "failed", "activating"])
 def test_a_fault_that_remains_is_reported_after_one_new_attempt(systemd, start, tmp_path, state):
     systemd.state = state
-    systemd.does_new_attempt_work = False
+    systemd.will_new_attempt_succeed = False
     with pytest.raises(LocalError, match="See: journalctl -u ralnode"):
         start(tmp_path)
     assert systemd.new_attempt_count == 1
