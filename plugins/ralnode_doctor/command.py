@@ -76,7 +76,7 @@ def _examine(ctx: typer.Context) -> Diagnosis:
     client = node_client(ctx)
     status, running = _running(client)
     target = Target(config, client, status)
-    findings = [*_check_configuration(config, is_running=status is not None)]
+    findings = [*_check_configuration(target)]
     plugins = load_plugins()  # before the checks, which use the plugins' words for their problems
     parts = list(CHECK_MODULES)
     if _may_disk_hang(status):
@@ -139,16 +139,16 @@ def _running(client: NodeClient) -> tuple[ClusterStatus | None, ConfigAnswer | N
         return None, None
 
 
-def _check_configuration(config: Config, *, is_running: bool) -> list[Finding]:
+def _check_configuration(target: Target) -> list[Finding]:
     """Report where the configuration was read from, its warnings, and whether a node runs."""
+    config = target.config
     read = f"read from {config.path}" if config.path else "no configuration file; only defaults, environment and flags"
     findings = [ok("configuration", read)]
     findings += [warning("configuration", text, "fix it") for text in config.warnings]
-    if is_running:
+    if target.status is not None:
         findings.append(ok("node", "running; the configuration below is the one it uses"))
     else:
-        remedy = "start it: ralnode run. To see why a service stopped: journalctl -u ralnode"
-        findings.append(warning("node", "no node runs on this machine", remedy))
+        findings.append(warning("node", "no node runs on this machine", target.client.advice_if_stopped()))
     return findings
 
 

@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import shutil
 import tempfile
@@ -14,7 +15,7 @@ from ralnode.api import RalnodeError
 from ralnode.api.checks import Finding
 from ralnode.api.quantities import format_size
 from ralnode.identity import secret_file
-from ralnode.identity.data_dir import NODE_FILE
+from ralnode.identity.data_dir import NODE_FILE, READ_ONLY_REMEDY
 from ralnode.identity.identity import KEY_FILE, SECRET_BYTES, SECRET_FILE
 from ralnode.identity.last_start import check_data_dir
 from ralnode.identity.suitability import find_flaw
@@ -29,10 +30,11 @@ def check(target: Target) -> Iterator[Finding]:
         check_data_dir(target.config, os.environ)
     except RalnodeError as error:
         yield bad("data folder", str(error), "fix this first; no node starts until then")
-    yield writable(node.data_dir)
-    yield from kind(_existing(node.data_dir))
-    yield _check_free_space(target, _existing(node.data_dir))
-    yield from _check_key_files(node.data_dir)
+    else:  # After such an error, these checks would describe a folder that is not the node's.
+        yield writable(node.data_dir)
+        yield from kind(_existing(node.data_dir))
+        yield _check_free_space(target, _existing(node.data_dir))
+        yield from _check_key_files(node.data_dir)
     if node.sources_dir is not None and not os.access(node.sources_dir, os.R_OK | os.X_OK):
         remedy = "set [node] sources_dir to a folder that this user may read"
         yield bad("sources", f"{node.sources_dir} cannot be read", remedy)
@@ -47,6 +49,8 @@ def writable(folder: Path) -> Finding:
             return ok("data folder", f"{what} is writable")
     except OSError as error:
         remedy = f"give this user (uid {os.geteuid()}) permission to write there, or set [node] data_dir"
+        if error.errno == errno.EROFS:
+            remedy = READ_ONLY_REMEDY
         return bad("data folder", f"{what} is not writable: {error.strerror}", remedy)
 
 

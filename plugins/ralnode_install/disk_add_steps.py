@@ -16,6 +16,7 @@ from typing import Any
 from ralnode.api import Address, ClusterStatus, NodeStatus, RefusedError, UnavailableError, UsageError
 from ralnode.api._joining import join_fault
 from ralnode.api.quantities import format_size
+from ralnode.cli import systemd_service
 from ralnode.core.config.host import default_host
 from ralnode.identity.data_dir import BOOT_FILE
 from ralnode.identity.data_dir_record import DataDirRecord
@@ -88,8 +89,8 @@ def _ask_main(main: Disk) -> _Pool:
     nodes = main.nodes()
     if not nodes:
         raise UnavailableError(
-            "the main node must run, so that the disk can join its pool. Nothing was changed. Start it: "
-            "sudo systemctl enable --now ralnode"
+            "the main node must run, so that the disk can join its pool. Nothing was changed. "
+            f"{systemd_service.advice_if_stopped()}"
         )
     if fault := join_fault(main.client.ask(ClusterStatus, "status")):
         raise RefusedError(

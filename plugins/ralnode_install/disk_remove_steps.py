@@ -17,6 +17,7 @@ import typer
 
 from ralnode.api import ClusterStatus, RefusedError, UnavailableError
 from ralnode.api.quantities import format_size
+from ralnode.cli import systemd_service
 from ralnode.cli.text import clean
 from ralnode.control.protocol.answers import ChangePreview, DrainAnswer
 from ralnode.identity.data_dir_record import FOLDER
@@ -74,9 +75,7 @@ def _check_removable(disk: Disk, main: Disk, *, is_lost: bool) -> None:
             "disk, set data_dir and run sudo ralnode install; to retire the machine, use ralnode drain"
         )
     if main.status() is None:
-        raise UnavailableError(
-            "the main node must run. Nothing was changed. Start it: sudo systemctl enable --now ralnode"
-        )
+        raise UnavailableError(f"the main node must run. Nothing was changed. {systemd_service.advice_if_stopped()}")
     is_running = disk.status() is not None
     if is_lost and is_running:
         raise RefusedError(

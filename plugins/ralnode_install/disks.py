@@ -131,7 +131,10 @@ def describe(disk: Disk, main: NodeStatus | None) -> DiskLine:
     state = states.get(units.show(disk.unit, "ActiveState"), "stopped")
     if node_units.missing_mount(disk.folder):
         state = "not mounted"
-    warning = f"see why: journalctl -u {disk.unit} -n 20" if state == "failed" else ""
+    warning = ""
+    if state == "failed":
+        restart = f"sudo systemctl reset-failed {disk.unit} && sudo systemctl restart {disk.unit}"
+        warning = f"see why: journalctl -u {disk.unit} -n 20. To start it again: {restart}"
     return DiskLine(disk.name, disk.options.name, *place, state, False, None, None, warning)
 
 

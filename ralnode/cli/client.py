@@ -134,10 +134,11 @@ class NodeClient:
             except OSError:
                 continue
         searched = " or ".join(map(str, self._sockets))
-        advice = self._advice_if_stopped()
+        advice = self.advice_if_stopped()
         raise UnavailableError(f"no node is running here (looked at {searched}). {advice}")
 
-    def _advice_if_stopped(self) -> str:
+    def advice_if_stopped(self) -> str:
+        """Say how to start the node. For a service that has failed, also say why."""
         from subprocess import TimeoutExpired
 
         from ralnode.cli import systemd_service

@@ -65,13 +65,16 @@ def advice_if_stopped() -> str:
     """Say how to start the installed service, and why its last start has failed if it has."""
     if not _SYSTEMD_RUNS.is_dir():
         return f"Start the service: {_START_COMMAND}"
+    run_id = _show("InvocationID")  # This is read first, because a retry replaces it.
     result = _show("Result")
     if result not in ("", "success"):
         has_exited_itself = _show("ExecMainCode") == str(os.CLD_EXITED) and _show("ExecMainStatus") != "0"
-        last_words = _last_log_line() if has_exited_itself else ""
+        last_words = _last_log_line(run_id) if has_exited_itself else ""
         reason = last_words or f"systemd reports {result}; see `sudo journalctl -u ralnode -n 20`"
         return f"The service has failed: {reason}. To start it again: {_RESTART_COMMAND}"
     if _show("ActiveState") == "activating":
+        if _show("NRestarts") not in ("", "0"):
+            return "The service is starting again after a failure. To see why: sudo journalctl -u ralnode -n 20"
         return "The service is starting; try again in a moment"
     for unit in _show("Requires").split():
         name = unit.strip('"').replace("\\\\", "\\")  # systemd quotes a name that has an escaped character
@@ -80,9 +83,9 @@ def advice_if_stopped() -> str:
     return f"Start the service: {_START_COMMAND}"
 
 
-def _last_log_line() -> str:
-    """Return the last line that the service's latest run has logged, or "" if this user cannot read the journal."""
-    run = f"_SYSTEMD_INVOCATION_ID={_show('InvocationID')}"
+def _last_log_line(run_id: str) -> str:
+    """Return the last line that this run of the service has logged, or "" if this user cannot read the journal."""
+    run = f"_SYSTEMD_INVOCATION_ID={run_id}"
     lines = system.run(["journalctl", "--quiet", "--output=cat", "--lines=1", run]).stdout
     return lines.strip().removeprefix("ralnode: ").removesuffix(".")
 

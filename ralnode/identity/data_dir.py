@@ -40,6 +40,10 @@ from ralnode.namespace.model import table
 
 FORMAT: Final = 2
 """The data format of the folder as a whole. A release that changes anything in it raises `format` in node.json first."""
+READ_ONLY_REMEDY: Final = (
+    "If the disk is read-only, check it (dmesg) and mount it read-write. If it is not, the service's sandbox may lack "
+    "this folder; then run: sudo ralnode install --now"
+)
 LOCK_FILE: Final = "lock"
 NODE_FILE: Final = "node.json"
 BOOT_FILE: Final = "boot.json"
@@ -387,6 +391,8 @@ def _remedy(error: OSError) -> str:
     """Return the advice for an error of the operating system in the data folder."""
     if is_full(error):
         return "Make room on that disk and start again, or set [node] data_dir to a directory on another one"
+    if error.errno == errno.EROFS:
+        return READ_ONLY_REMEDY
     if error.errno in (errno.EMFILE, errno.ENFILE, errno.ENOMEM):
         return f"Give the node more {'memory' if error.errno == errno.ENOMEM else 'file descriptors'}, and try again"
     if error.errno not in (errno.ENOENT, errno.ENOTDIR) and classify(error) is ErrorClass.DISK_MISSING:

@@ -1,0 +1,82 @@
+"""The advice for a service that has failed, or that systemd is starting again."""
+
+import errno
+import os
+from subprocess import CompletedProcess
+from unittest.mock import Mock
+
+import pytest
+
+from ralnode.api import LocalError, UnavailableError
+from ralnode.api.checks import Level
+from ralnode.cli import client, system, systemd_service
+from ralnode.identity import data_dir
+from ralnode_doctor import command, disk
+from ralnode_install import disk_add_steps, disks
+
+pytestmark = pytest.mark.needs_plugin("doctor", "install")
+
+RESTART = "sudo systemctl reset-failed ralnode && sudo systemctl restart ralnode"
+LOGS = {"first": "ralnode: the disk is missing", "second": "Couldn't read inherited credential"}
+
+
+@pytest.fixture
+def properties(monkeypatch, tmp_path):
+    """Return the properties of a failed service. Those under `later` take effect once its exit status has been read."""
+    properties = {"ActiveState": "failed", "Result": "exit-code", "InvocationID": "first", "NRestarts": "0"}
+    properties |= {"ExecMainCode": str(os.CLD_EXITED), "ExecMainStatus": "74", "later": {}}
+
+    def run(line, **_options):
+        if line[0] == "journalctl":
+            return CompletedProcess(line, 0, LOGS[line[-1].partition("=")[2]], "")
+        name = line[3].removeprefix("--property=")
+        value = properties.get(name, "")
+        if name == "ExecMainStatus":
+            properties.update(properties["later"])
+        return CompletedProcess(line, 0, value, "")
+
+    monkeypatch.setattr(system, "run", run)
+    monkeypatch.setattr(client, "SYSTEM_SOCKET", tmp_path / "system")
+    monkeypatch.setattr(systemd_service, "_UNIT_FILES", [tmp_path])
+    monkeypatch.setattr(systemd_service, "_SYSTEMD_RUNS", tmp_path)
+    return properties
+
+
+def test_the_reason_is_that_of_the_failed_run_although_the_next_has_begun(properties):
+    properties["later"] = {"InvocationID": "second"}
+    assert "The service has failed: the disk is missing." in systemd_service.advice_if_stopped()
+
+
+@pytest.mark.parametrize(("restart_count", "has_failed"), [("0", False), ("3", True)])
+def test_a_start_after_a_failure_is_called_so(properties, restart_count, has_failed):
+    properties |= {"ActiveState": "activating", "Result": "success", "NRestarts": restart_count}
+    assert ("after a failure" in systemd_service.advice_if_stopped()) == has_failed
+
+
+def test_disk_add_advises_a_restart_of_a_failed_service(properties):
+    with pytest.raises(UnavailableError, match=RESTART):
+        disk_add_steps._ask_main(Mock(nodes=list))
+
+
+def test_the_list_of_disks_says_how_to_start_a_failed_one(properties, monkeypatch):
+    monkeypatch.setattr(disks.node_units, "missing_mount", lambda _folder: None)
+    line = disks.describe(Mock(unit="ralnode@red", status=lambda: None), None)
+    assert line.warning.endswith(RESTART.replace("ralnode", "ralnode@red"))
+
+
+def test_the_doctor_advises_a_restart_of_a_failed_service(properties):
+    target = Mock(config=Mock(warnings=()), client=client.NodeClient([client.SYSTEM_SOCKET]), status=None)
+    assert command._check_configuration(target)[-1].remedy.endswith(RESTART)
+
+
+def test_the_doctor_does_not_praise_the_folder_of_a_missing_node(monkeypatch, tmp_path):
+    monkeypatch.setattr(disk, "check_data_dir", Mock(side_effect=LocalError("there is no node in it")))
+    node = Mock(data_dir=tmp_path / "ralnode", sources_dir=None, disk_floor_bytes=0, capacity_bytes=None)
+    assert [each.level for each in disk.check(Mock(config=Mock(node=node), status=None))] == [Level.BAD]
+
+
+def test_a_read_only_disk_is_not_blamed_on_permissions(monkeypatch, tmp_path):
+    error = OSError(errno.EROFS, "Read-only file system")
+    monkeypatch.setattr(disk.tempfile, "NamedTemporaryFile", Mock(side_effect=error))
+    assert "mount it read-write" in disk.writable(tmp_path).remedy
+    assert "mount it read-write" in data_dir._remedy(error)
