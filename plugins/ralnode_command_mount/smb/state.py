@@ -63,7 +63,8 @@ def write_setup(places: Places, setup: Setup) -> None:
 
 def read_report(places: Places) -> Report:
     """Return the report. Raise LocalError unless the caller is root or in the node's group."""
-    return _read(Report, places.report) or Report(f"{places.helper_unit.stem} is not running")
+    not_running = f"{places.helper_unit.stem} is not running (to start it: sudo ralnode smb enable)"
+    return _read(Report, places.report) or Report(not_running)
 
 
 def write_report(places: Places, report: Report, socket: Path) -> None:

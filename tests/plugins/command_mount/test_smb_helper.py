@@ -134,7 +134,7 @@ def test_the_status_reports_shares_that_stay_closed(tmp_path):
         return [problem.text for problem in monitor.problems]
 
     assert not find_smb_fault(places, [])
-    assert (look(), look()) == ([], ["ralnode-smb-root-helper is not running"])
+    assert (look(), look()) == ([], ["ralnode-smb-root-helper is not running (to start it: sudo ralnode smb enable)"])
     write_report(places, Report("pdbedit failed"), tmp_path)
     assert look() == ["pdbedit failed"]
     write_report(places, Report(), tmp_path)
