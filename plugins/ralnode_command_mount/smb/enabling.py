@@ -98,8 +98,12 @@ def _wait_for_helper(places: Places) -> None:
     deadline = time.monotonic() + _HELPER_SECONDS_MAX
     while not places.report.exists() and time.monotonic() < deadline:
         time.sleep(0.1)
-    if reason := state.read_report(places).closed_because:
-        raise LocalError(f"cannot open the shares: {reason}. See: journalctl -u {places.helper_unit.stem} -n 20")
+    if places.report.exists():
+        reason = state.read_report(places).closed_because
+    else:
+        reason = f"the helper has not reported within {_HELPER_SECONDS_MAX:.0f} s"
+    if reason:
+        raise LocalError(f"cannot open the shares: {reason}. See: sudo journalctl -u {places.helper_unit.stem} -n 20")
 
 
 def _warnings(sections: samba.Sections, answer: SmbAccounts) -> list[str]:

@@ -8,10 +8,10 @@ from samples.typed_names import TWINS
 
 from ralnode.access import nt_hashes
 from ralnode.access.user_names import normalize_name
-from ralnode.api import ConfigError, OccupiedError, PeerError
+from ralnode.api import ConfigError, LocalError, OccupiedError, PeerError
 from ralnode.internal.mount_units import MountUnit
 from ralnode_command_mount.node.unit_monitor import UnitMonitor, find_smb_fault
-from ralnode_command_mount.smb import accounts, samba, user_shares
+from ralnode_command_mount.smb import accounts, enabling, samba, user_shares
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.state import Report, write_report
 from ralnode_command_mount.smb.user_plan import make_plan
@@ -152,3 +152,9 @@ def test_a_name_follows_a_rename_above_its_folder_and_never_passes_to_another_fo
     assert after(first, ann("home")).folders == {"home-ann-docs": "home/ann/docs"}
     renamed = after(after(first, teen, ann("home")), user(write=("people/teen/docs",)), ann("people"))
     assert renamed.folders == {"docs": "people/teen/docs", "home-ann-docs": "people/ann/docs"}
+
+
+def test_smb_enable_does_not_advise_itself_if_the_helper_never_reports(tmp_path, monkeypatch):
+    monkeypatch.setattr(enabling, "_HELPER_SECONDS_MAX", 0)
+    with pytest.raises(LocalError, match="the helper has not reported within 0 s"):
+        enabling._wait_for_helper(Places(tmp_path))
