@@ -16,7 +16,6 @@ from typing import Any
 from ralnode.api import Address, ClusterStatus, NodeStatus, RefusedError, UnavailableError, UsageError
 from ralnode.api._joining import join_fault
 from ralnode.api.quantities import format_size
-from ralnode.cli import systemd_service
 from ralnode.core.config.host import default_host
 from ralnode.identity.data_dir import BOOT_FILE
 from ralnode.identity.data_dir_record import DataDirRecord
@@ -90,7 +89,7 @@ def _ask_main(main: Disk) -> _Pool:
     if not nodes:
         raise UnavailableError(
             "the main node must run, so that the disk can join its pool. Nothing was changed. "
-            f"{systemd_service.advice_if_stopped()}"
+            f"{main.client.advice_if_stopped()}"
         )
     if fault := join_fault(main.client.ask(ClusterStatus, "status")):
         raise RefusedError(

@@ -17,7 +17,7 @@ import typer
 
 from ralnode.api import ClusterStatus, RefusedError, UnavailableError
 from ralnode.api.quantities import format_size
-from ralnode.cli import systemd_service
+from ralnode.cli.systemd_service import restart_command
 from ralnode.cli.text import clean
 from ralnode.control.protocol.answers import ChangePreview, DrainAnswer
 from ralnode.identity.data_dir_record import FOLDER
@@ -75,7 +75,7 @@ def _check_removable(disk: Disk, main: Disk, *, is_lost: bool) -> None:
             "disk, set data_dir and run sudo ralnode install; to retire the machine, use ralnode drain"
         )
     if main.status() is None:
-        raise UnavailableError(f"the main node must run. Nothing was changed. {systemd_service.advice_if_stopped()}")
+        raise UnavailableError(f"the main node must run. Nothing was changed. {main.client.advice_if_stopped()}")
     is_running = disk.status() is not None
     if is_lost and is_running:
         raise RefusedError(
@@ -84,8 +84,9 @@ def _check_removable(disk: Disk, main: Disk, *, is_lost: bool) -> None:
         )
     if not is_lost and not is_running:
         raise UnavailableError(
-            f"{disk.unit} is not running, so it cannot be drained. Nothing was changed. Mount its disk, run sudo "
-            f"systemctl start {disk.unit}, then this again. If the disk is gone for good, add --lost"
+            f"{disk.unit} is not running, so it cannot be drained. Nothing was changed. If the disk is gone for good, "
+            "add --lost. Otherwise mount it, and start its node before you try again: "
+            f"{restart_command(disk.unit)}"
         )
     if not is_lost and (
         disk.options.sources_dir

@@ -15,6 +15,7 @@ from typing import Final
 
 from ralnode.api import Liveness, NodeStatus, NotFoundError, RefusedError, UnavailableError
 from ralnode.cli.client import NodeClient
+from ralnode.cli.systemd_service import restart_command
 from ralnode.control.protocol.answers import NodesAnswer
 from ralnode.core.config.effective import load as load_config
 from ralnode.core.config.schema import NodeOptions
@@ -133,8 +134,7 @@ def describe(disk: Disk, main: NodeStatus | None) -> DiskLine:
         state = "not mounted"
     warning = ""
     if state == "failed":
-        restart = f"sudo systemctl reset-failed {disk.unit} && sudo systemctl restart {disk.unit}"
-        warning = f"see why: journalctl -u {disk.unit} -n 20. To start it again: {restart}"
+        warning = f"see why: sudo journalctl -u {disk.unit} -n 20. To start it again: {restart_command(disk.unit)}"
     return DiskLine(disk.name, disk.options.name, *place, state, False, None, None, warning)
 
 

@@ -21,10 +21,15 @@ _START_SECONDS_MAX: Final = 100.0
 _UNIT_FILES: Final = (f"/etc/systemd/system/{UNIT}", f"/lib/systemd/system/{UNIT}")
 """The service's unit, as `ralnode install` and the Debian package install it."""
 _START_COMMAND: Final = "sudo systemctl enable --now ralnode"
-_RESTART_COMMAND: Final = (
-    "sudo systemctl enable ralnode && sudo systemctl reset-failed ralnode && sudo systemctl restart ralnode"
-)
-"""A plain start would wait for an automatic retry that may have begun before the fault was mended."""
+
+
+def restart_command(unit: str) -> str:
+    """Return the command line with which an owner starts a unit again, whether it is stopped or has failed.
+
+    systemd refuses a plain start after five failures. A plain start would also wait for an automatic retry that may
+    have begun before the fault was mended.
+    """
+    return f"sudo systemctl enable {unit} && sudo systemctl reset-failed {unit} && sudo systemctl restart {unit}"
 
 
 def is_installed() -> bool:
@@ -65,13 +70,13 @@ def advice_if_stopped() -> str:
     """Say how to start the installed service, and why its last start has failed if it has."""
     if not _SYSTEMD_RUNS.is_dir():
         return f"Start the service: {_START_COMMAND}"
-    run_id = _show("InvocationID")  # This is read first, because a retry replaces it.
+    run_id = _show("InvocationID")  # Read the ID first: a retry's log would not explain this failure.
     result = _show("Result")
     if result not in ("", "success"):
         has_exited_itself = _show("ExecMainCode") == str(os.CLD_EXITED) and _show("ExecMainStatus") != "0"
         last_words = _last_log_line(run_id) if has_exited_itself else ""
         reason = last_words or f"systemd reports {result}; see `sudo journalctl -u ralnode -n 20`"
-        return f"The service has failed: {reason}. To start it again: {_RESTART_COMMAND}"
+        return f"The service has failed: {reason}. To start it again: {restart_command('ralnode')}"
     if _show("ActiveState") == "activating":
         if _show("NRestarts") not in ("", "0"):
             return "The service is starting again after a failure. To see why: sudo journalctl -u ralnode -n 20"
@@ -84,7 +89,7 @@ def advice_if_stopped() -> str:
 
 
 def _last_log_line(run_id: str) -> str:
-    """Return the last line that this run of the service has logged, or "" if this user cannot read the journal."""
+    """Return the last line that the run with this ID has logged, or "" if this user cannot read the journal."""
     run = f"_SYSTEMD_INVOCATION_ID={run_id}"
     lines = system.run(["journalctl", "--quiet", "--output=cat", "--lines=1", run]).stdout
     return lines.strip().removeprefix("ralnode: ").removesuffix(".")

@@ -2,7 +2,7 @@
 
 import errno
 import os
-from subprocess import CompletedProcess
+from subprocess import CompletedProcess, TimeoutExpired
 from unittest.mock import Mock
 
 import pytest
@@ -12,17 +12,28 @@ from ralnode.api.checks import Level
 from ralnode.cli import client, system, systemd_service
 from ralnode.identity import data_dir
 from ralnode_doctor import command, disk
-from ralnode_install import disk_add_steps, disks
+from ralnode_install import disk_add_steps, disk_remove_steps, disks
 
 pytestmark = pytest.mark.needs_plugin("doctor", "install")
 
 RESTART = "sudo systemctl reset-failed ralnode && sudo systemctl restart ralnode"
 LOGS = {"first": "ralnode: the disk is missing", "second": "Couldn't read inherited credential"}
+DISK_STEPS = {
+    "add": disk_add_steps._ask_main,
+    "remove": lambda main: disk_remove_steps._check_removable(Mock(), main, is_lost=False),
+}
+
+
+def stopped_main_disk():
+    return Mock(nodes=lambda: (), status=lambda: None, client=client.NodeClient([client.SYSTEM_SOCKET]))
 
 
 @pytest.fixture
 def properties(monkeypatch, tmp_path):
-    """Return the properties of a failed service. Those under `later` take effect once its exit status has been read."""
+    """Return the properties of a failed service.
+
+    The values in `properties["later"]` apply once ExecMainStatus has been read, as if a retry had begun.
+    """
     properties = {"ActiveState": "failed", "Result": "exit-code", "InvocationID": "first", "NRestarts": "0"}
     properties |= {"ExecMainCode": str(os.CLD_EXITED), "ExecMainStatus": "74", "later": {}}
 
@@ -48,20 +59,34 @@ def test_the_reason_is_that_of_the_failed_run_although_the_next_has_begun(proper
 
 
 @pytest.mark.parametrize(("restart_count", "has_failed"), [("0", False), ("3", True)])
-def test_a_start_after_a_failure_is_called_so(properties, restart_count, has_failed):
+def test_the_advice_mentions_a_failure_only_if_the_start_is_a_retry(properties, restart_count, has_failed):
     properties |= {"ActiveState": "activating", "Result": "success", "NRestarts": restart_count}
     assert ("after a failure" in systemd_service.advice_if_stopped()) == has_failed
 
 
-def test_disk_add_advises_a_restart_of_a_failed_service(properties):
+@pytest.mark.parametrize("step", DISK_STEPS.values(), ids=DISK_STEPS)
+def test_a_disk_command_advises_a_restart_of_a_failed_service(properties, step):
     with pytest.raises(UnavailableError, match=RESTART):
-        disk_add_steps._ask_main(Mock(nodes=list))
+        step(stopped_main_disk())
+
+
+@pytest.mark.parametrize("step", DISK_STEPS.values(), ids=DISK_STEPS)
+def test_a_timeout_of_the_diagnosis_does_not_replace_the_advice(properties, monkeypatch, step):
+    monkeypatch.setattr(system, "run", Mock(side_effect=TimeoutExpired("systemctl", 100)))
+    with pytest.raises(UnavailableError, match="systemctl status ralnode"):
+        step(stopped_main_disk())
 
 
 def test_the_list_of_disks_says_how_to_start_a_failed_one(properties, monkeypatch):
     monkeypatch.setattr(disks.node_units, "missing_mount", lambda _folder: None)
     line = disks.describe(Mock(unit="ralnode@red", status=lambda: None), None)
     assert line.warning.endswith(RESTART.replace("ralnode", "ralnode@red"))
+
+
+def test_disk_remove_advises_a_restart_of_a_disk_that_is_not_running():
+    disk_to_remove = Mock(unit="ralnode@red", status=lambda: None)
+    with pytest.raises(UnavailableError, match=RESTART.replace("ralnode", "ralnode@red")):
+        disk_remove_steps._check_removable(disk_to_remove, Mock(), is_lost=False)
 
 
 def test_the_doctor_advises_a_restart_of_a_failed_service(properties):

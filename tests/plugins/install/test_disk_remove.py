@@ -45,6 +45,9 @@ class ScriptedNode:
     def command(self, command, params):
         self.events.append(f"{command} {params['node']}")
 
+    def advice_if_stopped(self):
+        return "Start the service"
+
 
 class TwoDisks:
     """A machine with a main node and the disk `red`. `events` lists what the nodes and systemd have done."""
@@ -178,7 +181,7 @@ def test_a_drain_that_leaves_one_copy_needs_the_flag(machine):
 def test_the_main_node_cannot_be_removed_and_must_run(machine):
     machine.assert_refused("this is the main node", disk=machine.main)
     machine.main_node.nodes.clear()
-    machine.assert_refused("the main node must run")
+    machine.assert_refused("the main node must run.*Start the service")
 
 
 def test_a_running_disk_is_not_given_up_and_a_stopped_one_is_not_taken_for_lost(machine):
