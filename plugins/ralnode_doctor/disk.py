@@ -29,8 +29,13 @@ def check(target: Target) -> Iterator[Finding]:
     try:
         check_data_dir(target.config, os.environ)
     except RalnodeError as error:
-        yield bad("data folder", str(error), "fix this first; no node starts until then")
-    else:  # After such an error, these checks would describe a folder that is not the node's.
+        # The other checks are skipped, because the folder may not be the node's.
+        remedy = (
+            "fix this first; no node starts until then. "
+            "The folder's permissions, file system, free space and key files were not checked"
+        )
+        yield bad("data folder", str(error), remedy)
+    else:
         yield writable(node.data_dir)
         yield from kind(_existing(node.data_dir))
         yield _check_free_space(target, _existing(node.data_dir))

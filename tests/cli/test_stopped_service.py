@@ -94,10 +94,12 @@ def test_the_doctor_advises_a_restart_of_a_failed_service(properties):
     assert command._check_configuration(target)[-1].remedy.endswith(RESTART)
 
 
-def test_the_doctor_does_not_praise_the_folder_of_a_missing_node(monkeypatch, tmp_path):
+def test_the_doctor_says_that_it_has_not_checked_the_folder_of_a_missing_node(monkeypatch, tmp_path):
     monkeypatch.setattr(disk, "check_data_dir", Mock(side_effect=LocalError("there is no node in it")))
     node = Mock(data_dir=tmp_path / "ralnode", sources_dir=None, disk_floor_bytes=0, capacity_bytes=None)
-    assert [each.level for each in disk.check(Mock(config=Mock(node=node), status=None))] == [Level.BAD]
+    findings = list(disk.check(Mock(config=Mock(node=node), status=None)))
+    assert [each.level for each in findings] == [Level.BAD]
+    assert "permissions, file system, free space and key files were not checked" in findings[0].remedy
 
 
 def test_a_read_only_disk_is_not_blamed_on_permissions(monkeypatch, tmp_path):
