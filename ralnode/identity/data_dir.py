@@ -41,8 +41,7 @@ from ralnode.namespace.model import table
 FORMAT: Final = 2
 """The data format of the folder as a whole. A release that changes anything in it raises `format` in node.json first."""
 READ_ONLY_REMEDY: Final = (
-    "If the disk is read-only, check it (dmesg) and mount it read-write. If it is not, the service's sandbox may lack "
-    "this folder; then run: sudo ralnode install --now"
+    "If the disk is mounted read-only, look for disk errors (sudo dmesg), then mount it read-write"
 )
 LOCK_FILE: Final = "lock"
 NODE_FILE: Final = "node.json"
@@ -392,7 +391,10 @@ def _remedy(error: OSError) -> str:
     if is_full(error):
         return "Make room on that disk and start again, or set [node] data_dir to a directory on another one"
     if error.errno == errno.EROFS:
-        return READ_ONLY_REMEDY
+        return (
+            f"{READ_ONLY_REMEDY}. If the disk is writable and the node is a service, systemd may not let it write to "
+            "this folder. To allow that: sudo ralnode install --now"
+        )
     if error.errno in (errno.EMFILE, errno.ENFILE, errno.ENOMEM):
         return f"Give the node more {'memory' if error.errno == errno.ENOMEM else 'file descriptors'}, and try again"
     if error.errno not in (errno.ENOENT, errno.ENOTDIR) and classify(error) is ErrorClass.DISK_MISSING:

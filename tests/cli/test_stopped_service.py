@@ -105,5 +105,5 @@ def test_the_doctor_says_that_it_has_not_checked_the_folder_of_a_missing_node(mo
 def test_a_read_only_disk_is_not_blamed_on_permissions(monkeypatch, tmp_path):
     error = OSError(errno.EROFS, "Read-only file system")
     monkeypatch.setattr(disk.tempfile, "NamedTemporaryFile", Mock(side_effect=error))
-    assert "mount it read-write" in disk.writable(tmp_path).remedy
+    assert disk.writable(tmp_path).remedy.endswith("mount it read-write")
     assert "mount it read-write" in data_dir._remedy(error)
