@@ -28,7 +28,7 @@ def start_now_and_at_boot(unit: str) -> None:
     """Enable a unit, and start it if it is not running. Reset systemd's limit on failed starts first. Raises LocalError.
 
     If a start is in progress, systemd waits for it and begins no new one. That attempt may have begun before the owner
-    mended a fault. If it fails, the unit is therefore started once more.
+    mended a fault. So if that attempt fails, start the unit once more.
     """
     was_starting = show(unit, "ActiveState") == "activating"
     systemctl("reset-failed", unit, may_fail=True)
