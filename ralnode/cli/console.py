@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from typing import Any, Final
 
@@ -12,6 +13,8 @@ from ralnode.cli.text import clean, clean_lines
 
 PIPED_COLUMNS: Final = 2000
 """The console's width if the output is no terminal. It exceeds any line, so that nothing is wrapped."""
+_COMMAND: Final = re.compile(r"\b(sudo|ralnode) [a-z-]")
+"""The start of a command that a reader may copy."""
 
 
 class TextConsole(Console):
@@ -29,20 +32,23 @@ def console() -> Console:
 
 
 def print_keeping_words_whole(text: RenderableType) -> None:
-    """Print to standard output. If a word is wider than the terminal, leave the wrapping to the terminal, so that a
-    join code or a link can be copied in one piece.
+    """Print to standard output. Leave the wrapping of a text to the terminal if it has a command, or a word that is
+    wider than the terminal. A command, a join code or a link can then be copied in one piece.
     """
     target = console()
     parts = text.renderables if isinstance(text, Group) else [text]
 
-    def has_wide_word(part: RenderableType) -> bool:
-        return isinstance(part, str | Text) and any(len(word) > target.width for word in str(part).split())
+    def must_stay_whole(part: RenderableType) -> bool:
+        if not isinstance(part, str | Text):
+            return False
+        has_wide_word = any(len(word) > target.width for word in str(part).split())
+        return has_wide_word or _COMMAND.search(str(part)) is not None
 
-    if target.soft_wrap or not any(map(has_wide_word, parts)):
+    if target.soft_wrap or not any(map(must_stay_whole, parts)):
         target.print(text)
         return
     for part in parts:
-        target.print(part, soft_wrap=has_wide_word(part))
+        target.print(part, soft_wrap=must_stay_whole(part))
 
 
 def plain(text: str, style: str = "") -> Text:

@@ -25,6 +25,15 @@ def test_a_code_or_link_that_is_wider_than_the_terminal_gets_no_line_break(monke
     assert len(capsys.readouterr().out.splitlines()) == 2
 
 
+@pytest.mark.parametrize("kind", [str, Text, Group])
+@pytest.mark.parametrize("command", [systemd_service.restart_command("ralnode@red"), "ralnode capacity 500GB"])
+def test_a_command_gets_no_line_break(monkeypatch, capsys, kind, command):
+    monkeypatch.setenv("COLUMNS", "40")
+    monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
+    show_text(kind(f"To mend this, you can run: {command}"))
+    assert command in capsys.readouterr().out
+
+
 @pytest.mark.parametrize(
     ("has_unit", "socket", "advice"),
     [
