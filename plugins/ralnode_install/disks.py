@@ -125,7 +125,7 @@ def describe(disk: Disk, main: NodeStatus | None) -> DiskLine:
     if node is not None:
         apart = " and ".join(key for key in ("host", "zone") if main and getattr(node, key) != getattr(main, key))
         advice = apart and f"it differs from the main node in {apart}; check {disk.config}, then restart both"
-        warning = "; ".join(filter(None, (node.warning, advice)))
+        warning = "; ".join(filter(None, (*node.warnings_below(pool_headline=""), advice)))
         state = node.activity or "online"
         return DiskLine(disk.name, node.name, *place, state, True, node.used_bytes, node.capacity_bytes, warning)
     states = {"failed": "failed", "activating": "starting", "active": "not answering"}

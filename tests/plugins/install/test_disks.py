@@ -6,6 +6,7 @@ import json
 import shutil
 import socket
 from contextlib import nullcontext
+from dataclasses import replace
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -14,6 +15,7 @@ from page.status import node
 
 from ralnode.api import Liveness, NotFoundError, RefusedError, UnavailableError, UsageError
 from ralnode.api._joining import NOT_JOINED
+from ralnode.api._missed_changes import missed_changes_problem
 from ralnode.core.config.effective import load
 from ralnode.dag import cid
 from ralnode.identity.data_dir import DataDir
@@ -23,7 +25,7 @@ from ralnode.internal.devices import disks_below, mount_of
 from ralnode.internal.layout import DISK_HEAD, Layout
 from ralnode_install import disk_add_steps, disk_command, disk_settings, node_units
 from ralnode_install.disk_add_steps import _ask_main, check_folder, data_folder
-from ralnode_install.disks import Disk, all_disks, find_disk
+from ralnode_install.disks import Disk, all_disks, describe, find_disk
 from ralnode_install.plan import carry_out
 from ralnode_install.uninstall_steps import kept_folders, uninstall_steps
 
@@ -246,3 +248,10 @@ def test_disk_add_prints_what_the_pool_gains(main_client: Mock, tmp_path: Path, 
 def test_disk_add_for_another_machine_says_where_to_run_it(tmp_path: Path) -> None:
     with pytest.raises(UsageError, match="Run it on garage itself"):
         add_disk(tmp_path, node_name="garage")
+
+
+def test_the_list_names_a_problem_and_not_only_its_detail():
+    status = node("nas", problems=(missed_changes_problem(["nas-red"], "noon"),))
+    status = replace(status, warning=status.problem_warning)
+    line = describe(Mock(status=lambda: status), status)
+    assert line.warning == "it may lack changes made since noon"
