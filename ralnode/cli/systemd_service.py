@@ -77,15 +77,17 @@ def advice_if_stopped() -> str:
         last_words = _last_log_line(run_id) if has_exited_itself else ""
         reason = last_words or f"systemd reports {result}; see `sudo journalctl -u ralnode -n 20`"
         return f"The service has failed: {reason}. To start it again: {restart_command('ralnode')}"
+    has_retried = _show("NRestarts") not in ("", "0")
     if _show("ActiveState") == "activating":
-        if _show("NRestarts") not in ("", "0"):
+        if has_retried:
             return "The service is starting again after a failure. To see why: sudo journalctl -u ralnode -n 20"
         return "The service is starting; try again in a moment"
+    command = restart_command("ralnode") if has_retried else _START_COMMAND
     for unit in _show("Requires").split():
         name = unit.strip('"').replace("\\\\", "\\")  # systemd quotes a name that has an escaped character
         if name.endswith(".mount") and _show("ActiveState", name) != "active":
-            return f"The service needs {_show('Where', name)}, which is not mounted. Connect that disk, then run: {_START_COMMAND}"
-    return f"Start the service: {_START_COMMAND}"
+            return f"The service needs {_show('Where', name)}, which is not mounted. Connect that disk, then run: {command}"
+    return f"Start the service: {command}"
 
 
 def _last_log_line(run_id: str) -> str:

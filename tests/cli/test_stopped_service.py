@@ -64,6 +64,12 @@ def test_the_advice_mentions_a_failure_only_if_the_start_is_a_retry(properties, 
     assert ("after a failure" in systemd_service.advice_if_stopped()) == has_failed
 
 
+@pytest.mark.parametrize(("restart_count", "command"), [("0", "enable --now ralnode"), ("4", RESTART)])
+def test_a_stopped_service_is_reset_if_its_last_start_took_retries(properties, restart_count, command):
+    properties |= {"ActiveState": "inactive", "Result": "success", "NRestarts": restart_count}
+    assert systemd_service.advice_if_stopped().endswith(command)
+
+
 @pytest.mark.parametrize("step", DISK_STEPS.values(), ids=DISK_STEPS)
 def test_a_disk_command_advises_a_restart_of_a_failed_service(properties, step):
     with pytest.raises(UnavailableError, match=RESTART):
