@@ -228,7 +228,7 @@ def _start_steps(disk: Disk, pool: _Pool) -> list[Step]:
         wait_until(lambda: disk.status() is not None, f"{unit} did not answer")
         disk.client.command("drain", {"draining": False})
         disk.client.command("hint_peer", {"addresses": list(map(str, _addresses(pool)))})
-        wait_until(has_joined, f"{unit} runs, but has not met the main node (see journalctl -u {unit})")
+        wait_until(has_joined, f"{unit} runs, but has not met the main node (see sudo journalctl -u {unit})")
 
     is_started = disk.status() is not None and units.show(unit, "UnitFileState") == "enabled"
     return [

@@ -101,7 +101,7 @@ def _run_in_unit(unit: str, settings: str, command: Sequence[str], scratch: Path
         has_failed = system.run(["systemctl", "start", copy.name]).returncode != 0
     finally:
         copy.unlink(missing_ok=True)
-    complaint = f"\nSee: journalctl -u {copy.name}" if has_failed else ""
+    complaint = f"\nSee: sudo journalctl -u {copy.name}" if has_failed else ""
     return Output(text.read_text("utf-8", "replace"), errors.read_text("utf-8", "replace") + complaint)
 
 

@@ -70,7 +70,7 @@ def _ask_relay(connection: socket.socket, target: Target, message: Message) -> N
         with connection.makefile("rb") as answers:
             failure = str(json.loads(answers.readline(_LINE_BYTES_MAX))["failure"])
     except (OSError, ValueError, KeyError, TypeError):
-        failure = "the relay gave no answer; see: journalctl -u 'ralnode-notify@*'"
+        failure = "the relay gave no answer; see: sudo journalctl -u 'ralnode-notify@*'"
     if failure:
         raise DeliveryError(failure)
 

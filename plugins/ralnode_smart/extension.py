@@ -77,7 +77,7 @@ class SmartExtension(NodeExtension):
         if report and Path(report.data_dir) == self.node.config.node.data_dir:
             self._report, self._note = report, report.note
         else:
-            self._note = "there is no reading for this data folder yet; see `journalctl -u ralnode-smart`"
+            self._note = "there is no reading for this data folder yet; see `sudo journalctl -u ralnode-smart`"
 
     async def dismiss(self) -> None:
         """Take the present warnings out of the status. Raises LocalError."""

@@ -94,7 +94,7 @@ _TEXTS: Final = {
     NAMES_IN_DOUBT: ("list of files may be missing recent changes", "lists of files may be missing recent changes", "switch on the other machines and mend their problems before a two-way sync program runs; `ralnode forget` any that is gone for good"),
     NAMES_DIFFERED: ("file differed from another machine's list", "files differed from another machine's list", f"bring back what you miss from `ralnode ls --deleted`, then run {_ACCEPT}"),
     CLOCK_WRONG: ("clock is wrong", "clocks are wrong", "set it right on that machine: timedatectl set-ntp true"),
-    MOUNT_DOWN: ("mount is down", "mounts are down", "on that machine, see `journalctl -u UNIT` and run `sudo systemctl restart UNIT`; disable the unit if you no longer need it"),
+    MOUNT_DOWN: ("mount is down", "mounts are down", "on that machine, see `sudo journalctl -u UNIT` and run `sudo systemctl restart UNIT`; disable the unit if you no longer need it"),
     ADDRESS_FAILING: ("address of the pool needs attention", "addresses of the pool need attention", "run `ralnode address` on that machine; if another device has the name, rename that device or the pool"),
     SMB_CLOSED: ("SMB server has closed the users' shares", "SMB servers have closed the users' shares", "`sudo ralnode smb list` on that machine says why; they open again once the cause is gone"),
     STRAY_FILES: ("folder has files that were written while a mount was down", "folders have files that were written while a mount was down", "they are not in the pool; move them into the mount, and delete that folder"),
@@ -105,7 +105,7 @@ _TEXTS: Final = {
     LONG_AWAY: ("day has passed without contact to the pool", "days have passed without contact to the pool", "connect that laptop to the pool, or `ralnode forget` it if it is gone for good"),
     PEER_TOO_OLD: ("machine needs a newer ralnode to work with a laptop", "machines need a newer ralnode to work with a laptop", "upgrade ralnode there; an older one raises false alarms about the laptop, and trusts its clock"),
     RESTORE_UNFINISHED: ("restore is unfinished", "restores are unfinished", "if it no longer runs, repeat `ralnode offsite restore`, or end it with `ralnode offsite restore --give-up`"),
-    OFFSITE_OVERDUE: ("off-site copy is overdue", "off-site copies are overdue", "see `ralnode offsite`, and `journalctl -u ralnode-offsite` on the machine that makes it; `ralnode offsite off` ends this warning"),
+    OFFSITE_OVERDUE: ("off-site copy is overdue", "off-site copies are overdue", "see `ralnode offsite`, and `sudo journalctl -u ralnode-offsite` on the machine that makes it; `ralnode offsite off` ends this warning"),
 }  # fmt: skip
 """The singular wording, the plural wording and the advice for each built-in kind."""
 KINDS: Final = tuple(_TEXTS)

@@ -30,7 +30,9 @@ NAMES_MAX: Final = 256
 REQUEST_BYTES_MAX: Final = 1 << 20
 ANSWER_BYTES_MAX: Final = 1 << 30
 """The size limit of an answer, which is enough for the names of a directory with ten million entries."""
-RESTART_REMEDY: Final = "See `journalctl -u ralnode-reader`, then run: sudo systemctl restart ralnode-reader.socket"
+RESTART_REMEDY: Final = (
+    "See `sudo journalctl -u ralnode-reader`, then run: sudo systemctl restart ralnode-reader.socket"
+)
 """The advice for a reader that cannot be reached or does not answer."""
 _LENGTH: Final = struct.Struct("!I")
 

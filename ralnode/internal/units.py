@@ -55,7 +55,7 @@ def systemctl(*arguments: str, may_fail: bool = False, journal: str = "") -> str
     if done.returncode and not may_fail:
         message = " ".join(done.stderr.split()).removesuffix(".")
         unit = journal or _unit_among(arguments)
-        raise LocalError(f"systemctl {' '.join(arguments)} failed: {message}. See: journalctl -u {unit} -n 20")
+        raise LocalError(f"systemctl {' '.join(arguments)} failed: {message}. See: sudo journalctl -u {unit} -n 20")
     return done.stdout
 
 

@@ -1,7 +1,9 @@
 """What a command tells people to type or paste must work when they do so."""
 
+import re
 import subprocess
 import sys
+from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
@@ -86,3 +88,11 @@ def test_a_mount_that_reconnects_does_not_run_systemctl(hung_systemctl, monkeypa
     with pytest.raises(UnavailableError, match=r"See: systemctl status ralnode$"):
         mount_command._mount(client.NodeClient([client.SYSTEM_SOCKET]), Mock(), Mock())
     hung_systemctl.assert_not_called()
+
+
+def test_every_advice_to_read_the_journal_has_sudo():
+    """Without sudo, journalctl shows an ordinary user no entries of a service."""
+    root = Path(__file__).parents[2]
+    sources = [*root.glob("ralnode/**/*.py"), *root.glob("plugins/**/*.py")]
+    assert sources
+    assert [source for source in sources if re.search(r"(?<!sudo )journalctl -", source.read_text())] == []

@@ -148,7 +148,7 @@ def test_bad_input_is_refused_and_changes_nothing(places, arguments, user, reaso
         ("smbd", "echo '   MODULESDIR: /nonexistent'", "apt install samba samba-vfs-modules"),
         ("systemctl", '[ "$1" != enable ]', "journalctl -u ralnode-smb-second.service"),
         ("systemctl", "exit 1", "journalctl -u ralnode-smb-second.service"),
-        ("systemctl", "echo Job failed. >&2; exit 1", "Job failed. See: journalctl"),
+        ("systemctl", "echo Job failed. >&2; exit 1", "Job failed. See: sudo journalctl"),
     ],
 )
 def test_a_failure_changes_nothing(places, program, script, reason, capsys):

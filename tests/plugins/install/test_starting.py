@@ -94,7 +94,7 @@ def test_a_slow_attempt_that_works_is_not_interrupted(systemd, start, tmp_path):
 def test_a_fault_that_remains_is_reported_after_one_new_attempt(systemd, start, tmp_path, state):
     systemd.state = state
     systemd.will_new_attempt_succeed = False
-    with pytest.raises(LocalError, match="See: journalctl -u ralnode"):
+    with pytest.raises(LocalError, match="See: sudo journalctl -u ralnode"):
         start(tmp_path)
     assert systemd.new_attempt_count == 1
 
