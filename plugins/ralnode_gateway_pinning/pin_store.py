@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, Final
 
@@ -58,6 +59,7 @@ class PinStore:
     def __init__(self, path: Path) -> None:
         self._path = path
         self._db: aiosqlite.Connection
+        self._write_lock = asyncio.Lock()
 
     async def open(self) -> None:
         await asyncio.to_thread(schema.prepare, self._path)
@@ -78,13 +80,14 @@ class PinStore:
     async def add(self, pin: Pin, instead_of: str | None = None) -> None:
         """Store a pin, and delete the pin with the request id `instead_of` in the same transaction."""
         spec = pin.spec
-        if instead_of is not None:
-            await self._db.execute("DELETE FROM pins WHERE request_id = ?", (instead_of,))
-        await self._write(
-            "INSERT INTO pins VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+        values = (
             pin.request_id, spec.cid, cids.to_key(spec.root), spec.name, spec.name.casefold(), json.dumps(spec.origins),
             json.dumps(spec.meta), pin.state.value, pin.created_ms, pin.client, pin.details,
         )  # fmt: skip
+        async with self._transaction():
+            if instead_of is not None:
+                await self._db.execute("DELETE FROM pins WHERE request_id = ?", (instead_of,))
+            await self._db.execute("INSERT INTO pins VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", values)
 
     async def get(self, request_id: str) -> Pin | None:
         found = await self._rows(f"SELECT {_COLUMNS} FROM pins WHERE request_id = ?", request_id)  # noqa: S608 - constants
@@ -129,8 +132,19 @@ class PinStore:
         await self._write("DELETE FROM pins WHERE request_id = ?", request_id)
 
     async def _write(self, sql: str, *values: Any) -> None:
-        await self._db.execute(sql, values)
-        await self._db.commit()
+        async with self._transaction():
+            await self._db.execute(sql, values)
+
+    @asynccontextmanager
+    async def _transaction(self) -> AsyncIterator[None]:
+        """Commit the enclosed statements, or roll them all back, so that no later commit stores half of a change."""
+        async with self._write_lock:
+            try:
+                yield
+                await self._db.commit()
+            except BaseException:
+                await self._db.rollback()
+                raise
 
     async def _rows(self, sql: str, *values: Any) -> Sequence[Any]:
         async with self._db.execute(sql, values) as cursor:
