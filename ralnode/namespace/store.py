@@ -11,7 +11,7 @@ from __future__ import annotations
 import hashlib
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -52,6 +52,15 @@ from ralnode.namespace.write.row_writer import ChangeSummary
 
 T = TypeVar("T")
 _NO_CONTENTS = ContentsChanged()
+
+
+class _StartOverError(Exception):
+    """Rolls back a group commit, so that it can run again without a refused change."""
+
+
+def _is_table_fault(error: Exception) -> bool:
+    """Tell whether an error comes from SQLite or from damage. No transaction may be committed after such an error."""
+    return isinstance(error, sqlite3.Error | DamagedError) or isinstance(error.__cause__, sqlite3.Error)
 
 
 class NamespaceStore:
@@ -177,36 +186,59 @@ class NamespaceStore:
     def write(
         self, works: Sequence[Callable[[WriteBatch], T]], now_ms: int
     ) -> tuple[list[T | Exception], NamesChanged]:
-        """Run several changes in one commit. Return each change's result or exception, and one event for them all.
+        """Run one or more of these changes in one commit, beginning with the first. Return the result or the exception of
+        each change that has run, and one event for them all. The caller must pass the remaining changes again.
 
-        A change that raises is rolled back alone. A disk error or damage rolls back all of them and raises LocalError.
+        A change that raises fails alone. If it has already written, the whole transaction is rolled back, and the changes
+        before it run again and are committed. The commit ends there, so that many refusals do not repeat the same work.
+        A disk error or damage rolls back all changes and raises LocalError.
+
+        A savepoint for each change would lose data. Before 3.50.2, SQLite can write invalid frames into the WAL when it
+        commits after a partial rollback, and the next start then drops that commit and all later ones.
         """
-        if len(works) == 1:  # a savepoint would copy every page that changes, soon into a temporary file
-            try:
-                result, changed = self.change(works[0], now_ms)
-                return [result], changed
-            except Exception as error:
-                if isinstance(error, DamagedError) or isinstance(error.__cause__, sqlite3.Error):
-                    raise
-                return [self._after_rollback(error)], self._changed(ChangeSummary())
+        refusals: dict[int, Exception] = {}
+        while len(refusals) < len(works):
+            with suppress(_StartOverError):
+                return self._commit_unrefused(works, refusals, now_ms)
+            begun_count = max(refusals) + 1
+            if len(refusals) < begun_count:  # some changes had succeeded
+                works = works[:begun_count]
+        errors: list[T | Exception] = [self._after_rollback(refusals[position]) for position in range(len(works))]
+        return errors, self._changed(ChangeSummary())
+
+    def _commit_unrefused(
+        self, works: Sequence[Callable[[WriteBatch], T]], refusals: dict[int, Exception], now_ms: int
+    ) -> tuple[list[T | Exception], NamesChanged]:
+        """Commit the changes whose positions are not in `refusals`, and add further refusals there.
+
+        Roll back and raise `_StartOverError` if a refused change has written, or if no change has succeeded before it.
+        """
         results: list[T | Exception] = []
         touched = ChangeSummary()
+        has_success = False
         with self._transaction():
-            for work in works:
-                self.table.db.execute("SAVEPOINT work")
-                batch = self._new_batch(now_ms)
-                try:
-                    results.append(self._apply(work, batch))
-                    touched.add(batch.touched)
-                except (sqlite3.Error, DamagedError):
-                    raise
-                except Exception as error:
-                    self.table.db.execute("ROLLBACK TO work")
-                    self.table.clear_caches()
-                    results.append(self._after_rollback(error))
-                self.table.db.execute("RELEASE work")
-            changed = self._changed(touched)
-        return results, changed
+            for position, work in enumerate(works):
+                if position not in refusals:
+                    batch = self._new_batch(now_ms)
+                    change_count = self.table.db.total_changes
+                    undo_count = len(self.table.undo_log)
+                    try:
+                        results.append(self._apply(work, batch))
+                    except Exception as error:
+                        if _is_table_fault(error):
+                            raise
+                        refusals[position] = error
+                        if self.table.db.total_changes != change_count or not has_success:
+                            raise _StartOverError from None
+                        self.table.undo_log.undo(kept_count=undo_count)
+                        self.table.clear_caches()
+                    else:
+                        touched.add(batch.touched)
+                        has_success = True
+                        continue
+                refusals[position] = self._after_rollback(refusals[position])
+                results.append(refusals[position])
+            return results, self._changed(touched)
 
     def _after_rollback(self, error: Exception) -> Exception:
         """Return the error of a change that was rolled back, with figures that do not count that change."""
@@ -554,6 +586,7 @@ class NamespaceStore:
                 size_bytes = self.table.size_bytes()
                 self.table.version_vector()  # brings the cache up to the state that is committed
         except BaseException as error:
+            self.table.undo_log.undo()
             if db.in_transaction:
                 db.execute("ROLLBACK")
             self.table.clear_caches()
@@ -563,6 +596,7 @@ class NamespaceStore:
             if isinstance(error, sqlite3.Error):
                 raise damage_in(error) or database_error("the table of names cannot be written", error) from error
             raise
+        self.table.undo_log.clear()
         self.table.vectors.note_commit()
         self.table.change_log.commit()
         self.is_full, self.size_bytes = is_full, size_bytes

@@ -49,8 +49,9 @@ def test_nothing_is_remembered_of_a_change_that_was_rolled_back(store):
         look_up(batch)
         raise RefusedError("no")
 
-    (before, _, after), _ = store.write([look_up, refused, look_up], NOW)
-    assert after == before
+    before = store.change(look_up, NOW)[0]
+    assert store.write([look_up, refused], NOW)[0][0] == before
+    assert store.write([refused, look_up], NOW)[0][1] == before
     store.write([refused], NOW)
     assert store.change(look_up, NOW)[0] == before
 

@@ -89,9 +89,7 @@ class NamespaceAccess:
         return await self._apply(partial(self.db.change, may_defer=may_defer), work, may_defer=may_defer)
 
     async def remove(self, work: Callable[[WriteBatch], T]) -> T:
-        """Run `work` like `change`, for a removal that must succeed even on a full disk. `work` may run more
-        than once.
-        """
+        """Run `work` like `change`, for a removal that must succeed even on a full disk."""
         return await self._apply(self.db.remove, work)
 
     async def _apply(

@@ -111,6 +111,7 @@ class Spill:
 
     def write_parts(self, contents: Iterable[Content], batch: WriteBatch) -> None:
         """Write a row for each content into the hidden folder."""
+        self._restore_count_on_rollback(batch)
         batch.claim(self.name, self.copies, self.priority)
         for content in contents:
             batch.put_new(f"{self.name}/{self.part_count}", content)
@@ -128,7 +129,11 @@ class Spill:
         beside = Spill(source.copies, source.priority)
         beside.name += f"-{self.owner}"
         beside.write_parts([content], batch)
+        self._restore_count_on_rollback(batch)
         self.part_count += 1
+
+    def _restore_count_on_rollback(self, batch: WriteBatch) -> None:
+        batch.table.undo_log.add(partial(setattr, self, "part_count", self.part_count))
 
 
 class _Anchor(NamedTuple):

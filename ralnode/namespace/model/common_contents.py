@@ -22,7 +22,7 @@ from __future__ import annotations
 from bisect import bisect_left, insort
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -174,19 +174,16 @@ class CommonContents:
 
     @contextmanager
     def _updating(self) -> Iterator[None]:
-        """Enclose an atomic update of the temporary tables. If it fails, the stamps differ."""
+        """Enclose an update of the temporary tables, in a transaction of its own unless one is open. If it fails, the
+        stamps differ, and the caller must roll back its open transaction.
+        """
         self._stamp += 1
-        self._db.execute("SAVEPOINT common")
-        try:
+        with ExitStack() as stack:
+            if not self._db.in_transaction:
+                stack.enter_context(self._db)  # commits or rolls back at the exit
+                self._db.execute("BEGIN")
             yield
             self._db.execute("INSERT OR REPLACE INTO common_stamp VALUES(0, ?)", (self._stamp,))
-        except BaseException:
-            if self._db.in_transaction:
-                self._db.execute("ROLLBACK TO common")
-            raise
-        finally:
-            if self._db.in_transaction:
-                self._db.execute("RELEASE common")
 
     def _note_rows_below_settings(self) -> None:
         """List as pending the rows at and below the paths whose settings have changed."""

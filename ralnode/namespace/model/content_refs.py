@@ -99,7 +99,7 @@ class ContentRefs:
         try:
             return self._describe_with_common(roots, frequent)
         except sqlite3.Error as error:  # a node must start on a full disk, where the temporary tables cannot grow
-            if not is_full(error) or self._table.db.in_transaction != was_in_transaction:
+            if not is_full(error) or was_in_transaction:  # no commit may follow a statement that has failed
                 raise
         found = sources_of(self._table, roots)
         frequent.update(roots)

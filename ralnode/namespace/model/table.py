@@ -35,6 +35,7 @@ from ralnode.namespace.model.change_log import ChangeLog
 from ralnode.namespace.model.lookup_cache import LookupCache
 from ralnode.namespace.model.rows import KINDS, Content, Dot, Kind, Row, Writer, split
 from ralnode.namespace.model.schema import SCHEMA as SCHEMA
+from ralnode.namespace.model.undo_log import UndoLog
 from ralnode.namespace.model.value_lists import value_list
 from ralnode.namespace.model.vector_cache import VectorCache
 
@@ -166,6 +167,7 @@ class Table:
         """The cache of policy.py: a revision, and that revision's settings by top-level name and path."""
         self.change_log = ChangeLog()
         """The paths that this connection has lately changed."""
+        self.undo_log = UndoLog()
         self.usage_bounds: dict[str, int] = {}
         """An upper bound of the usage of each folder with a quota, so that few writes have to sum up its rows."""
         self.reserved_quota: dict[str, tuple[str, int]] = {}

@@ -49,28 +49,40 @@ class _RecentNames:
 
     def __init__(self) -> None:
         self._changes: OrderedDict[str, tuple[float, _Created | _Vacated]] = OrderedDict()
-        """The changes by path, each with its monotonic time, oldest first."""
+        """The changes by path, each with its monotonic time. The oldest come first, unless a rollback has restored them."""
 
-    def remember(self, path: str, change: _Created | _Vacated) -> None:
+    def remember(self, batch: WriteBatch, path: str, change: _Created | _Vacated) -> None:
+        self._forget(batch, path)
         self._changes[path] = time.monotonic(), change
-        self._changes.move_to_end(path)
+
+    def _forget(self, batch: WriteBatch, path: str) -> None:
+        """Forget the change of a name, and have a rollback bring it back."""
+        earlier = self._changes.pop(path, None)
+
+        def restore() -> None:
+            self._changes.pop(path, None)
+            if earlier is not None:
+                self._changes[path] = earlier
+
+        batch.table.undo_log.add(restore)
 
     def get(self, path: str) -> _Created | _Vacated | None:
         """Return the latest change of a name, if it is recent."""
         oldest_seconds = time.monotonic() - BRIEF_MS / 1000
         while self._changes and next(iter(self._changes.values()))[0] <= oldest_seconds:
             self._changes.popitem(last=False)
-        return self._changes[path][1] if path in self._changes else None
+        changed_seconds, change = self._changes.get(path, (oldest_seconds, None))
+        return change if changed_seconds > oldest_seconds else None
 
-    def take(self, path: str) -> _Created | _Vacated | None:
+    def take(self, batch: WriteBatch, path: str) -> _Created | _Vacated | None:
         """Return the latest change of a name if it is recent, and forget it."""
         change = self.get(path)
-        self._changes.pop(path, None)
+        self._forget(batch, path)
         return change
 
-    def take_created(self, path: str) -> _Created | None:
+    def take_created(self, batch: WriteBatch, path: str) -> _Created | None:
         """Forget the latest change of a name. Return that change if it has made the name temporary."""
-        change = self.take(path)
+        change = self.take(batch, path)
         return change if isinstance(change, _Created) else None
 
     def created_ms(self, path: str) -> int:
@@ -96,9 +108,9 @@ class MountHistory:
         if replaced is not None:
             _thin_replaced(batch, replaced, is_open=is_open)
             return
-        vacated = self._names.take(path)
+        vacated = self._names.take(batch, path)
         if not isinstance(vacated, _Vacated):
-            self._names.remember(path, _Created(batch.clock, batch.clock, None))
+            self._names.remember(batch, path, _Created(batch.clock, batch.clock, None))
         elif moved := _moved_away(batch, vacated):
             _record_as_replaced(batch, moved)
 
@@ -114,13 +126,13 @@ class MountHistory:
         is_save = previous is not None and self._is_save(batch.table, source, previous)
         batch.move(source.path, new_path, may_shorten=False, is_rewrite=is_save and mark_of(replaced) is not None)
         source = _reread(batch, source)
-        created = self._names.take_created(source.path)
-        self._names.take(new_path)
+        created = self._names.take_created(batch, source.path)
+        self._names.take(batch, new_path)
         if previous is None:
             return self._note_moved_to_free_name(batch, source, created, new_path, target_change, is_open)
         if not is_save:
             # One file has displaced another. Both keep their history, as they do after `ralnode mv --replace`.
-            self._names.remember(source.path, _Vacated(source))
+            self._names.remember(batch, source.path, _Vacated(source))
             return False
         if replaced is None:
             _record_as_replaced(batch, previous)
@@ -155,7 +167,7 @@ class MountHistory:
         is_new_backup = created is None and target_change == _Vacated(None)
         is_lasting_name = isinstance(target_change, _Vacated) and not is_new_backup
         if not is_lasting_name:
-            self._names.remember(new_path, _record_of_new_name(batch, source, created))
+            self._names.remember(batch, new_path, _record_of_new_name(batch, source, created))
         has_earlier = _has_lasting_earlier_version(batch, source.path)
         if has_earlier:
             created = None  # A name with a history of its own is not temporary.
@@ -177,7 +189,7 @@ class MountHistory:
         elif is_open and not source.is_held and not _has_lasting_earlier_version(batch, source.path):
             thin(batch, [source], Thinning.BLANK_FOR_A_DAY)
         else:
-            self._names.remember(source.path, _Vacated(source))
+            self._names.remember(batch, source.path, _Vacated(source))
 
     def note_deleted(self, batch: WriteBatch, row: Row, *, is_fresh: bool) -> None:
         """Handle a file that has just been deleted.
@@ -185,9 +197,9 @@ class MountHistory:
         `is_fresh` says that the mount has created the file within the last minute, and has written this version.
         """
         row = _reread(batch, row)
-        created = self._names.take_created(row.path)
+        created = self._names.take_created(batch, row.path)
         if created is None:
-            self._names.remember(row.path, _Vacated(None))
+            self._names.remember(batch, row.path, _Vacated(None))
         if created is not None and created.row_before_renames is not None:
             if self._ensure_kept_at_former_name(batch, row, created.row_before_renames):
                 _drop_temporary_versions(batch, row, None, created.born_ms)

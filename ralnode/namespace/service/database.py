@@ -170,21 +170,25 @@ class NamespaceDb:
             self._has_waiting.clear()
             while self._waiting:
                 works, self._waiting = self._waiting[:_AT_ONCE_MAX], self._waiting[_AT_ONCE_MAX:]
-                await self._write([work for work in works if not work.done.done()])
+                works = [work for work in works if not work.done.done()]
+                if works:
+                    answered_count = await self._write(works)
+                    self._waiting[:0] = works[answered_count:]
 
-    async def _write(self, works: Sequence[_Work]) -> None:
-        if not works:
-            return
+    async def _write(self, works: Sequence[_Work]) -> int:
+        """Make one commit of the first changes, answer them, and return their number."""
         try:
             async with self._lock:
                 write = partial(self.store.write, [work.run for work in works], self._clock().unix_ms)
                 results, changed = await self._run_change(write, may_defer=all(work.may_defer for work in works))
+                works = works[: len(results)]
                 good = [work for work, result in zip(works, results, strict=True) if not isinstance(result, Exception)]
                 blocks = tuple(listed for work in good for listed in work.blocks)
                 await self.gate.pass_on(replace(changed, blocks=blocks))
         except RalnodeError as error:
             results = [error for _ in works]
         resolve_all([work.done for work in works], results)
+        return len(works)
 
     async def change(
         self, work: Callable[[WriteBatch], T], blocks: Sequence[Listed] = (), *, may_defer: bool = False
@@ -193,6 +197,8 @@ class NamespaceDb:
 
         `blocks` lists the blocks of the contents that the change adds. If `work` raises, nothing is changed. Raises
         LocalError if the disk fails. With `may_defer`, return as soon as queries see the change; see flush_gate.py.
+
+        `work` may run more than once. If it alters state outside the table, it must tell `Table.undo_log` how to restore it.
         """
         if self._monitor.is_stalled:
             raise LocalError("the table of names cannot be written: its disk does not answer. Nothing was changed")
@@ -203,7 +209,7 @@ class NamespaceDb:
             return cast("T", await done)
 
     async def remove(self, work: Callable[[WriteBatch], T]) -> T:
-        """Make a change that removes files, also on a full disk. `work` may run more than once."""
+        """Make a change that removes files, also on a full disk."""
         return await self._ballast.retry_when_full(partial(self.change, work))
 
     async def merge(

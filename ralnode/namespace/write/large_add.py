@@ -90,6 +90,7 @@ class LargeAdd:
 
     def check(self, batch: WriteBatch, files: Sequence[NewFile], *, is_last: bool) -> None:
         """Raise RefusedError if a part would replace what it must not. Changes nothing."""
+        self._restore_on_rollback(batch)
         self._unchecked_count -= len(files)
         part = _Part(batch, files, self._target)
         if self._may_be_refused(ReadTransaction(batch.table)):
@@ -101,6 +102,7 @@ class LargeAdd:
         """Write the rows of the next part, and return that part's outcome. Raises the same errors as
         `add_rules.add`.
         """
+        self._restore_on_rollback(batch)
         is_first, names = not self.part_count, ReadTransaction(batch.table)
         if is_first:
             self._begin(batch)
@@ -117,6 +119,7 @@ class LargeAdd:
 
     def settle(self, batch: WriteBatch) -> bool:
         """Count or delete the next batch of existing files that the source lacks. Return whether all are done."""
+        self._restore_on_rollback(batch)
         target, left_count = self._target, _PAGE_ENTRIES
         while self._to_visit and left_count > 0:
             left_count -= 1 + self._visit(batch, *self._to_visit.pop())
@@ -129,6 +132,18 @@ class LargeAdd:
         """Sort the hashes of the added paths for `settle`. This blocks the calling thread."""
         np.frombuffer(self._wanted, np.int64).sort()
         self._to_visit = [(self._target.path, "")] if self._was_there else []
+
+    def _restore_on_rollback(self, batch: WriteBatch) -> None:
+        """Have a rollback restore the present progress, so that the change can run again.
+
+        The collections of paths stay as they are. They may be large, and a second run adds the same paths.
+        """
+        progress = (self.part_count, self._unchecked_count, self._target, self._counts.copy(), self._to_visit.copy())
+
+        def restore() -> None:
+            self.part_count, self._unchecked_count, self._target, self._counts, self._to_visit = progress
+
+        batch.table.undo_log.add(restore)
 
     def _may_be_refused(self, names: ReadTransaction) -> bool:
         target = self._target
