@@ -15,6 +15,8 @@ mount -t proc proc proc
 mount --bind -o ro proc/sys proc/sys # else this systemd would change the host's kernel settings
 mount -t sysfs -o ro sysfs sys
 mount -t tmpfs tmpfs run
+cat proc/sys/kernel/random/uuid >run/boot_id # each boot of a machine has an id of its own, as it would with its own kernel
+mount --bind run/boot_id proc/sys/kernel/random/boot_id
 mount -t tmpfs dev dev
 for node in null zero full random urandom tty; do
     touch "dev/$node"

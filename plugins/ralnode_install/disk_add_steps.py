@@ -16,11 +16,11 @@ from typing import Any
 from ralnode.api import Address, ClusterStatus, NodeStatus, RefusedError, UnavailableError, UsageError
 from ralnode.api._joining import join_fault
 from ralnode.api.quantities import format_size
-from ralnode.core.config.host import default_host
 from ralnode.identity.data_dir import BOOT_FILE
 from ralnode.identity.data_dir_record import DataDirRecord
 from ralnode.identity.identity import SECRET_BYTES, SECRET_FILE, open_identity, replace_secret, store_secret
 from ralnode.identity.join_code import JoinCode
+from ralnode.identity.last_start import all_starts
 from ralnode.identity.move_marker import is_occupied, node_id, refuse_if_moved
 from ralnode.identity.secret_file import read_secret
 from ralnode.internal import account, data_folder_dropin, units
@@ -156,11 +156,16 @@ def _describe_gain(main: Disk, capacity_bytes: int) -> list[str]:
 
 
 def _location(pool: _Pool) -> dict[Key, str]:
-    """Return the main node's host and zone settings if they differ from its configuration file, as they do when a
-    systemd drop-in sets them.
+    """Return the main node's host and zone settings if they do not come from its configuration file, as when a systemd
+    drop-in sets them. A derived host is no setting, and is never returned.
     """
-    inherited = {"host": pool.main.options.host or default_host(), "zone": pool.main.options.zone}
-    return {("node", key): getattr(pool.me, key) for key, value in inherited.items() if getattr(pool.me, key) != value}
+    location: dict[Key, str] = {}
+    starts = all_starts(pool.main.layout.state_dir(MAIN))
+    if any(start.overrides.get("node.host") == pool.me.host for start in starts):
+        location["node", "host"] = pool.me.host
+    if pool.me.zone != pool.main.options.zone:
+        location["node", "zone"] = pool.me.zone
+    return location
 
 
 def _capacity(main: Disk, folder: Path, request: Request) -> int:

@@ -17,8 +17,9 @@ from ralnode.api import LocalError, RefusedError, UsageError
 from ralnode.api.limits import CAPACITY_BYTES_MIN
 from ralnode.api.peer_text import GOSSIP_PORT, TRANSPORT_PORT
 from ralnode.api.quantities import format_size
+from ralnode.core.config.disk_host import DISK_HEAD, mark_host_as_set
 from ralnode.internal.config_file import Key, read_settings
-from ralnode.internal.layout import DISK_HEAD, Layout
+from ralnode.internal.layout import Layout
 from ralnode_install.config_editor import canonical, with_settings
 
 _NAME_LENGTH_MAX: Final = 24
@@ -26,11 +27,11 @@ _NODE_NAME_BYTES_MAX: Final = 64
 """The longest node name that gossip carries."""
 _PORTS_TRIED_MAX: Final = 500
 _OWN_SETTINGS: Final = re.compile(
-    r"node\.(name|data_dir|sources_dir|announce|capacity|join_code|secret_file|tls_\w+|\w+_port)"
+    r"node\.(name|host|data_dir|sources_dir|announce|capacity|join_code|secret_file|tls_\w+|\w+_port)"
     r"|use\.(gateway|ui|service)|(gateway|ui|service(?!\.notify\.))\..*"
 )
 """The settings that a disk does not inherit from the main node, because they describe one node, are secret, or open
-ports.
+ports. The host is not copied either, because a disk's node reads it from the main node's file at each start.
 """
 
 
@@ -117,4 +118,5 @@ def configuration(main: Mapping[Key, Any], own: Mapping[Key, Any]) -> str:
         closed["use", "service"] = []
     head = f"{DISK_HEAD}\n# The options are explained in ralnode.toml. Page and gateways are those of the main node.\n"
     settings = {**own, **closed} | inherited | dict(own)
-    return with_settings(f"{head}\n[node]\n", dict(reversed(settings.items())))  # each goes to the top of its table
+    text = with_settings(f"{head}\n[node]\n", dict(reversed(settings.items())))  # each goes to the top of its table
+    return mark_host_as_set(text)

@@ -10,12 +10,11 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.control.protocol.socket_path import FILE_NAME
+from ralnode.core.config.disk_host import DISK_HEAD
 
 USER: Final = "ralnode"
 GRANTS_SUFFIX: Final = ".grants"
 """The suffix of the file that lists the folders which the reader may open for a unit."""
-DISK_HEAD: Final = "# Made by `ralnode disk add`. To undo: ralnode disk remove."
-"""The first line of a configuration whose unit is started and purged with the main one."""
 
 
 @dataclass(frozen=True, slots=True)

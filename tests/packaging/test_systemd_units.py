@@ -10,7 +10,9 @@ from pathlib import Path
 import pytest
 
 from ralnode.api.limits import STOP_SECONDS
+from ralnode.cli.plugin_commands import find_daemon
 from ralnode.control.protocol.socket_path import SYSTEM_SOCKET
+from ralnode.core.config.host import derive_host, read_shared
 from ralnode.identity.join_source import CREDENTIAL
 from ralnode.internal.layout import Layout
 from ralnode_service_notify.relay import RELAY_VARIABLE
@@ -193,3 +195,11 @@ def test_the_nodes_start_the_reading_of_the_disks_and_know_where_its_reports_are
     assert confined <= set(settings("ralnode-smart.service"))
     wanted = {"Wants=ralnode-smart.service ralnode-smart.timer", f"Environment=SMART_REPORT={reports}/%N.json"}
     assert all(wanted <= set(settings(name)) for name in SERVICES)
+
+
+@pytest.mark.parametrize("name", SERVICES)
+def test_root_shares_the_host_before_a_node_starts(name, tmp_path):
+    assert "ExecStartPre=-+/usr/bin/ralnode --share-host /" in settings(name)
+    (tmp_path / "run").mkdir()
+    find_daemon("share-host")(tmp_path)
+    assert read_shared(tmp_path / "run/ralnode.host").host == derive_host()

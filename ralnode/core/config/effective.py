@@ -19,6 +19,7 @@ from ralnode.api import ConfigError
 from ralnode.api._named_files import read_small
 from ralnode.api.peer_text import TRANSPORT_PORT, likely_transport
 from ralnode.api.typed_text import decode_text
+from ralnode.core.config import disk_host
 from ralnode.core.config.parsing import as_written, convert, convert_text, field_of, parse, requote, suggest, with_line
 from ralnode.core.config.retired_settings import translate_settings
 from ralnode.core.config.schema import NodeOptions, UseOptions
@@ -119,12 +120,19 @@ def load(
         layers.warnings.append(
             f"{found} contains the join code, and every user of this machine can read it; run: chmod o-r {found}"
         )
+    if found and (disk_host.is_of_disk(text) or _is_instance(found)):
+        layers.take_host_of_main_node(found.with_name(SYSTEM_FILE.name), is_own_saved=disk_host.has_saved_host(text))
     layers.take_environment(environ)
     layers.take_flags(flags or {})
     use = UseOptions(**layers.values["use"])
     node = _fill_in(_node_options(layers), environ, hostname or socket.gethostname(), is_root, layers.provenance)
     layers.warnings += _peer_warnings(node, layers.places.get("node.known_peers", ""))
     return translate_settings(Config(node, use, tables, layers.provenance, found, tuple(layers.warnings), layers.lines))
+
+
+def _is_instance(file: Path) -> bool:
+    """Tell whether a file configures a node of the service other than the main one."""
+    return file.parent == SYSTEM_FILE.parent and file != SYSTEM_FILE
 
 
 def _node_options(layers: _Layers) -> NodeOptions:
@@ -200,6 +208,24 @@ class _Layers:
         self._set(section, name, convert(value, self._hints[section][name], name, where, written), str(path))
         self.written[f"{section}.{name}"] = written
         self.places[f"{section}.{name}"] = place
+
+    def take_host_of_main_node(self, main_file: Path, *, is_own_saved: bool) -> None:
+        """Give a further disk the host that the main node's file sets, unless the owner has set one for this disk.
+
+        `is_own_saved` says that the disk's own value is a derived one, which is ignored.
+        """
+        if is_own_saved:
+            self.values["node"].pop("host", None)
+            self.provenance.pop("node.host", None)
+        if self.values["node"].get("host"):
+            return
+        try:
+            host = disk_host.read_host_setting(main_file)
+        except (OSError, ValueError) as error:
+            self.warnings.append(f"cannot read the host in {main_file}, so this disk uses the default: {error}")
+            return
+        if isinstance(host, str) and host:
+            self._set("node", "host", host, str(main_file))
 
     def take_environment(self, environ: Mapping[str, str]) -> None:
         """Apply the environment. `RALNODE_` variables override their `ALIASES`, and empty variables are ignored."""

@@ -3,8 +3,8 @@
 import pytest
 from disks.smart_machine import PROGRAM, ata, attribute, nvme
 
+from ralnode.core.config.disk_host import DISK_HEAD
 from ralnode.internal.devices import entry_of
-from ralnode.internal.layout import DISK_HEAD
 from ralnode_smart import smartctl
 from ralnode_smart.report import DiskHistory, Reading
 

@@ -1,0 +1,45 @@
+"""Decides which `[node] host` applies to a further disk of the service. effective.py calls it for every file."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import Final
+
+from ralnode.api._named_files import read_small
+from ralnode.api.typed_text import decode_text
+from ralnode.core.config.host import HASH_PATTERN
+from ralnode.core.config.toml_file import parse_toml
+
+DISK_HEAD: Final = "# Made by `ralnode disk add`. To undo: ralnode disk remove."
+"""The first line of a configuration whose unit is started and purged with the main one."""
+_SAVED_HOST: Final = re.compile(rf'^host = "{HASH_PATTERN}"$', re.MULTILINE)
+
+
+def is_of_disk(text: str) -> bool:
+    """Tell whether `disk add` has made the configuration with this text."""
+    return text.startswith(DISK_HEAD)
+
+
+def has_saved_host(text: str) -> bool:
+    """Tell whether a configuration has the line in which `disk add` of releases up to 0.6.0 saved a derived host.
+
+    Any other spelling of the line, such as one with a comment, is the owner's.
+    """
+    return is_of_disk(text) and _SAVED_HOST.search(text) is not None
+
+
+def mark_host_as_set(text: str) -> str:
+    """Return a disk's configuration in which an owner's host that looks like a derived one has a comment."""
+    return _SAVED_HOST.sub(r"\g<0>  # as set for the main node", text)
+
+
+def read_host_setting(file: Path) -> object:
+    """Return `[node] host` of a configuration, or None if the setting or the file is absent. Raise OSError or
+    ValueError if the file cannot be read.
+    """
+    try:
+        section = parse_toml(decode_text(read_small(file))).get("node")
+    except FileNotFoundError:
+        return None
+    return section.get("host") if isinstance(section, dict) else None
