@@ -1,6 +1,7 @@
 """Remembers the processes of a node's mounts, because a frozen mount does not reconnect after a restart of the node.
 
 The list is a state document of the store. It is bounded by dropping the ended processes at each start and connection.
+It is saved with the boot id, because after a reboot its IDs belong to other processes.
 A mount outside the node's PID namespace cannot be remembered.
 """
 
@@ -15,8 +16,10 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api import RalnodeError, Storage
+from ralnode.core.config import host
 
 _STATE_KEY: Final = b"processes of mounts"
+_BOOT_KEY: Final = _STATE_KEY + b"/boot"
 _UCRED: Final = struct.Struct("iII")
 """The layout of SO_PEERCRED: process, user and group ID; see unix(7)."""
 _START_TIME_FIELD: Final = 19
@@ -39,13 +42,18 @@ class MountProcesses:
         self._storage = storage
         self._identities: dict[int, str] = {}
         self._saved: dict[int, str] = {}
+        self._boot_id = host.boot_id().encode()
+        self._saved_boot_id = b""
 
     async def load(self) -> None:
-        """Read the list that the previous run has saved."""
+        """Read the list that the previous run has saved, and drop it if that run is known to be of another boot."""
         documents = await self._storage.load_state(_STATE_KEY)
         with suppress(KeyError, ValueError, TypeError):
             self._saved = {int(pid): str(identity) for pid, identity in json.loads(documents[_STATE_KEY])}
-        self._identities.update(self._saved)
+        self._saved_boot_id = documents.get(_BOOT_KEY, b"")
+        has_rebooted = bool(self._saved_boot_id and self._boot_id) and self._saved_boot_id != self._boot_id
+        if not has_rebooted:
+            self._identities.update(self._saved)
         await self._save()
 
     async def remember(self, pid: int) -> None:
@@ -66,11 +74,14 @@ class MountProcesses:
     async def _save(self) -> None:
         identities = {pid: self._identities[pid] for pid in self.running()}
         self._identities = dict(identities)
-        if identities == self._saved:
+        lacks_boot_id = bool(identities) and self._saved_boot_id != self._boot_id
+        if identities == self._saved and not lacks_boot_id:
             return
         with suppress(RalnodeError):  # a node with a full or failed disk must still serve its mounts
-            await self._storage.save_state({_STATE_KEY: json.dumps(list(identities.items())).encode()})
+            listed = json.dumps(list(identities.items())).encode()
+            await self._storage.save_state({_STATE_KEY: listed, _BOOT_KEY: self._boot_id})
             self._saved = identities
+            self._saved_boot_id = self._boot_id
 
 
 def _identity_of(pid: int) -> str:

@@ -11,6 +11,7 @@ from pools.home_nodes import Home
 from waits import wait_for
 
 from ralnode.api import UnavailableError
+from ralnode.core.config import host
 from ralnode_command_mount.node import open_files
 from ralnode_command_mount.node.extension import MountExtension
 from ralnode_command_mount.node.mount_processes import MountProcesses
@@ -49,6 +50,25 @@ async def test_a_mount_that_has_not_reconnected_after_a_restart_counts_until_it_
         await frozen.wait()
         for ask in questions:
             assert not await ask()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("before", "after"), [("one", "two"), ("one", "one"), ("", "two"), ("one", "")])
+async def test_the_processes_of_an_earlier_boot_are_no_mounts(tmp_path, monkeypatch, before, after):
+    async with Home(tmp_path).node("a") as node:
+        monkeypatch.setattr(host, "boot_id", lambda: before)
+        earlier = MountProcesses(node.storage)
+        await earlier.load()
+        await earlier.remember(os.getpid())
+        monkeypatch.setattr(host, "boot_id", lambda: after)
+        for _ in range(2):
+            later = MountProcesses(node.storage)
+            await later.load()
+            assert later.running() == (set() if (before, after) == ("one", "two") else {os.getpid()})
+        monkeypatch.setattr(host, "boot_id", lambda: "three")
+        last = MountProcesses(node.storage)
+        await last.load()
+        assert bool(last.running()) == (not after)
 
 
 @pytest.mark.release
