@@ -21,9 +21,9 @@ from ralnode.api.offsite import OffsiteStatus
 from ralnode.api.quantities import format_duration, format_size, parse_duration
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.output import show
-from ralnode.cli.system import environment, program
+from ralnode.cli.system import program
 from ralnode.cli.text import clean, count
-from ralnode_offsite.restic import Snapshot, check_installed
+from ralnode_offsite.restic import Snapshot, check_installed, environment
 from ralnode_offsite.restore.command import restore
 from ralnode_offsite.run import copy_pool
 from ralnode_offsite.variables import SetupFiles, check_variables, export_variables, load_variables

@@ -75,6 +75,16 @@ def check_installed() -> None:
         raise UnavailableError("this needs restic. On Debian and Ubuntu: sudo apt install restic fuse3")
 
 
+def environment() -> dict[str, str]:
+    """Return the environment for every restic that ralnode starts.
+
+    From 0.17.0 on, RESTIC_HOST limits restic to that host's snapshots. It would hide ours, whose host is `ralnode`.
+    """
+    environ = system.environment()
+    environ.pop("RESTIC_HOST", None)
+    return environ
+
+
 def check_reachable() -> None:
     """Raise LocalError if the repository cannot be opened now."""
     _run("cat", "config", "--no-lock")
@@ -158,7 +168,7 @@ def _run(*arguments: str, cwd: Path | None = None) -> list[dict[str, Any]]:
 
 def _stream(*arguments: str, cwd: Path | None = None) -> Iterator[dict[str, Any]]:
     """Yield the JSON objects that restic prints, without those on progress. Raises LocalError if it failed."""
-    environ = system.environment()
+    environ = environment()
     is_local = is_local_path(environ.get("RESTIC_REPOSITORY", ""))
     for name in (*_PATHS, *["RESTIC_REPOSITORY"] * is_local):  # `cwd` would change what they mean
         if environ.get(name):

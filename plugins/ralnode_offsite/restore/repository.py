@@ -141,7 +141,7 @@ def open_snapshots() -> Iterator[Path]:
                 process = stack.enter_context(
                     subprocess.Popen(
                         command,
-                        env=system.environment(),
+                        env=restic.environment(),
                         stdin=subprocess.DEVNULL,
                         stdout=subprocess.PIPE,
                         stderr=stderr,

@@ -178,3 +178,23 @@ def test_a_tilde_is_not_taken_for_the_name_of_a_folder(line):
     parsed = parse_env_file(f"{line}\nexport RESTIC_PASSWORD=~/a\nexport KEY=~a1".encode())
     assert parsed.values == {"RESTIC_PASSWORD": "~/a", "KEY": "~a1"}
     assert parsed.skipped == ["line 1 needs an absolute path in place of ~"]
+
+
+@pytest.mark.slow
+@needs_tools
+def test_restic_host_reaches_no_restic_of_a_copy_a_restore_or_a_typed_command(tmp_path):
+    """From 0.17.0 on, restic would see only the snapshots of that host. The stand-in makes any version notice it."""
+    repository = Repository(tmp_path)
+    script = f'#!/bin/sh\n[ -z "$RESTIC_HOST" ] && exec {shutil.which("restic")} "$@"\n'
+    write_tree(tmp_path, {"bin/restic": script.encode()})
+    with Pool() as pool:
+        nas = pool.machine("nas").start()
+        nas.add("letter", b"dear Ann")
+        text = f"RESTIC_REPOSITORY={repository.path}\nexport RESTIC_HOST=nas\n"
+        files = {"offsite.env": text.encode(), "offsite.password": repository.password.read_bytes()}
+        write_tree(nas.config.parent, files)
+        assert "is complete" in repository.shell(nas, "ralnode offsite run")
+        assert "1 snapshots" in repository.shell(nas, "ralnode offsite restic -- snapshots")
+        nas.run("rm", "letter")
+        repository.shell(nas, "RESTIC_HOST=nas ralnode offsite restore")
+        assert nas.read("letter") == b"dear Ann"
