@@ -24,6 +24,10 @@ _ASLEEP: Final = "it was asleep, and was not woken"
 _SLEEP_MESSAGE: Final = "Device is in SLEEP mode"
 """smartctl says this whenever the question about the power mode fails. A disk that has merely stopped is in STANDBY."""
 _SILENT: Final = "it did not answer, so it is faulty or in its deepest sleep"
+_NO_POWER_MODE: Final = "it does not tell whether it is asleep, so it was left alone"
+_ENCLOSURE: Final = "its USB enclosure may pass no SMART commands, as is usual for Seagate's"
+"""Linux's driver `uas` rejects every ATA command for these enclosures, including the question about the power mode."""
+_SILENT_ON_USB: Final = f"it did not answer; {_ENCLOSURE}. Otherwise it is faulty or in its deepest sleep"
 # By default, a sleeping disk has the same exit code as one that cannot be opened. The manual suggests these two.
 _EXIT_ASLEEP: Final = 3
 _EXIT_NO_POWER_MODE: Final = 5
@@ -68,10 +72,12 @@ def read_disk(device: str) -> Reading:
         raise UnavailableError("smartctl did not answer in time") from None
     except OSError as error:
         raise UnavailableError(f"smartctl cannot be started: {error.strerror}") from None
+    if done.returncode == _EXIT_ASLEEP and _SLEEP_MESSAGE in done.stdout:
+        raise UnavailableError(_SILENT_ON_USB if _is_on_usb(device) else _SILENT)
     if done.returncode == _EXIT_ASLEEP:
-        raise UnavailableError(_SILENT if _SLEEP_MESSAGE in done.stdout else _ASLEEP)
+        raise UnavailableError(_ASLEEP)
     if done.returncode == _EXIT_NO_POWER_MODE:
-        raise UnavailableError("it does not tell whether it is asleep, so it was left alone")
+        raise UnavailableError(f"{_NO_POWER_MODE}; {_ENCLOSURE}" if _is_on_usb(device) else _NO_POWER_MODE)
     # The other codes are a bit mask. A failing disk sets some of its bits, and its answer is valid all the same.
     try:
         return _parse(json.loads(done.stdout))
@@ -84,9 +90,13 @@ def _options(device: str) -> list[str]:
     if device.startswith("nvme"):
         return ["--device=nvme"]
     no_check = f"--nocheck=standby,{_EXIT_ASLEEP},{_EXIT_NO_POWER_MODE}"
-    if any(re.fullmatch(r"usb\d+", part) for part in devices.entry_of(device).resolve().parts):
+    if _is_on_usb(device):
         return [no_check]  # smartctl looks up a USB bridge by its id in sysfs, without a command to the disk
     return [no_check, "--device=sat" if _sysfs(device, "device/vendor") == "ATA" else "--device=scsi"]
+
+
+def _is_on_usb(device: str) -> bool:
+    return any(re.fullmatch(r"usb\d+", part) for part in devices.entry_of(device).resolve().parts)
 
 
 def _sysfs(device: str, attribute: str) -> str:

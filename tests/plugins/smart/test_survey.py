@@ -108,6 +108,17 @@ def test_no_reading_neither_raises_nor_ends_a_warning(machine, answer, code, rea
     assert machine.read(answer, code).warnings == FAILED
 
 
+@pytest.mark.parametrize(("bus", "blames_enclosure"), [("usb2", True), ("ata2", False)])
+@pytest.mark.parametrize(("message", "code"), [("Device is in SLEEP mode, exit(3)", 3), ("", 5)])
+def test_the_silence_of_a_usb_disk_may_be_its_enclosures(machine, bus, blames_enclosure, message, code):
+    machine.disk("sdb", bus, "Seagate")
+    machine.mount("/dev/sdb")
+    machine.program("smartctl", f"echo '{message}'; exit {code}")
+    (disk,) = machine.survey().disks
+    assert ("its USB enclosure may pass no SMART commands" in disk.unread_because) == blames_enclosure
+    assert disk.unread_because and not disk.warnings
+
+
 def test_a_partial_answer_ends_no_warning(machine):
     machine.read(ata())
     answer = ata(passed=False, reallocated=1)
