@@ -46,7 +46,7 @@ _LINES_MAX: Final = 10
 _DETAIL_CHARS_MAX: Final = 300
 _STATUS_CHARS_MAX: Final = 1000
 _LINE_CHARS_MAX: Final = 200
-"""The limits on lines and their length keep a message near the 4,096 bytes that ntfy shows."""
+"""The limits on lines and their length keep a message short enough to read on a phone."""
 _AS_CONSEQUENCE: Final = ""
 """The text recorded for missing copies that were reported with an offline machine. Their end alone needs no message."""
 

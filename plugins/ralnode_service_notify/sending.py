@@ -13,6 +13,7 @@ import smtplib
 import socket
 import ssl
 from base64 import b64encode
+from bisect import bisect_right
 from contextlib import closing, suppress
 from email.message import EmailMessage
 from email.policy import SMTP
@@ -38,6 +39,9 @@ _REFUSING_BODIES: Final = {
 """The bodies with which Healthchecks refuses a call despite status 200, and their explanations."""
 _CHAT_UNITS_MAX: Final = 2000
 """The longest content that Discord accepts, in UTF-16 code units."""
+_NTFY_TEXT_BYTES_MAX: Final = 4000
+"""The longest text for ntfy, as JSON. By default, ntfy refuses a text of 4,096 bytes and a request of twice that size."""
+_LAST_LINE_CHARS_MAX: Final = 300
 _NTFY_STYLES: Final = {"problem": (4, "warning"), "resolved": (3, "white_check_mark")}
 """The priority (3 is the default) and tag of each event, as docs.ntfy.sh/publish defines them."""
 _HTTP_REASONS: Final = {
@@ -95,15 +99,31 @@ def _http_content(target: Target, message: Message) -> tuple[str, bytes | None]:
     """Return the path and the body. A heartbeat has no body: some monitors take only GET."""
     if target.kind == "heartbeat":
         return target.path, None
-    path, table = target.path, {"title": message.title, "message": message.text}
     if target.kind == "ntfy":  # JSON goes to the server's root, and names the topic
-        root, _, topic = path.rpartition("/")
+        root, _, topic = target.path.rpartition("/")
         priority, tag = _NTFY_STYLES.get(message.event, (3, "bell"))
-        path, more = f"{root}/", {"topic": topic, "priority": priority, "tags": [tag]}
-    else:
-        more = {name: getattr(message, name) for name in ("event", "machine", "health", "problems")}
-        more |= _chat_fields(message)
-    return path, json.dumps({**table, **more}).encode()
+        text = _shorten_for_ntfy(message.text)
+        fields = {"title": message.title, "message": text, "topic": topic, "priority": priority, "tags": [tag]}
+        return f"{root}/", _utf8_json(fields)
+    words = {"title": message.title, "message": message.text}
+    facts = {name: getattr(message, name) for name in ("event", "machine", "health", "problems")}
+    return target.path, json.dumps(words | facts | _chat_fields(message)).encode()
+
+
+def _shorten_for_ntfy(text: str) -> str:
+    """Cut a text to the size that ntfy accepts. The last line stays, because it names the sending machine."""
+    if len(_utf8_json(text)) <= _NTFY_TEXT_BYTES_MAX:
+        return text
+    last_line = text.rpartition("\n")[2]
+    ending = f"…\n{last_line[-_LAST_LINE_CHARS_MAX:]}"
+    room_bytes = _NTFY_TEXT_BYTES_MAX - len(_utf8_json(ending))
+    kept_count = bisect_right(range(len(text)), room_bytes, key=lambda index: len(_utf8_json(text[: index + 1])))
+    return text[:kept_count] + ending
+
+
+def _utf8_json(value: object) -> bytes:
+    """Encode JSON without escapes for letters outside ASCII, which would take up to three times as many bytes."""
+    return json.dumps(value, ensure_ascii=False).encode(errors="replace")
 
 
 def _chat_fields(message: Message) -> dict[str, str]:

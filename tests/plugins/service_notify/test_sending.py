@@ -78,6 +78,15 @@ def test_ntfy_a_webhook_and_a_heartbeat_each_get_their_own_request(inbox):
         parse(f"ntfy://{inbox.where}/topic", is_heartbeat=True)
 
 
+@pytest.mark.parametrize("letter", ["a", "я", "語", "😀", '"', "\x01", "\udcf6"], ids=ascii)
+def test_a_long_message_for_ntfy_is_cut_to_its_limits_in_bytes_and_keeps_its_last_line(letter):
+    text = "\n".join(["Problem: first", *[letter * 500] * 10, "Sent by attic"])
+    _, body = sending._http_content(parse(f"ntfy://nas/{'t' * 64}"), Message("problem", letter * 230, text))
+    sent = json.loads(body)["message"]
+    assert len(body) < 8192 and len(sent.encode()) < 4096
+    assert sent.startswith("Problem: first\n") and sent.endswith("…\nSent by attic") and len(sent) > 600
+
+
 @pytest.mark.parametrize("status", [302, 403, 500])
 def test_a_refusal_names_its_status_alone_and_no_redirect_is_followed(inbox, status):
     inbox.status = status
