@@ -31,6 +31,10 @@ _URL_SECRETS: Final = re.compile(r"(?<=\bs/)[\w%=-]{16,}|(?<=://)\S+|(?<=[?&])[\
 """A link's secret, a URL or a query. A misconfigured client can put these into a path at any entrance."""
 _ECHOED_VALUES: Final = re.compile(r"""(?<![\w/])(['"])(?:\\.|(?!\1).)*\1?|(?<= = )[^\s'":]+""", re.DOTALL)
 """A quoted or assigned value. That is how errors repeat their input, which may be a secret in the wrong field."""
+_QUOTA_REFUSAL: Final = ") does not fit the quota of "
+"""The words of a quota's refusal. It repeats no value, and its paths need not be those of the request."""
+_NAMES_MAX: Final = 16
+"""The most names of a request that are looked for in its reason. This bounds the work for each line."""
 _RATE_LIMIT_NOTICE: Final = " (for up to a minute, further ones are logged only at debug level)"
 
 
@@ -94,9 +98,38 @@ def _line_of(refusal: Refusal) -> str:
     who = refusal.identity or "somebody"
     if refusal.address:
         who += f" at {refusal.address}"
-    reason = _ECHOED_VALUES.sub("…", refusal.reason)
+    reason = _reason_without_values(refusal)
     line = f"refused {_redacted(refusal.what)} from {who} ({refusal.answer}): {_redacted(reason)}"
     return FORBIDDEN_IN_NAMES.sub(lambda found: ascii(found[0])[1:-1], line)
+
+
+def _reason_without_values(refusal: Refusal) -> str:
+    """Hide the values that a reason repeats. A quote within a name from the request's path begins no such value."""
+    reason = refusal.reason
+    if _QUOTA_REFUSAL in reason:
+        return reason
+    name_ends = _find_names(refusal)
+    pieces = []
+    copied_count = 0
+    position = 0
+    while value := _ECHOED_VALUES.search(reason, position):
+        if value.start() in name_ends:
+            position = name_ends[value.start()]
+        else:
+            pieces += [reason[copied_count : value.start()], "…"]
+            copied_count = position = value.end()
+    return "".join(pieces) + reason[copied_count:]
+
+
+def _find_names(refusal: Refusal) -> dict[int, int]:
+    """Find the request's names that look like values in its reason. Map each position within one to that name's end."""
+    names = re.split(r" to /|/", refusal.what)[1:]
+    misleading = [name for name in names if _ECHOED_VALUES.search(name) and re.search(r"\w", name)]
+    ends = {}
+    for name in misleading[:_NAMES_MAX]:
+        for found in re.finditer(rf"(?<![^ /]){re.escape(name)}(?![^ /.,:;])", refusal.reason):
+            ends.update(dict.fromkeys(range(found.start(), found.end()), found.end()))
+    return ends
 
 
 def _redacted(text: str) -> str:

@@ -1,12 +1,15 @@
 """The rule for logging refusals: levels, rate, memory and what a line may hold."""
 
 import logging
+from contextlib import closing
 from dataclasses import replace
 
 import pytest
+from names.name_tables import content
 
 from ralnode.api._http_refusals import Entrance, WatchedRequest
 from ralnode.api._refusals import IDENTITIES_MAX, LINES_PER_MINUTE, Refusal, RefusalLog
+from ralnode.namespace.store import NamespaceStore
 
 LOG = logging.getLogger("ralnode.entrance")
 WRITE = Refusal("PUT /Ann's photo", "507", "Ann's folder is full", "ann", "192.0.2.1", is_write=True)
@@ -86,3 +89,30 @@ def test_an_unquoted_path_in_a_reason_neither_hides_the_cause_nor_shows_a_link(c
     RefusalLog(LOG).add(replace(WRITE, reason="There is no file s/abcdefghijklmnopqrstuvwx"))
     assert caplog.messages[0].endswith("exceeds the quota")
     assert caplog.messages[1].endswith("no file s/…")
+
+
+QUOTED_FOLDERS = ["the '90s", "'Til Tuesday", 'say "hi', '"Best of"', "rock 'n' roll", "a = b", "(it)'s"]
+
+
+@pytest.mark.parametrize("folder", QUOTED_FOLDERS)
+@pytest.mark.parametrize("what", ["PUT /{}/a.mp3", "rename /new to /{}/a.mp3", "mkdir /{} to /other", "MKCOL /{}"])
+def test_quotes_in_the_path_of_a_request_hide_nothing_but_a_repeated_value(caplog, folder, what):
+    reason = f"{folder}/a.mp3 is locked, and so is {folder}. The token is "
+    RefusalLog(LOG).add(replace(WRITE, what=what.format(folder), reason=f"{reason}'hush'"))
+    assert caplog.messages[0].endswith(f"{reason}…")
+
+
+@pytest.mark.parametrize("name", ["'", '"', "'hu", "' "])
+def test_no_name_in_the_path_reveals_a_repeated_value(caplog, name):
+    reason = "no key 'hush', ' hush' or \"'hush\""
+    RefusalLog(LOG).add(replace(WRITE, what=f"PUT /{name}", reason=reason))
+    assert "sh" not in caplog.messages[0]
+
+
+@pytest.mark.parametrize("folder", QUOTED_FOLDERS)
+def test_a_quotas_refusal_is_logged_whole_although_the_request_does_not_name_the_folder(caplog, tmp_path, folder):
+    with closing(NamespaceStore.in_folder(tmp_path, bytes(32), "nas", bytes(4))) as store:
+        store.change(lambda batch: batch.set_policy(folder, {"quota_bytes": 10_000}), 1)
+        (error,), _ = store.write([lambda batch: batch.put(f"{folder}/a.mp3", content(1, 20_000))], 2)
+    RefusalLog(LOG).add(replace(WRITE, what="MOVE /new", reason=str(error)))
+    assert f"does not fit the quota of {folder}: " in caplog.messages[-1]
