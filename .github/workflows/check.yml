@@ -37,7 +37,7 @@ jobs:
           fetch-depth: 0 # the tests of upgrades install earlier releases from the history
           persist-credentials: false
       - run: chown -R root:root .
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: sh packaging/check --all
