@@ -8,7 +8,7 @@ import pytest
 from pools.spawned_pool import Pool, write_tree
 from releases.data import unpack
 from releases.data_0_2 import CAMERA, DOCS, MODES, ask_s3, await_s3
-from releases.installed import V0_2, V0_3, V0_4, V0_5
+from releases.installed import V0_2, V0_3, V0_4, V0_5, V0_6
 from waits import LIMIT_SECONDS, wait_for
 
 from ralnode.api import RalnodeError
@@ -16,12 +16,15 @@ from ralnode.api import RalnodeError
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.release_cases(
-        "*[cbab1f56*]", "*[6f10d071*]", reason="CI opens the same data as the last two releases wrote it"
+        "*[cbab1f56*]",
+        "*[6f10d071*]",
+        "*[0b3fcf2d*]",
+        reason="CI opens the same data as the last two releases wrote it",
     ),
 ]
 
 
-@pytest.fixture(scope="module", params=[V0_2, V0_3, V0_4, V0_5])
+@pytest.fixture(scope="module", params=[V0_2, V0_3, V0_4, V0_5, V0_6])
 def upgraded(request):
     """Start today's program on the recorded data folder. The tests share it, so each changes only a folder of its own."""
     with Pool() as pool:

@@ -5,15 +5,17 @@ from mounting.mounts import needs_fuse
 from pools.spawned_pool import Pool
 from releases.data import unpack
 from releases.data_0_3 import OBSERVERS
-from releases.installed import V0_3, V0_4, V0_5
+from releases.installed import V0_3, V0_4, V0_5, V0_6
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.release_cases("*[6f10d071*]", reason="CI opens the same data as the last two releases wrote it"),
+    pytest.mark.release_cases(
+        "*[6f10d071*]", "*[0b3fcf2d*]", reason="CI opens the same data as the last two releases wrote it"
+    ),
 ]
 
 
-@pytest.fixture(scope="module", params=[V0_3, V0_4, V0_5])
+@pytest.fixture(scope="module", params=[V0_3, V0_4, V0_5, V0_6])
 def upgraded(request):
     with Pool() as pool:
         machine = pool.machine("attic", gateway="pinning", joins=False)

@@ -9,9 +9,12 @@ from mounting.mounts import needs_fuse
 from pools.spawned_pool import Pool
 from releases.data import unpack
 from releases.data_0_4 import JSON_KEYS, OBSERVERS, observe_sign_ins, use_smart_report
-from releases.installed import V0_4, V0_5
+from releases.installed import V0_4, V0_5, V0_6
 
-pytestmark = pytest.mark.slow
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.release_cases("*[0b3fcf2d*]", reason="CI opens the same data as the last two releases wrote it"),
+]
 needs_offsite = pytest.mark.needs_plugin("offsite")
 needs_restic = pytest.mark.skipif(
     not shutil.which("restic"), reason="no restic on this machine: apt-get install restic"
@@ -22,7 +25,7 @@ MARKS = {
     "snapshot": [needs_fuse, needs_restic, needs_offsite],
 }
 TIMELESS = [pytest.param(each, marks=MARKS.get(each, ())) for each in OBSERVERS if each != "sign-ins"]
-COMMITS = [V0_4, V0_5]
+COMMITS = [V0_4, V0_5, V0_6]
 DAY_SECONDS = 86_400
 
 

@@ -11,26 +11,27 @@ from pools.spawned_pool import Pool
 from releases.data import unpack
 from releases.data_0_3 import Visitor
 from releases.data_0_5 import EXPIRED, OBSERVERS, observe_pool_ids
-from releases.installed import V0_5
+from releases.installed import V0_5, V0_6
 
 from ralnode.blocks.expiry_journal import ExpiryJournal
 from ralnode.dag import cid
 
 pytestmark = pytest.mark.slow
 needs_offsite = pytest.mark.needs_plugin("offsite")
+COMMITS = [V0_5, V0_6]
 DAY_MS = 86_400_000
 
 
-def unpacked(pool):
+def unpacked(pool, commit):
     machine = pool.machine("attic", gateway="pinning", joins=False)
     machine.add_webdav()
-    return machine, unpack(V0_5, machine)
+    return machine, unpack(commit, machine)
 
 
-@pytest.fixture(scope="module")
-def upgraded():
+@pytest.fixture(scope="module", params=COMMITS)
+def upgraded(request):
     with Pool() as pool:
-        machine, recorded = unpacked(pool)
+        machine, recorded = unpacked(pool, request.param)
         yield machine.start(), recorded
 
 
@@ -44,8 +45,9 @@ def test_todays_node_answers_as_the_release_did(upgraded, subject):
 @needs_offsite
 @pytest.mark.skipif(not shutil.which("restic"), reason="no restic on this machine: apt-get install restic")
 @pytest.mark.release(reason="test_data_of_0_4.py restores the same snapshot in CI")
-def test_a_restored_pool_adopts_the_id_in_the_snapshot(pool):
-    lost, recorded = unpacked(pool)
+@pytest.mark.parametrize("commit", COMMITS)
+def test_a_restored_pool_adopts_the_id_in_the_snapshot(pool, commit):
+    lost, recorded = unpacked(pool, commit)
     new = pool.machine("new", joins=False)
     new.silence_notifications()
     new.start()
@@ -54,9 +56,11 @@ def test_a_restored_pool_adopts_the_id_in_the_snapshot(pool):
 
 
 @needs_faketime
-def test_a_reset_link_is_listed_and_ends_with_an_admin_key_that_could_have_made_it(pool):
+@pytest.mark.release_cases("*[a16ea708]", reason="CI asks about the same link as the last release wrote it")
+@pytest.mark.parametrize("commit", COMMITS)
+def test_a_reset_link_is_listed_and_ends_with_an_admin_key_that_could_have_made_it(pool, commit):
     """The node's clock is set to the time of the recording, because the link expires after a day."""
-    machine, recorded = unpacked(pool)
+    machine, recorded = unpacked(pool, commit)
     clock = machine.folder / "clock"
     offset_seconds = recorded["recorded_unix_seconds"] + 60 - time.time()
     clock.write_text(f"{offset_seconds:+.0f}\n")
@@ -70,8 +74,9 @@ def test_a_reset_link_is_listed_and_ends_with_an_admin_key_that_could_have_made_
     assert Visitor(machine).ask("GET", recorded["reset_link"]) == 404
 
 
-async def test_the_expiry_journal_keeps_its_block_and_its_date(pool):
-    machine, recorded = unpacked(pool)
+@pytest.mark.parametrize("commit", COMMITS)
+async def test_the_expiry_journal_keeps_its_block_and_its_date(pool, commit):
+    machine, recorded = unpacked(pool, commit)
     home = Home(machine.folder, config=machine.config)
     async with home.node("data", "400 MB", **{"use.gateway": "pinning"}) as node:
         journal = ExpiryJournal(node.storage, node.log)

@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 from pools.home_nodes import Home, add, whole
 from pools.spawned_pool import http, write_tree
-from releases import data_0_2, data_0_3, data_0_4, data_0_5
+from releases import data_0_2, data_0_3, data_0_4, data_0_5, data_0_6
 from releases.data import ALBUM, FILM, NEW_ALBUM, PASSWORD, unpack
-from releases.installed import FORMAT_1, FORMAT_2, RELEASES, V0_2, V0_3, V0_4, V0_5, is_since
+from releases.installed import FORMAT_1, FORMAT_2, RELEASES, V0_2, V0_3, V0_4, V0_5, V0_6, is_since
 from waits import wait_for
 
 from ralnode.api import LocalError
@@ -31,6 +31,7 @@ COPIES = {
 COPIES[V0_3] = COPIES[V0_2] | data_0_3.COPIES
 COPIES[V0_4] = COPIES[V0_3] | data_0_4.COPIES
 COPIES[V0_5] = COPIES[V0_4] | data_0_5.COPIES
+COPIES[V0_6] = COPIES[V0_5] | data_0_6.COPIES
 NOT_STORED = {
     "page_url",
     "delay_seconds",
@@ -109,6 +110,8 @@ async def check_folder(machine, commit, secrets):
             files |= data_0_4.FILES
         if is_since(commit, V0_5):
             files |= data_0_5.FILES
+        if is_since(commit, V0_6):
+            files |= data_0_6.FILES
         assert {name: await whole(node, name) for name in files} == files
         assert not await node.storage.load_state(b"catalogue/record/")
     with closing(sqlite3.connect(machine.data / "pins.sqlite")) as pins:
@@ -140,7 +143,7 @@ def digests(folder):
 
 
 @pytest.mark.slow
-@pytest.mark.release_cases("*[636bb0d]", "*[cbab1f56]", "*[6f10d071]", "*[0b3fcf2d]")
+@pytest.mark.release_cases("*[636bb0d]", "*[cbab1f56]", "*[6f10d071]", "*[0b3fcf2d]", "*[a16ea708]")
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("commit", RELEASES)
 async def test_an_upgrade_may_be_killed_before_any_commit(pool, commit, monkeypatch):
@@ -162,7 +165,7 @@ async def test_an_upgrade_may_be_killed_before_any_commit(pool, commit, monkeypa
         await check_folder(machine, commit, secrets)
 
 
-@pytest.mark.release_cases("*[*5bd0c8b]", "*[*636bb0d]", "*[*cbab1f56]", "*[*6f10d071]", "*[*0b3fcf2d]")
+@pytest.mark.release_cases("*[*5bd0c8b]", "*[*636bb0d]", "*[*cbab1f56]", "*[*6f10d071]", "*[*0b3fcf2d]", "*[*a16ea708]")
 @pytest.mark.slow
 @pytest.mark.parametrize("commit", RELEASES)
 @pytest.mark.parametrize("arguments", [("backup.tar",), ("backup.sealed", "--passphrase-file", "passphrase")])
@@ -191,7 +194,7 @@ async def test_an_offline_command_may_come_before_the_first_start(pool, argument
     await check_folder(machine, FORMAT_1, secrets)
 
 
-@pytest.mark.release_cases("*[*5bd0c8b]", "*[*636bb0d]", "*[*cbab1f56]", "*[*6f10d071]", "*[*0b3fcf2d]")
+@pytest.mark.release_cases("*[*5bd0c8b]", "*[*636bb0d]", "*[*cbab1f56]", "*[*6f10d071]", "*[*0b3fcf2d]", "*[*a16ea708]")
 @pytest.mark.needs_plugin("import")
 @pytest.mark.slow
 @pytest.mark.parametrize("commit", RELEASES)

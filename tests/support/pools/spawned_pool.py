@@ -8,7 +8,7 @@ from pathlib import Path
 
 from command_line import cli_fork
 from harness.removed_plugins import ABSENT
-from releases.installed import FORMAT_1, FORMAT_2
+from releases.installed import FORMAT_1, FORMAT_2, RELEASES, V0_6
 from waits import free_port, wait_for
 
 from pools.spawned_node import CURRENT, Ports, SpawnedNode, mark_as_founder
@@ -35,6 +35,12 @@ def _entries_of(status):
 
 def _count_online(status):
     return sum(node["liveness"] == "alive" for node in status["nodes"])
+
+
+def _records_standing(program):
+    """Tell whether a program keeps the node's standing in node.json, as every release since 0.6.0 does."""
+    commits = RELEASES[RELEASES.index(V0_6) :]
+    return program is CURRENT or any(commit in str(program[0]) for commit in commits)
 
 
 class Machine(SpawnedNode):
@@ -89,7 +95,7 @@ class Machine(SpawnedNode):
 
     def start(self, program=CURRENT):
         self.program = program
-        if self.is_founder and program is CURRENT and self.process is None:
+        if self.is_founder and self.process is None and _records_standing(program):
             mark_as_founder(self.data)
         return super().start()
 

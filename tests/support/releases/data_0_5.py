@@ -39,7 +39,7 @@ def fill(node, secret):
     tokens = _lock_documents(node, secret)
     key = node.json("key", "add", "uploader", "--scope", "admin", "--days", "3650")["secret"]
     receipt = http(_upload_url(node, id="recorded"), key, "PUT", "uploaded")
-    _expire_a_file(node)
+    expire_a_file(node, "office/scratch", EXPIRED)
     return {"lock_tokens": tokens, "upload_key": key, "receipt": receipt}
 
 
@@ -75,15 +75,18 @@ def _upload_url(machine, **more):
     return f"http://127.0.0.1:{machine.ports.page}/api/v1/upload?{query}"
 
 
-def _expire_a_file(node):
-    def has_journal():
-        with closing(sqlite3.connect(f"file:{node.data}/index.db?mode=ro", uri=True)) as index:
-            return index.execute("SELECT 1 FROM state WHERE name = ?", (b"expired/head",)).fetchone()
+def expire_a_file(node, folder, content):
+    """Let a file in a new folder leave the trash, and wait until the expiry journal has changed."""
 
-    node.run("set", "office/scratch", "--create", "--keep", "0")
-    node.add("expired", EXPIRED, "--to", "office/scratch")
-    node.run("rm", "office/scratch/expired", "--yes")
-    wait_for(has_journal, explain=node.read_log)
+    def journal_head():
+        with closing(sqlite3.connect(f"file:{node.data}/index.db?mode=ro", uri=True)) as index:
+            return index.execute("SELECT * FROM state WHERE name = ?", (b"expired/head",)).fetchone()
+
+    before = journal_head()
+    node.run("set", folder, "--create", "--keep", "0")
+    node.add("expired", content, "--to", folder)
+    node.run("rm", f"{folder}/expired", "--yes")
+    wait_for(lambda: journal_head() != before, explain=node.read_log)
 
 
 def observe_locks(machine, secrets):
