@@ -20,7 +20,7 @@ from interop.restic_keys import PASSWORD, make_repository
 from mounting.mounts import needs_fuse
 from pools.spawned_node import CURRENT
 from pools.spawned_pool import Pool
-from releases.installed import V0_4, V0_5, is_since
+from releases.installed import V0_4, V0_5, V0_6, is_since
 from services.reader_process import ANNA, ReaderProcess, write_as
 from stand_ins.inboxes import Http, Inbox
 from waits import wait_for
@@ -36,7 +36,7 @@ from ralnode_watch.reader.client import ReaderConnection
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.release_cases("*[6f10d071*]", reason="CI runs the units of the last two releases"),
+    pytest.mark.release_cases("*[6f10d071*]", "*[0b3fcf2d*]", reason="CI runs the units of the last two releases"),
 ]
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="these units run as root")
 RECORDINGS = sorted((Path(__file__).parent / "units").glob("*.txt"))
@@ -150,6 +150,17 @@ def test_the_unit_of_a_mount_or_a_share_mounts_its_folder(system, start, path, o
         assert mode in (None, status.st_mode & 0o777)
         assert bool(os.statvfs(file).f_flag & os.ST_RDONLY) == is_read_only
     assert not file.exists()
+
+
+@since(V0_6)
+@needs_root
+@needs_fuse
+def test_the_unit_of_a_mount_still_makes_copies_for_hard_links(system):
+    unit = "ralnode-mount-links.service"
+    folder = Path(system.arguments(unit)[1], "our photos")
+    with system.running(unit):
+        os.link(folder / "beach.jpg", folder / "linked.jpg")
+        assert (folder / "linked.jpg").read_bytes() == b"beach"
 
 
 def test_smb_still_finds_the_share_in_its_unit(system):

@@ -369,6 +369,17 @@ ralnode offsite export-env exported.env
 page GET /api/v1/upload?name=receipt.txt&size=2&id=first
 page PUT /api/v1/upload?name=receipt.txt&size=2&id=first up
 page GET /api/v1/upload?name=receipt.txt&size=2&id=first&since_ms=1
+socket POST /v1/command/offsite.snapshots {"unix_ms":$BEGAN}
+socket POST /v1/command/offsite.snapshots
+! socket POST /v1/command/offsite.snapshots {"unix_ms":-1}
+socket POST /v1/command/preview {"action":"disk","capacity_bytes":1000000000}
+! socket POST /v1/command/preview {"action":"disk"}
+ralnode capacity 500MB
+ralnode add b.txt --name erased.txt
+ralnode rm --now --yes erased.txt
+ralnode rm --yes --trash
+! ralnode mount mnt --hard-links nonsense
+page GET /dashboard
 page GET /manual
 page GET /manual/connecting
 page GET /notifications

@@ -28,6 +28,7 @@ MOUNTS = {
     "photos": ["/mnt/100% photos", "--folder", "our photos", "--read-only", "--all-users", "--socket", SOCKET],
     "shared": ["/mnt/shared", "--shared", "--uid", "1000", "--gid", "100", "--config", "/etc/ralnode/ralnode.toml"],
     "umask": ["/mnt/umask", "--umask", "027"],
+    "links": ["/mnt/links", "--hard-links", "copy"],
 }
 _RECORDED = re.compile(r"(Type|Exec\w+|Environment\w*|StandardInput)=|# The share of ")
 
