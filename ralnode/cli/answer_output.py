@@ -12,6 +12,7 @@ import typer
 
 from ralnode.api import RalnodeError, UsageError
 from ralnode.cli.context import global_options, node_client
+from ralnode.cli.legacy_locale import is_output_utf8
 from ralnode.cli.output import show
 from ralnode.cli.text import clean
 
@@ -28,7 +29,8 @@ def ask_and_show(
 ) -> None:
     """Run a control command and print its answer, as `show` does."""
     if global_options(ctx).json:
-        typer.echo(json.dumps(node_client(ctx).command(name, params, old_keys=True), ensure_ascii=False))
+        answer = node_client(ctx).command(name, params, old_keys=True)
+        typer.echo(json.dumps(answer, ensure_ascii=not is_output_utf8()))
     else:
         show(ctx, node_client(ctx).ask(kind, name, params), human)
 

@@ -19,6 +19,7 @@ from ralnode.api.errors import PeerError, RalnodeError, RefusedError, Unavailabl
 from ralnode.api.filenames import escape_typed
 from ralnode.cli.connection import Connection, Response
 from ralnode.cli.fd_passing import FdSender
+from ralnode.cli.legacy_locale import decode_as_utf8
 from ralnode.control.protocol.frames import Frame, FrameReader, Tag
 from ralnode.control.protocol.jsonable import from_jsonable
 from ralnode.control.protocol.socket_path import SYSTEM_SOCKET
@@ -170,6 +171,8 @@ def without_diagnosis(client: NodeClient) -> NodeClient:
 def _target(path: str, params: Mapping[str, Any] | None) -> str:
     """Build a request's path and query string, leaving out parameters that are None."""
     given = {key: value for key, value in (params or {}).items() if value is not None}
+    if "ref" in given:
+        given["ref"] = decode_as_utf8(given["ref"])
     given |= {key: escape_typed(given[key]) for key in given.keys() & {"ref", "path", "to"}}
     return f"{path}?{urlencode({k: json.dumps(v) if isinstance(v, bool) else v for k, v in given.items()})}"
 

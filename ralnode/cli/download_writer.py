@@ -109,7 +109,7 @@ class Unpacker:
         self._folders: list[tuple[str, int]] = []
         """The path and descriptor of each open folder, from the folder that holds `part` down to the innermost one."""
         self._file: int | None = None
-        self._name = ""
+        self._name = b""
         self._mtime_ns = 0
         """The modification time of the open file. That file is `_name` in the innermost open folder."""
 
@@ -171,7 +171,7 @@ class Unpacker:
             self._folder_modes[entry.path] = entry.mode
             self._folders.append((entry.path, os.open(name, _FOLDER, dir_fd=parent)))
         elif entry.kind == "symlink":
-            os.symlink(entry.target, name, dir_fd=parent)
+            os.symlink(_as_bytes(entry.target), name, dir_fd=parent)
             self._hand_over(name, parent)
             self._tally.file_count += 1
         else:
@@ -180,18 +180,18 @@ class Unpacker:
             self._set_mode(self._file, entry.path, entry.mode)
             self._name, self._mtime_ns = name, entry.mtime_ns
 
-    def _place(self, path: str) -> tuple[int, str]:
+    def _place(self, path: str) -> tuple[int, bytes]:
         """Return the descriptor of an entry's folder and the entry's name. Close the folders that the stream has
         left.
         """
         if not path:
-            return self._folders[0][1], self._part.name
+            return self._folders[0][1], os.fsencode(self._part.name)
         parent, _, name = path.rpartition("/")
         while len(self._folders) > 2 and self._folders[-1][0] != parent:
             self._leave_folder()
         if len(self._folders) < 2 or self._folders[-1][0] != parent:
             raise PeerError(f"the node sent a malformed stream: {path!r} is in no folder that is open")
-        return self._folders[-1][1], name
+        return self._folders[-1][1], _as_bytes(name)
 
     def _leave_folder(self) -> None:
         """Close the innermost folder. It gets its mode only now, since that may forbid writing."""
@@ -200,7 +200,7 @@ class Unpacker:
         self._hand_over(folder)
         os.close(self._folders.pop()[1])
 
-    def _hand_over(self, entry: int | str, parent: int | None = None) -> None:
+    def _hand_over(self, entry: int | bytes, parent: int | None = None) -> None:
         """Give a finished entry to its owner. The top folder comes last, so nobody can change the tree while it is written."""
         if self._owner is not None:
             self._owner.give(entry, dir_fd=parent)
@@ -215,6 +215,11 @@ class Unpacker:
                 raise
         if (os.fstat(descriptor).st_mode ^ mode) & 0o777:
             self._mode_refused(path)
+
+
+def _as_bytes(name: str) -> bytes:
+    """Return the bytes of a name or a link's target from the stream. They do not depend on the locale."""
+    return name.encode("utf-8", "surrogateescape")
 
 
 def _remove(part: Path) -> None:

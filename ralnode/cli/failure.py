@@ -14,6 +14,7 @@ import typer
 from ralnode.api.errors import LocalError, RalnodeError, UsageError
 from ralnode.cli.arguments import CommandLine
 from ralnode.cli.command_table import CORE_COMMANDS, FORMER_NAMES
+from ralnode.cli.legacy_locale import is_output_utf8
 from ralnode.cli.text import clean
 
 SOFTWARE_FAULT: Final = 70
@@ -28,7 +29,7 @@ def report(error: Exception, line: CommandLine) -> int:
     notes = getattr(error, "__notes__", [])
     if "--json" in line.options:
         message = "\n".join([message, *notes])
-        text = json.dumps({"error": message, "exit_code": code, "class": kind}, ensure_ascii=False)
+        text = json.dumps({"error": message, "exit_code": code, "class": kind}, ensure_ascii=not is_output_utf8())
     else:
         text = f"ralnode: {clean(' '.join(filter(None, map(str.strip, message.splitlines()))))}"
         text = "\n".join([text, *map(clean, notes)])

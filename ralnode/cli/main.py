@@ -17,6 +17,7 @@ import typer
 from ralnode.cli.arguments import CommandLine, split_line
 from ralnode.cli.assembly import build
 from ralnode.cli.command_table import RESERVED
+from ralnode.cli.legacy_locale import escape_missing_letters
 from ralnode.cli.option_checks import refuse_repeated
 from ralnode.cli.path_errors import restore_path_errors
 
@@ -87,6 +88,7 @@ def _reader_is_gone() -> int:
 def entry() -> Any:
     """Run the command line, or a daemon that `--NAME FOLDER` names, and end the process."""
     restore_path_errors()
+    escape_missing_letters()
     line = split_line(sys.argv[1:])
     is_daemon_line = len(sys.argv) == 3 and not line.options and line.rest[0].startswith("--")
     if is_daemon_line:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import typer
 
 from ralnode.cli.context import global_options
+from ralnode.cli.legacy_locale import is_output_utf8
 from ralnode.cli.text import clean_lines
 from ralnode.control.protocol.jsonable import to_jsonable
 
@@ -43,7 +44,8 @@ def show_text(text: RenderableType) -> None:
 
 def show_json(answer: Any) -> None:
     """Print `answer` as one line of JSON."""
-    typer.echo(json.dumps(to_jsonable(answer), ensure_ascii=False).encode("utf-8", "backslashreplace").decode())
+    text = json.dumps(to_jsonable(answer), ensure_ascii=not is_output_utf8())
+    typer.echo(text.encode("utf-8", "backslashreplace").decode())
 
 
 def can_show_progress() -> bool:

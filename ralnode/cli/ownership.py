@@ -34,7 +34,7 @@ class Owner:
     gid: int
     was_refused: bool = False
 
-    def give(self, entry: int | str | Path, *, dir_fd: int | None = None) -> None:
+    def give(self, entry: int | str | bytes | Path, *, dir_fd: int | None = None) -> None:
         """Change the owner of an open file, or of a path without following a link. Warn once if the file system does
         not allow that, and raise OSError for other failures.
         """

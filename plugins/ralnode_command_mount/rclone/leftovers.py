@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from datetime import UTC, datetime
 from pathlib import PurePosixPath
 from typing import Final
@@ -30,7 +31,8 @@ def prepare_upload(client: NodeClient, cache: Cache, folder: str) -> None:
             text = f"The last mount ended in the middle of a change to {name}, so the pool does not have that change."
             typer.echo(clean(f"{text} What was written is in {place}; the rest of that file may be zeros."), err=True)
         for file in cache.unsaved_files():
-            if _has_changed_since(client, escape_typed(f"{folder.strip('/')}/{file.name}".lstrip("/")), file):
+            below = os.fsencode(file.name).decode("utf-8", "surrogateescape")  # whatever the locale
+            if _has_changed_since(client, escape_typed(f"{folder.strip('/')}/{below}".lstrip("/")), file):
                 cache.rename(file.name, name := _conflict_name(file))
                 text = f"{file.name} has changed in the pool since the last mount edited it. That edit becomes {name}."
                 typer.echo(clean(text), err=True)
