@@ -44,6 +44,8 @@ ATTACHED_LEAVES: Final = "attached leaves"
 """With this feature, the mount may send `Commit.attached`."""
 LINKS: Final = "links"
 """With this feature, the mount may send `Link`."""
+POOL_ROOM: Final = "pool room"
+"""With this feature, the mount may send `PoolRoom`."""
 FEATURES: Final[tuple[str, ...]] = (
     RESERVATIONS,
     HOLES,
@@ -55,6 +57,7 @@ FEATURES: Final[tuple[str, ...]] = (
     DEFERRED_ATTRIBUTES,
     ATTACHED_LEAVES,
     LINKS,
+    POOL_ROOM,
 )
 """The names of the additions to version 1 that this release understands."""
 SOCKET_SUFFIX: Final = ".fs"
@@ -191,6 +194,13 @@ class FindHoles:
 @dataclass(frozen=True, slots=True)
 class Space:
     """Asks for the used and the free bytes at a path, within its quotas."""
+
+    path: str
+
+
+@dataclass(frozen=True, slots=True)
+class PoolRoom:
+    """Asks for the bytes that the pool has free for files at a path, whatever its quotas allow."""
 
     path: str
 
@@ -447,6 +457,8 @@ def feature_of(request: object) -> str | None:
         return BORROWING
     if isinstance(request, Link):
         return LINKS
+    if isinstance(request, PoolRoom):
+        return POOL_ROOM
     if isinstance(request, XattrRoom):
         return LARGE_XATTRS
     return HOLES if isinstance(request, FindHoles) or (isinstance(request, Commit) and request.holes) else None
@@ -461,6 +473,7 @@ QUERIES: Final = (
     Read,
     FindHoles,
     Space,
+    PoolRoom,
     XattrRoom,
     SnapshotTimes,
     Flush,

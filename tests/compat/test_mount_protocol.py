@@ -31,6 +31,7 @@ ADDITIONS = {
     "borrowing": {"Borrow"},
     "deferred attributes": {"Flush"},
     "links": {"Link"},
+    "pool room": {"PoolRoom"},
 }
 """The requests and fields that each name in `messages.FEATURES` stands for, as a set of `Request` or `Request.field`."""
 

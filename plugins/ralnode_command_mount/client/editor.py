@@ -11,7 +11,7 @@ import asyncio
 import errno
 import logging
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -159,6 +159,45 @@ class Editor:
         await self._inodes.unshare_number(inode)
         with self._changing(inode) as content:
             await content.truncate(size_bytes, self._target(inode))
+
+    async def allocate(self, inode: Inode, offset: int, size_bytes: int) -> None:
+        """Extend a file with a hole up to the end of a range. Raise ENOSPC if the pool lacks the room to fill that range.
+
+        No room is set aside, since every change of a file takes new blocks.
+        """
+        end = offset + size_bytes
+        if end > FILE_BYTES_MAX:
+            raise refusal(errno.EFBIG)
+        inode.editable().check()
+        unfilled_bytes = await self._count_unfilled_bytes(inode, offset, end)
+        if unfilled_bytes and unfilled_bytes > await self._free_bytes(inode.path()):
+            with self._changing(inode):  # as after a refused write, a file that was just emptied keeps its old content
+                raise refusal(errno.ENOSPC)
+        if end > inode.entry.size_bytes:
+            await self.truncate(inode, end)
+
+    async def _count_unfilled_bytes(self, inode: Inode, start: int, end: int) -> int:
+        """Count the bytes of a range that lie in a file's holes or beyond its end."""
+        stored_end = min(end, inode.entry.size_bytes)
+        if start >= stored_end:
+            return end - start
+        unfilled_bytes = end - stored_end
+        for index in await self.holes(inode):
+            overlap_bytes = min(stored_end, (index + 1) * LEAF_BYTES) - max(start, index * LEAF_BYTES)
+            unfilled_bytes += max(0, overlap_bytes)
+        return unfilled_bytes
+
+    async def holes(self, inode: Inode) -> Collection[int]:
+        """Return the indexes of a file's leaves that are known to have only zeros, also among its uncommitted changes."""
+        content = inode.editable().content
+        return await (self._reader.holes(inode.entry) if content is None else content.holes())
+
+    async def _free_bytes(self, path: str) -> int:
+        """Return the pool's free room. A quota has counted a file's holes already, and refuses its growth by itself."""
+        if messages.POOL_ROOM in self._node.features:
+            return int((await self._node.ask(messages.PoolRoom(path))).value)
+        _, free_bytes = (await self._node.ask(messages.Space(path))).value
+        return int(free_bytes)
 
     async def empty(self, inode: Inode) -> None:
         """Empty a file that is being opened with O_TRUNC."""

@@ -178,13 +178,18 @@ class FileHandlers:
         return abi.SIZE_OUT.pack(await self._change(target, copy))
 
     async def fallocate(self, request: Request, offset: int, size_bytes: int, mode: int) -> None:
-        """Punch a hole. No space can be set aside for later, since every change of a file takes new blocks."""
-        if mode != abi.PUNCH_HOLE:
-            raise refusal(errno.EOPNOTSUPP)
+        """Allocate a range or punch a hole. If allocating were unsupported, glibc would write zeros instead, unseen by
+        the program.
+        """
         inode = self._inodes[request.inode_id]
-        await self._editor.limit_memory(inode)
-        async with inode.editable().lock:
-            await self._editor.punch(inode, offset, size_bytes)
+        if mode == abi.ALLOCATE:
+            await self._change(inode, partial(self._editor.allocate, inode, offset, size_bytes))
+        elif mode == abi.PUNCH_HOLE:
+            await self._editor.limit_memory(inode)
+            async with inode.editable().lock:
+                await self._editor.punch(inode, offset, size_bytes)
+        else:
+            raise refusal(errno.EOPNOTSUPP)
 
     async def lseek(self, request: Request, offset: int, whence: int) -> bytes:
         """Find the next hole or the next data. A hole consists of whole leaves, and the end of the file counts as one."""
@@ -203,7 +208,7 @@ class FileHandlers:
     async def _holes(self, inode: Inode) -> Collection[int]:
         async with (edits := inode.editable()).lock:
             edits.check()
-            return await (self._reader.holes(inode.entry) if edits.content is None else edits.content.holes())
+            return await self._editor.holes(inode)
 
     async def flush(self, request: Request, handle: int) -> None:
         """Commit at `close`. A shell closes a duplicate before it writes, so a mere O_TRUNC waits for the last close."""

@@ -38,7 +38,7 @@ from ralnode_command_mount.node.open_files import OpenFiles
 from ralnode_command_mount.node.pins import Pins
 from ralnode_command_mount.node.queries import Queries
 from ralnode_command_mount.node.renames import RenameFollower
-from ralnode_command_mount.node.space import measure_space
+from ralnode_command_mount.node.space import measure_pool_room, measure_space
 from ralnode_command_mount.node.unstored import UnstoredFiles
 from ralnode_command_mount.node.validation import check_values
 
@@ -122,6 +122,7 @@ class MountConnection(FrameProtocol):
             messages.FindSpellings: queries.find_spellings,
             messages.List: queries.list_page,
             messages.Space: partial(measure_space, server.node),
+            messages.PoolRoom: partial(measure_pool_room, server.node),
             messages.FindHoles: self._drafts.find_holes,
             messages.Reserve: self._drafts.reserve,
             messages.Borrow: self._drafts.borrow,

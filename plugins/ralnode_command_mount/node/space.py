@@ -1,4 +1,4 @@
-"""Chooses the used and the free bytes that `df` shows in a mount."""
+"""Chooses the used and the free bytes that `df` shows in a mount, and the room against which `fallocate` is checked."""
 
 from __future__ import annotations
 
@@ -14,3 +14,9 @@ async def measure_space(node: NodeAccess, request: messages.Space) -> tuple[int,
     pool = await rooms.in_pool(request.path)
     tightest = min([pool, *quotas.values()], key=lambda room: room.free_bytes)
     return tightest.used_bytes, tightest.free_bytes
+
+
+async def measure_pool_room(node: NodeAccess, request: messages.PoolRoom) -> int:
+    """Return the pool's free bytes for files with the number of copies that a path has."""
+    room = await path_rooms_of(node.tree).in_pool(request.path)
+    return room.free_bytes

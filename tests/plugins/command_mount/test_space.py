@@ -1,5 +1,6 @@
 """Reservations, holes and `df` on a small machine that is alone."""
 
+import ctypes
 import errno
 import mmap
 import os
@@ -223,6 +224,58 @@ def test_a_sparse_image_takes_no_room_and_its_data_can_be_found(folder):
     space = os.statvfs(folder)
     assert space.f_bavail > 0.75 * space.f_blocks
     assert (folder / "image").stat().st_blocks * 512 <= 4 * MIB
+
+
+def allocate(file, offset, size_bytes):
+    """Ask the mount itself. `posix_fallocate` would hide a refusal of the call, and write zeros instead."""
+    libc = ctypes.CDLL(None, use_errno=True)
+    if libc.fallocate64(file.fileno(), 0, ctypes.c_int64(offset), ctypes.c_int64(size_bytes)):
+        raise OSError(ctypes.get_errno(), "fallocate")
+
+
+def test_allocating_extends_a_file_with_a_hole_and_keeps_its_data(mount, folder):
+    (folder / "film").write_bytes(b"begun")
+    with opened(folder / "film") as file:
+        allocate(file, 0, 3)
+    assert len(versions(mount.node, f"{folder.name}/film")) == 1
+    with opened(folder / "film") as file:
+        allocate(file, 2, 8 * MIB)
+        allocate(file, 0, 4 * MIB)
+        assert extents(file) == [(0, 1)]
+    assert mount.node.read(f"{folder.name}/film") == b"begun".ljust(8 * MIB + 2, b"\0")
+
+
+def test_allocating_more_than_the_free_room_is_refused_and_changes_nothing(folder):
+    (folder / "film").write_bytes(b"old")
+    with opened(folder / "film", "wb") as file:
+        for size_bytes in (1 << 40, free_bytes(folder) + 2 * MIB):
+            with fails_with(errno.ENOSPC):
+                allocate(file, 0, size_bytes)
+        with fails_with(errno.EFBIG):
+            allocate(file, 2 << 40, 1)
+        assert os.fstat(file.fileno()).st_size == 0
+    wait_for_content(folder / "film", b"old")
+
+
+def test_allocating_counts_the_holes_in_its_range_but_not_the_data(folder):
+    data_bytes = free_bytes(folder) * 2 // 3
+    (folder / "image").write_bytes(os.urandom(data_bytes))
+    with opened(folder / "image") as file:
+        allocate(file, 0, data_bytes + MIB)
+        file.truncate(4096 * MIB)
+        allocate(file, 4095 * MIB, 2 * MIB)
+        with fails_with(errno.ENOSPC):
+            allocate(file, 0, 4096 * MIB)
+
+
+def test_allocating_under_a_quota_counts_a_sparse_file_once(mount, folder):
+    configure(mount, folder, quota_bytes=10 * MIB)
+    with opened(folder / "film", "wb") as file:
+        file.truncate(8 * MIB)
+        os.fsync(file.fileno())
+        allocate(file, 0, 9 * MIB)
+        with fails_with(errno.EDQUOT):
+            allocate(file, 0, 11 * MIB)
 
 
 def test_a_punched_range_reads_as_zeros_and_its_whole_leaves_are_a_hole(mount, folder):
