@@ -8,7 +8,7 @@ import asyncio
 import shutil
 import sqlite3
 from collections import Counter
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
@@ -20,6 +20,7 @@ from ralnode.engine.events import NamesChanged
 from ralnode.files.write.spill import Spill
 from ralnode.namespace.integrity.verification import check_all
 from ralnode.namespace.model.content_refs import COMMON_ROWS_MIN
+from ralnode.namespace.model.folder_quotas import reserved_bytes
 from ralnode.namespace.model.rows import DAY_MS, NEVER
 from ralnode.namespace.model.table import FILE, Table
 from ralnode.namespace.retention.mount_history import MountHistory
@@ -27,6 +28,7 @@ from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.write.add_rules import AddTarget, NewFile
 from ralnode.namespace.write.large_add import LargeAdd
+from ralnode.namespace.write.quota_reservations import NewVersion, redeeming, reserve
 
 NOW = 20_000 * DAY_MS
 ROOT = Path(__file__).parents[2]
@@ -159,6 +161,57 @@ async def test_a_mount_takes_no_lasting_name_for_a_temporary_one_if_its_save_run
     await write_together(save, refuse_after_writing)
     assert history._names.created_ms("letter") == NEVER
     assert history._names.created_ms("letter~") != NEVER
+
+
+def open_file(size_bytes):
+    return NewVersion("small/open", content("open", size_bytes), b"", continues_save=False)
+
+
+def store_open_file(batch):
+    version = open_file(60_000)
+    with redeeming(batch, "draft", version):
+        batch.put(version.path, version.content)
+
+
+async def test_a_change_that_runs_twice_gets_no_quota_that_a_later_one_had_reserved(store, write_together):
+    store.change(lambda batch: batch.set_policy("small", {"quota_bytes": 100_000}), NOW)
+    store.change(lambda batch: reserve(batch, "draft", open_file(60_000), 0), NOW)
+
+    def put_if_it_fits(batch):  # as a group of small uploads does
+        with suppress(QuotaError):
+            batch.put("small/other", content("other", 60_000))
+
+    await write_together(put_if_it_fits, store_open_file, refuse_after_writing)
+    assert paths_in(store.table) == {"small/open"}
+    assert reserved_bytes(store.table, "small") == 0
+
+
+async def test_a_change_that_runs_twice_meets_no_reservation_of_a_later_one(store, write_together):
+    """The reservation has counted on the room that the first change frees, and would have refused that change."""
+    store.change(lambda batch: batch.set_policy("small", {"quota_bytes": 100_000, "keep_seconds": 0}), NOW)
+    store.change(lambda batch: batch.put("small/old", content("old", 60_000)), NOW)
+
+    def replace_old(batch):
+        batch.put("small/new", content("new", 10_000))
+        batch.erase("small/old")
+
+    results = await write_together(
+        replace_old, lambda batch: reserve(batch, "draft", open_file(60_000), 0), refuse_after_writing
+    )
+    assert [isinstance(result, Exception) for result in results] == [False, False, True]
+    assert reserved_bytes(store.table, "small") == 60_000
+
+
+def test_a_rollback_brings_back_no_reservation_whose_file_was_closed_meanwhile(store):
+    store.change(lambda batch: reserve(batch, "draft", open_file(60_000), 0), NOW)
+
+    def close_and_refuse(batch):
+        store_open_file(batch)
+        batch.table.reserved_quota.pop("draft", None)
+        raise RefusedError("no")
+
+    store.write([close_and_refuse], NOW)
+    assert store.table.reserved_quota == {}
 
 
 async def test_a_fault_of_the_disk_fails_no_change_that_was_committed_before(store, write_together):

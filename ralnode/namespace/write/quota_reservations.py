@@ -43,6 +43,7 @@ def reserve(batch: WriteBatch, key: str, version: NewVersion, ahead_bytes: int) 
     not fit.
     """
     reserved, added_bytes = batch.table.reserved_quota, _added_bytes(batch, version)
+    _restore_on_rollback(batch, key)
     reservation = reserved.pop(key, None)
     try:
         # Files that are open together leave as much free as they have reserved, however many they are.
@@ -62,13 +63,31 @@ def reserve(batch: WriteBatch, key: str, version: NewVersion, ahead_bytes: int) 
 
 @contextmanager
 def redeeming(batch: WriteBatch, key: str, version: NewVersion) -> Iterator[None]:
-    """End a reservation, and evict the trash that its version needs. The body writes that version, which no quota refuses."""
-    batch.table.reserved_quota.pop(key, None)
+    """Use a reservation up, and evict the trash that its version needs. The body writes that version, which no quota
+    refuses. The reservation's owner removes the empty entry.
+    """
+    _restore_on_rollback(batch, key)
+    if key in batch.table.reserved_quota:
+        batch.table.reserved_quota[key] = version.path, 0
     if batch.policies.at(version.path).quota_bytes:
         with suppress(QuotaError):  # the quota was lowered, or another machine has filled it
             batch.evict(_trash_to_evict(batch, version, _added_bytes(batch, version)), room_for=version.path)
     with batch.without_limits():
         yield
+
+
+def _restore_on_rollback(batch: WriteBatch, key: str) -> None:
+    """Have a rollback restore a reservation, unless its owner has removed it meanwhile."""
+    reserved = batch.table.reserved_quota
+    earlier = reserved.get(key)
+
+    def restore() -> None:
+        if earlier is None:
+            reserved.pop(key, None)
+        elif key in reserved:
+            reserved[key] = earlier
+
+    batch.table.undo_log.add(restore)
 
 
 def _shortfall_bytes(batch: WriteBatch, version: NewVersion, added_bytes: int, spare_bytes: int) -> int:
