@@ -9,6 +9,7 @@ import shutil
 import sqlite3
 from collections import Counter
 from contextlib import closing, suppress
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -16,7 +17,9 @@ from names.name_tables import content
 
 from ralnode.api import Instant, LocalError, RefusedError
 from ralnode.api.policy import QuotaError
+from ralnode.api.roles.tree import ANY
 from ralnode.engine.events import NamesChanged
+from ralnode.files.tree.fact_updates import FactUpdate
 from ralnode.files.write.spill import Spill
 from ralnode.namespace.integrity.verification import check_all
 from ralnode.namespace.model.content_refs import COMMON_ROWS_MIN
@@ -212,6 +215,14 @@ def test_a_rollback_brings_back_no_reservation_whose_file_was_closed_meanwhile(s
 
     store.write([close_and_refuse], NOW)
     assert store.table.reserved_quota == {}
+
+
+async def test_a_plugin_computes_new_facts_once_although_their_change_runs_twice(store, write_together):
+    store.change(put("letter"), NOW)
+    dates = iter([1000, 2000])
+    update = FactUpdate("letter", False, lambda item: replace(item.facts, mtime_ms=next(dates)), ANY, Instant(0, NOW))
+    item, _ = await write_together(update.apply, refuse_after_writing)
+    assert (item.facts.mtime_ms, list(dates)) == (1000, [2000])
 
 
 async def test_a_fault_of_the_disk_fails_no_change_that_was_committed_before(store, write_together):

@@ -7,7 +7,7 @@ version that another writer has replaced since, and would put its ETag and metad
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from ralnode.api import ChangedError, Condition, Facts, Instant, Item
 from ralnode.files.tree.item_rows import check_condition, checked_facts, complete_facts, item_of, require_item
@@ -19,7 +19,7 @@ from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class FactUpdate:
     """One call of `Tree.update_facts` or `Tree.set_facts`."""
 
@@ -31,6 +31,8 @@ class FactUpdate:
     now: Instant
     skips_equal: bool = False
     """Whether no new version is written if the file has the new facts already."""
+    _computed: tuple[Item, Facts | Exception | None] | None = field(default=None, init=False)
+    """The item that `new_facts` was given, and its result or error."""
 
     def apply(self, batch: WriteBatch) -> Item | Exception:
         """Write the amendment, and return the resulting item. Raise NotFoundError, ChangedError or UsageError.
@@ -41,10 +43,9 @@ class FactUpdate:
         if current.is_folder != self.is_folder:
             raise self._replaced_error()
         check_condition(current, self.path, self.only_if)
-        try:
-            facts = self.new_facts(current)
-        except Exception as error:
-            return error
+        facts = self._compute_facts(current)
+        if isinstance(facts, Exception):
+            return facts
         if facts is None:
             return current
         row = batch.table.shown_at(self.path)
@@ -53,6 +54,15 @@ class FactUpdate:
         else:
             self._amend_file(batch, current, row, facts)
         return require_item(batch, self.path)
+
+    def _compute_facts(self, current: Item) -> Facts | Exception | None:
+        """Call `new_facts` once for an item. The change may run again, and a plugin's function may have side effects."""
+        if self._computed is None or self._computed[0] != current:
+            try:
+                self._computed = current, self.new_facts(current)
+            except Exception as error:
+                self._computed = current, error
+        return self._computed[1]
 
     def _amend_folder(self, batch: WriteBatch, current: Item, row: Row | None, facts: Facts) -> None:
         mtime_ms = complete_facts(self.now, facts).mtime_ms
