@@ -16,7 +16,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from many_files import FILE_BYTES, figure
-from pairs import Figure, collect, has_programs, leave_out, options, report, sized
+from pairs import IS_SMALL, Figure, collect, has_programs, leave_out, options, report, sized
 from side_by_side import (
     BUCKET,
     SMALL_BYTES,
@@ -45,8 +45,15 @@ WRITE_COUNT = sized(200, 5)
 GET_COUNT = sized(4000, 10)
 WARM_UP_COUNT = sized(20, 1)
 UNRELATED_WRITE_COUNT, UNRELATED_PAUSE_SECONDS = sized((9, 10), (1, 0.2))
+TRASH_COUNT = sized(100_000, 600)
+TRASH_FILE_BYTES = 2000
+TRASH_WRITE_COUNT = sized(2000, 20)
+"""These writes need the room of several steps of eviction."""
+SPACED_WRITE_COUNT, SPACED_PAUSE_SECONDS = sized((5, 60), (1, 0.2))
 IDLE_SECONDS = sized(30, 2)
 _FILES_PER_FOLDER = 500
+_FILLING_EXCESS_BYTES = 2_000_000
+"""The stated free room is a little less than the true one."""
 _ANNOUNCING_SECONDS = sized(30, 1)
 """The time in which the nodes measure their data folders, and tell each other."""
 
@@ -162,6 +169,31 @@ def _has_passed_files(machine: Machine) -> bool:
     return any(path.startswith("passing/files/") for path, _root, _size in DataFolder(machine.data).sizes())
 
 
+def trash() -> Iterator[Figure]:
+    """One large file fills the old pool, so that each further write needs the room of some week-old trash."""
+
+    def write_now_and_then(each: Side) -> None:
+        for file in _small_files(SPACED_WRITE_COUNT, "spaced"):
+            time.sleep(SPACED_PAUSE_SECONDS)
+            each.s3.put([file], 1)
+
+    with side(2) as old, side(2) as new:
+        sides = (old, new)
+        at_once(Side.start, sides)
+        restart_aged(old, new, lambda past: past.add_old_trash("deleted", TRASH_COUNT, TRASH_FILE_BYTES))
+        at_once(Side.rest, sides)
+        filling_bytes = old.first.status()["storable_bytes"] + _FILLING_EXCESS_BYTES
+        old.first.add("large", {"film": os.urandom(filling_bytes)})
+        at_once(lambda each: each.s3.put(_small_files(WARM_UP_COUNT, "warm-up"), 1), sides)
+        trash_bytes = old.first.status()["trash_bytes"]
+        in_a_run = measure(sides, lambda each: each.s3.put(_small_files(TRASH_WRITE_COUNT), 1))
+        assert IS_SMALL or old.first.status()["trash_bytes"] < trash_bytes, "the writes have evicted no trash"
+        spaced = measure(sides, write_now_and_then)
+    what = f"CPU of a small write to a full pool with {TRASH_COUNT:,} old files in its trash ÷ an empty pool's"
+    yield _cpu_ratio(f"{what}, in a run", *in_a_run, TRASH_WRITE_COUNT, 1.5)
+    yield _cpu_ratio(f"{what}, a minute apart", *spaced, SPACED_WRITE_COUNT, 1.5)
+
+
 def idle() -> Iterator[Figure]:
     with side(2) as ours, side(2, V0_3) as theirs:
         sides = (ours, theirs)
@@ -238,7 +270,7 @@ def _cpu_ratio(what: str, ours: Work, theirs: Work, count: int, bar: float) -> F
     return figure(what, ours.cpu_seconds / theirs.cpu_seconds, "×", bar, detail)
 
 
-ROWS = {each.__name__: each for each in (starts, versions, departed, watched, room, idle, put, rsync, get)}
+ROWS = {each.__name__: each for each in (starts, versions, departed, watched, room, trash, idle, put, rsync, get)}
 
 
 def main() -> int:

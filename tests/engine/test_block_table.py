@@ -243,8 +243,8 @@ def test_what_files_free_is_counted_for_the_last_one_that_has_a_block() -> None:
     table = BlockTable()
     for name, some in (("a", [1, 2]), ("b", [2, 3, 4]), ("stays", [4])):
         put(table, file(name), some)
-    assert table.freed_by([b"a", b"unknown", b"b"], 3).tolist() == [200, 0, 1000]
-    assert table.freed_by([b"b", b"a"], 1).tolist() == [300, 300]
+    assert table.freed_by(table.roots.numbers_of([b"a", b"unknown", b"b"]), 3).tolist() == [200, 0, 1000]
+    assert table.freed_by(table.roots.numbers_of([b"b", b"a"]), 1).tolist() == [300, 300]
 
 
 def test_of_a_block_known_before_only_certain_reports_count() -> None:

@@ -168,5 +168,5 @@ def test_a_search_for_room_loads_no_version_that_is_too_young_to_give_way(monkey
         for number in range(FEW):
             machine.upload(PATH, number)
         monkeypatch.setattr(machine.table, "check_row", loaded.append)
-        assert find_victims(machine.table, pool.now_ms + 1000) == []
+        assert list(find_victims(machine.table, pool.now_ms + 1000)) == []
         assert loaded == []

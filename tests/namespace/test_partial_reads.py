@@ -62,12 +62,22 @@ def victims_among_all(table, now_ms, path, folder):
     for row in table.rows(f"{ENDED} AND {where} ORDER BY r.ended", **values):
         if not row.is_held and rank(row) < NEVER:
             by_root.setdefault(row.content.root, []).append(row)
-    found = [
-        Victim(root, rows[0].content.size_bytes, rows)
+    return [
+        Victim(root, rows[0].content.size_bytes, rows, max(map(rank, rows)))
         for root, rows in by_root.items()
         if len(rows) == count_rows(table, root, folder, len(rows) + 1)
     ]
-    return sorted(found, key=lambda victim: max(map(rank, victim.rows)))
+
+
+def compare_victims(table, *search):
+    """Victims of equal rank may come in any order, and so may rows that ended together."""
+
+    def summary(victims):
+        return sorted((each.rank, each.root, each.size_bytes, sorted(row.id for row in each.rows)) for each in victims)
+
+    found = list(find_victims(table, *search))
+    assert summary(found) == summary(victims_among_all(table, *search))
+    assert [each.rank for each in found] == sorted(each.rank for each in found)
 
 
 def change_at_random(pool, dice):
@@ -116,6 +126,7 @@ def compare_timelines(table, path, dice):
 @pytest.mark.parametrize("seed", range(SEED_COUNT))
 def test_timelines_and_victims_are_those_of_a_whole_read_after_every_random_change(seed, monkeypatch):
     monkeypatch.setattr(timeline, "_READ_GROWTH", 2 + seed % 3)
+    monkeypatch.setattr("ralnode.namespace.retention.eviction.PAGE_ROWS_MIN", 1 + seed % 4)
     dice = random.Random(seed)
     with closing(Tables(2, 2, 2)) as pool:
         for _ in range(120):
@@ -123,5 +134,4 @@ def test_timelines_and_victims_are_those_of_a_whole_read_after_every_random_chan
             shown_paths = {table.shown_path(row) for row in table.live_at(PATH)}
             for path in sorted({PATH, *shown_paths}):
                 compare_timelines(table, path, dice)
-            search = (pool.now, dice.choice(["", PATH]), dice.choice(["", "top"]))
-            assert find_victims(table, *search) == victims_among_all(table, *search)
+            compare_victims(table, pool.now, dice.choice(["", PATH]), dice.choice(["", "top"]))

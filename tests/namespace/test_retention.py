@@ -88,9 +88,8 @@ class Life:
         node.release([row for hold in find_holds(node.table, [""]) for row in hold.released_by(self.confirmed)])
 
     def room(self, node, path):
-        node.evict(
-            [row for each in eviction.find_victims(node.table, self.pool.now, path)[:2] for row in each.rows], path
-        )
+        victims = list(eviction.find_victims(node.table, self.pool.now, path))
+        node.evict([row for each in victims[:2] for row in each.rows], path)
 
     def tend(self, node, _path):
         node.evict(eviction.find_overdue(node.table, self.pool.now))

@@ -182,7 +182,7 @@ def test_under_a_keep_that_is_set_no_flood_of_rewrites_costs_a_version(pool):
     assert [each[3] for each in steps(node)] == [content(label).root for label in reversed(range(9))]
     pool.now += 29 * DAY_MS
     node.expire(pool.now)
-    assert (len(steps(node)), eviction.find_victims(node.table, pool.now, PATH)) == (9, [])
+    assert (len(steps(node)), list(eviction.find_victims(node.table, pool.now, PATH))) == (9, [])
 
 
 def test_a_program_cannot_move_a_shorter_keep_over_one_that_is_set(pool):

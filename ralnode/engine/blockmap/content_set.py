@@ -118,6 +118,7 @@ class ContentSet:
                 self._remove(number, gone)
                 (erased if root in changed.erased else expired).append(number)
         taken = ContentChanges(*(np.array(each, np.uint32) for each in (new, altered, expired, erased)))
+        self.roots.changes.note([*numbers, *expired, *erased])
         self.known.add(taken.new)
         self.known.discard(np.concatenate((taken.expired, taken.erased)))
         self._is_changing = isinstance(changed, ContentsChanged)

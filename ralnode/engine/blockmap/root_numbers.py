@@ -33,6 +33,35 @@ found faster.
 _ENTRY: Final = struct.Struct("<II")
 """One entry of a bucket: 32 further bits of a root's hash, and the root's number."""
 _TAG: Final = struct.Struct("<I")
+_CHANGES_KEPT: Final = 1 << 17
+"""The least number of changes that `RecentChanges` remembers. They take half a megabyte."""
+
+
+class RecentChanges:
+    """A log of the contents that have come, gone or changed, so that a measurement of many contents can be kept up to
+    date. A content also counts as changed when another one begins or ceases to share its blocks.
+    """
+
+    def __init__(self) -> None:
+        self._numbers = array("I")
+        self._forgotten_count = 0
+
+    @property
+    def count(self) -> int:
+        """Return how many changes were ever noted."""
+        return self._forgotten_count + len(self._numbers)
+
+    def note(self, numbers: Iterable[int]) -> None:
+        self._numbers.extend(numbers)
+        if len(self._numbers) > 2 * _CHANGES_KEPT:
+            self._forgotten_count += len(self._numbers) - _CHANGES_KEPT
+            del self._numbers[:-_CHANGES_KEPT]
+
+    def since(self, count: int) -> Numbers | None:
+        """Return the contents that have changed since the log had this `count`, or None if that is too long ago."""
+        if count < self._forgotten_count:
+            return None
+        return distinct(np.array(self._numbers[count - self._forgotten_count :], np.uint32))
 
 
 class Roots:
@@ -44,6 +73,7 @@ class Roots:
         self._buckets = defaultdict[int, bytearray](bytearray)
         self._free = array("I")
         self._set_counts = np.zeros(1, np.uint8)
+        self.changes = RecentChanges()
 
     def __len__(self) -> int:
         """Return a bound above all numbers."""

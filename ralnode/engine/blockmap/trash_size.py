@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
 from typing import Final
 
 import numpy as np
 
-from ralnode.api import Root
 from ralnode.api._room import BytesByCopies
 from ralnode.engine.blockmap.block_rows import Rows
 from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.blockmap.content_set import ContentSet
 from ralnode.engine.blockmap.key_sets import distinct
+from ralnode.engine.blockmap.root_numbers import NO_NUMBERS, Numbers
 
 _SAMPLED_BLOCKS: Final = 32_768
 """A pool with over twice as many blocks is sampled, so that the estimate holds up the event loop only briefly."""
@@ -31,13 +30,17 @@ def estimate_trash(table: BlockTable, content_set: ContentSet) -> BytesByCopies:
     return {copies: size_bytes * len(table) // len(sample) for copies, size_bytes in sizes.items()}
 
 
-def measure_contents(table: BlockTable, roots: Sequence[Root]) -> BytesByCopies:
-    """Return exactly what dropping these contents would free. This scans all rows, unless there are no roots."""
-    if not roots:
+def measure_contents(table: BlockTable, numbers: Numbers, dropped_before: Numbers = NO_NUMBERS) -> BytesByCopies:
+    """Return exactly what dropping these contents would free, beyond what dropping the other ones frees. This scans all
+    rows, unless there are no contents.
+    """
+    if not len(numbers):
         return {}
-    numbers = table.roots.numbers_of(roots)
+    are_dropped = np.zeros(len(table.roots), bool)
+    are_dropped[numbers] = True
+    are_dropped[dropped_before] = True
     rows, _ = table.lookup(distinct(table.leaves(numbers).keys))
-    return _sizes_of(rows[table.only_of(rows, lambda users: np.isin(users, numbers))])
+    return _sizes_of(rows[table.only_of(rows, are_dropped.take)])
 
 
 def _sizes_of(rows: Rows) -> BytesByCopies:

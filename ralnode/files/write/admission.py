@@ -17,9 +17,10 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 import numpy as np
@@ -27,7 +28,7 @@ import numpy.typing as npt
 
 from ralnode.api import Block, Held, Keys, Reservation, Storage, StorageFullError
 from ralnode.api._folders import is_within
-from ralnode.api._room import NO_SHORTAGE, Shortage
+from ralnode.api._room import NO_SHORTAGE, BytesByCopies, Shortage
 from ralnode.api.limits import MIB
 from ralnode.blocks.writer import Put
 from ralnode.core.clock import clock
@@ -38,7 +39,7 @@ from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.commit import Committer
 from ralnode.files.write.destination import Destination
 from ralnode.files.write.refusals import Refusals, RefusedWrite
-from ralnode.files.write.room_account import Claim, RoomAccount
+from ralnode.files.write.room_account import NOTHING, Claim, RoomAccount
 from ralnode.files.write.spill import Spill, Spiller, leaves_among
 from ralnode.files.write.stalls import (
     StallClock,
@@ -48,6 +49,7 @@ from ralnode.files.write.stalls import (
 )
 from ralnode.files.write.trash import Trash, planned_host_count
 from ralnode.files.write.unfinished import IdleUpload, UploadEvictor
+from ralnode.namespace.retention import eviction
 
 _INDEX_BYTES: Final = 256
 """The space that is reserved for each block's entry in the store's index."""
@@ -71,6 +73,8 @@ _LISTED_COPIES_MAX: Final = 200_000
 """A store with more blocks than this is not scanned each time that a write waits for space."""
 _FREEING_SECONDS: Final = 30.0
 """The longest that the blocks of evicted trash may take to become free."""
+_TRASH_STEP_BYTES_MIN: Final = 2 * MIB
+"""The step of eviction in a small pool, whose offers vary by about a megabyte."""
 _STEP_PARTS: Final = 8
 """Space for a stream is freed in steps of an eighth of what it has stored so far, since its remainder may need no
 space.
@@ -225,10 +229,10 @@ class Admission:
         await self.storage.measure()  # the namespace's file may have shrunk a moment ago
         deadline = time.monotonic() + _GROWTH_SECONDS
         while True:
-            evictable = await self._evictable_content(request.destination.path)
-            if not self.room.possible_shortage(claim, new_bytes, evictable):
+            if await self.can_fit_copies(request, new_bytes):
                 return
-            is_final = self.room.certain_shortage(claim, new_bytes, evictable) and not self._may_grow()
+            may_change = self._may_grow() or not self.engine.table.is_swept  # removed files count until the sweep
+            is_final = not may_change and await self._is_sure_to_lack_room(request, new_bytes)
             if is_final or time.monotonic() > deadline:
                 uncommitted = Counter(self.room.claimed(claim)) + Counter({claim.policy.copies: new_bytes})
                 raise self._refusal(request, self.room.possible_shortage(claim, new_bytes).excess_bytes, uncommitted)
@@ -241,10 +245,13 @@ class Admission:
 
     async def can_fit_copies(self, request: SpaceRequest, new_bytes: int) -> bool:
         """Tell whether the pool is sure to have the room for this much new content, or to be able to free it."""
-        if not self.room.possible_shortage(request.claim, new_bytes):
-            return True
-        evictable = await self._evictable_content(request.destination.path)
-        return not self.room.possible_shortage(request.claim, new_bytes, evictable)
+        shortage_after = partial(self.room.possible_shortage, request.claim, new_bytes)
+        return await self._can_end_shortage(request.destination.path, shortage_after)
+
+    async def _is_sure_to_lack_room(self, request: SpaceRequest, new_bytes: int) -> bool:
+        """Tell whether this much new content does not fit the pool, whatever is evicted and however the offers recover."""
+        shortage_after = partial(self.room.certain_shortage, request.claim, new_bytes)
+        return not await self._can_end_shortage(request.destination.path, shortage_after)
 
     async def fits_policy(self, destination: Destination, claim: Claim, size_bytes: int) -> bool:
         """Tell whether a destination's quotas and the pool's room allow this much content, even if all of it is new."""
@@ -273,9 +280,11 @@ class Admission:
         """
         if await self.fits_here(size_bytes - freeable_bytes):
             return True
-        usage = self.storage.usage()
-        content_room_bytes = usage.room_bytes - self.engine.table.figures().copy_bytes
-        return size_bytes <= freeable_bytes + min(0, content_room_bytes) and not self._is_disk_full()
+        return size_bytes + self._overfilled_bytes() <= freeable_bytes and not self._is_disk_full()
+
+    def _overfilled_bytes(self) -> int:
+        """Return by how much this node's replicas exceed the room of its store."""
+        return max(0, self.engine.table.figures().copy_bytes - self.storage.usage().room_bytes)
 
     async def admit_stream(self, request: SpaceRequest) -> None:
         """Prepare for a stream whose upper bound does not fit on this node. If it fits the pool, start spilling at
@@ -309,7 +318,9 @@ class Admission:
             shortage = self._spill_shortage(request.spill, size_bytes)
             freeable_bytes = sum(each.staged_bytes for each in await self.upload_evictor.candidates(destination.path))
             if shortage is None:
-                freeable_bytes += await self.trash.reclaimable_bytes(destination.path)
+                freeable_bytes += await self.trash.reclaimable_bytes(
+                    destination.path, enough_bytes=size_bytes + self._overfilled_bytes()
+                )
             elif not shortage or await self._can_evict_for_spill(request, size_bytes):
                 await self.spiller.activate(request.spill)
                 return
@@ -612,25 +623,27 @@ class Admission:
         if not new_bytes or not self.room.has_peers():
             return
         shortage = self.room.balance().plus({destination.policy.copies: new_bytes}).shortage()
-        if shortage and await self._evictable_content(destination.path):
+        if shortage and await self._evictable_content(destination.path, is_enough=bool):
             await self._check_may_evict(destination, most_charged_bytes)
 
     async def make_room_for_copies(self, path: str, copies: int) -> None:
         """End idle uploads and evict old trash, if that gives all committed files with this many copies their room."""
         if not (self.engine.content_set.trash_bytes or self.spiller.has_blocks()):
             return
-        balance = self.room.limiting_balance()
-        if balance is None or not balance.shortage(copies):
+
+        def shortage_after(evicted: BytesByCopies) -> Shortage:
+            balance = self.room.limiting_balance()
+            return balance.minus(evicted).shortage(copies) if balance else NO_SHORTAGE
+
+        if not shortage_after(NOTHING):
             return
         await self._expire_trash()
         relieved: set[int] = set()  # files with different numbers of copies can break several constraints
         while True:
             idle = await self.upload_evictor.candidates(path)
-            evictable = await self._evictable_content(path)
-            balance = self.room.limiting_balance()
-            if balance is None or balance.minus(evictable).shortage(copies):
+            if not await self._can_end_shortage(path, shortage_after):
                 return
-            shortage = balance.shortage(copies)
+            shortage = shortage_after(NOTHING)
             if not shortage or shortage.fitting_copies in relieved:
                 return
             relieved.add(shortage.fitting_copies)
@@ -641,7 +654,11 @@ class Admission:
         sizes = [each.relief_bytes(shortage, with_staged=False) for each in idle]
         await self.upload_evictor.end(idle, sizes, shortage.replica_bytes, path)
         if shortage.replica_bytes > sum(sizes):
-            await self.trash.make_room(shortage.replica_bytes - sum(sizes), path, shortage)
+            await self.trash.make_room(shortage.replica_bytes - sum(sizes), path, shortage, self._trash_step_bytes())
+
+    def _trash_step_bytes(self) -> int:
+        """Return how much week-old trash an eviction may take, even if its write needs less."""
+        return max(_TRASH_STEP_BYTES_MIN, sum(self.room.balance().rooms) // eviction.STEP_PARTS)
 
     async def make_room_for_planned(self, size_bytes: int) -> None:
         """End idle uploads, if that lets this node store `size_bytes` of the replicas that the plan assigns to it."""
@@ -668,7 +685,8 @@ class Admission:
         demand_bytes = rest_bytes + self._announced_bytes(other_than=spill)
         idle_sizes = [upload.staged_bytes for upload in idle_uploads]
         shortage = self._spill_shortage(spill, demand_bytes)
-        trash_bytes = await self.trash.reclaimable_bytes(path, shortage or NO_SHORTAGE)
+        enough_bytes = demand_bytes + self._overfilled_bytes() if shortage is None else shortage.replica_bytes
+        trash_bytes = await self.trash.reclaimable_bytes(path, shortage or NO_SHORTAGE, max(demand_bytes, enough_bytes))
         to_free_bytes = step_bytes
         if shortage is None:  # this node has no peers
             if await self.fits_here(needed_bytes):
@@ -692,8 +710,10 @@ class Admission:
             await self._check_may_evict(request.destination, request.most_charged_bytes)
         if any(idle_sizes):
             await self.upload_evictor.end(idle_uploads, idle_sizes, to_free_bytes, path or "an upload")
-        elif not await self.trash.make_room(min(to_free_bytes, trash_bytes), path, shortage or NO_SHORTAGE):
-            return False
+        else:
+            size_bytes = min(to_free_bytes, trash_bytes)
+            if not await self.trash.make_room(size_bytes, path, shortage or NO_SHORTAGE, self._trash_step_bytes()):
+                return False
         self._stall_clock.moved_at = time.monotonic()  # nothing may be evicted for a write that is then refused
         return True
 
@@ -706,24 +726,39 @@ class Admission:
         """Tell whether `check_copies` would refuse a write, although this node's store could take its blocks."""
         if request.claim.open_bytes:  # the pool's room is granted already
             return False
-        evictable = await self._evictable_content(request.destination.path)
-        return bool(self.room.certain_shortage(request.claim, new_bytes, evictable))
+        return await self._is_sure_to_lack_room(request, new_bytes)
 
     async def _can_evict_for_spill(self, request: SpaceRequest, rest_bytes: int) -> bool:
         """Tell whether evicting idle uploads and old trash would end the `_spill_shortage` of a write."""
-        evictable = await self._evictable_content(request.destination.path, with_staged=True)
-        balance = self.room.balance().plus(self._uncommitted(request.spill, rest_bytes))
-        return not balance.minus(evictable).shortage(request.spill.copies)
 
-    async def _evictable_content(self, path: str, *, with_staged: bool = False) -> Counter[int]:
-        """Return the size of the old trash and the idle uploads that may give way to a write, by their copies.
-        `with_staged` includes the blocks that the uploads have not spilled.
+        def shortage_after(evicted: BytesByCopies) -> Shortage:
+            balance = self.room.balance().plus(self._uncommitted(request.spill, rest_bytes))
+            return balance.minus(evicted).shortage(request.spill.copies)
+
+        return await self._can_end_shortage(request.destination.path, shortage_after, with_staged=True)
+
+    async def _can_end_shortage(
+        self, path: str, shortage_after: Callable[[BytesByCopies], Shortage], *, with_staged: bool = False
+    ) -> bool:
+        """Tell whether no shortage is left once the `_evictable_content` has gone. `shortage_after` returns the shortage
+        that remains after the eviction of some content.
         """
-        idle = await self.upload_evictor.candidates(path)
-        sizes = Counter(await self.trash.reclaimable_content(path))
-        for upload in idle:
-            sizes += Counter({upload.copies: upload.spilled_bytes + upload.staged_bytes * with_staged})
-        return sizes
+        if not shortage_after(NOTHING):
+            return True
+        evictable = await self._evictable_content(path, lambda some: not shortage_after(some), with_staged=with_staged)
+        return not shortage_after(evictable)
+
+    async def _evictable_content(
+        self, path: str, is_enough: Callable[[BytesByCopies], bool], *, with_staged: bool = False
+    ) -> BytesByCopies:
+        """Return the size of the idle uploads and the old trash that may give way to a write, by their copies. The trash
+        is counted only until the sum `is_enough`. `with_staged` includes the blocks that the uploads have not spilled.
+        """
+        uploads = Counter[int]()
+        for upload in await self.upload_evictor.candidates(path):
+            uploads += Counter({upload.copies: upload.spilled_bytes + upload.staged_bytes * with_staged})
+        trash = await self.trash.reclaimable_content(path, lambda some: is_enough(uploads + Counter(some)))
+        return uploads + Counter(trash)
 
     async def _expire_trash(self) -> bool:
         """Delete the trash that has expired, and return whether there was any."""

@@ -11,14 +11,12 @@ from functools import partial
 from ralnode.api import Room
 from ralnode.api._room import RoomBalance, writable_bytes
 from ralnode.core.clock import clock
-from ralnode.engine.blockmap.trash_size import measure_contents
 from ralnode.engine.placement.pool_offers import balance_of
 from ralnode.engine.placement.space_offer import within_disk
 from ralnode.files.write.write_path import WritePath
 from ralnode.namespace.model import folder_quotas
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.query.queries import ReadTransaction
-from ralnode.namespace.retention import eviction
 
 
 class FreeRoom:
@@ -30,8 +28,8 @@ class FreeRoom:
     async def in_pool(self, path: str) -> Room:
         writes = self._writes
         engine = writes.engine
-        victims = await writes.namespace_db.read(lambda txn: eviction.find_victims(txn.table, clock().unix_ms))
         (policy,) = await writes.destinations.policies_of([path])
+        evictable = await writes.trash.old.measure("")
         recent = writes.room.recent_offers()
         if not recent.by_node or engine.is_away():
             return self._in_own_store()
@@ -42,7 +40,7 @@ class FreeRoom:
             offers[node] = within_disk(offer_bytes, disk) if disk else offer_bytes
         balance = balance_of(recent.machines, offers, writes.room.content())
         balance = balance.plus(writes.spiller.unspilled_content())
-        balance = balance.minus(measure_contents(engine.table, [victim.root for victim in victims]))
+        balance = balance.minus(evictable)
         free_bytes = balance.stated_free_bytes(policy.copies)
 
         # Without a machine or its disk, the others may lack the room for second copies. A recorder must not delete its

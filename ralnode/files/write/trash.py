@@ -7,21 +7,22 @@ space for a write. The user's own operations on the trash are in tree/history.py
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Final
+from functools import partial
+from typing import Final, NamedTuple
 
 import numpy as np
-import numpy.typing as npt
 
 from ralnode.api import Instant, Liveness, RalnodeError, Root
 from ralnode.api._room import NO_SHORTAGE, BytesByCopies, Shortage
 from ralnode.api.measures import host_rooms
 from ralnode.core.limits import ROOM_SECONDS
-from ralnode.engine.blockmap.trash_size import measure_contents
 from ralnode.engine.health.replica_reports import has_disk_problem
 from ralnode.engine.pool_view import PoolView
+from ralnode.files.write.old_trash import OldTrash
 from ralnode.namespace.model import folder_quotas
 from ralnode.namespace.model.change_log import Changes
 from ralnode.namespace.model.policy import Policies
@@ -41,6 +42,15 @@ _REWRITTEN_SECONDS: Final = 1.0
 """The interval at which the holds of files that a mount keeps rewriting are checked."""
 
 
+class _Choice(NamedTuple):
+    """The contents that one eviction takes."""
+
+    needed: Sequence[Root]
+    step: Sequence[Root]
+    """The further week-old contents that make room for the next writes."""
+    freed_bytes: int
+
+
 @dataclass(eq=False, repr=False)
 class Trash:
     """The trash of one node, which must keep `run` running. Nothing is deleted while this machine's clock may be wrong.
@@ -55,6 +65,7 @@ class Trash:
     confirm: Callable[[Mapping[Root, int]], Awaitable[set[Root]]]
 
     def __post_init__(self) -> None:
+        self.old = OldTrash(self.namespace_db, self.engine, self.clock)
         self._expiry = TrashExpiry()
         self._expiry_lock = asyncio.Lock()
         self.namespace_db.set_age_source(lambda now_ms: self.engine.clocks.ages(self.clock(), now_ms))
@@ -228,18 +239,29 @@ class Trash:
                     wanted[source.root] = hosts.wanted_replicas(source.copies)
         return wanted
 
-    async def reclaimable_bytes(self, path: str = "", shortage: Shortage = NO_SHORTAGE) -> int:
-        """Return the most that `make_room` could free now for a write to this path."""
-        return int(self._freed_by(await self._victims(path, shortage), shortage).sum())
+    async def reclaimable_bytes(
+        self, path: str = "", shortage: Shortage = NO_SHORTAGE, enough_bytes: float = math.inf
+    ) -> int:
+        """Return the most that `make_room` could free now for a write to this path. Stop counting at `enough_bytes`."""
 
-    async def reclaimable_content(self, path: str) -> BytesByCopies:
-        """Return the content that may give way to a write to this path."""
-        victims = await self._victims(path, NO_SHORTAGE)
-        return measure_contents(self.engine.table, [victim.root for victim in victims])
+        def relief_bytes(content: BytesByCopies) -> int:
+            return sum(shortage.relief_bytes(size_bytes, copies) for copies, size_bytes in content.items())
 
-    async def make_room(self, size_bytes: int, path: str = "", shortage: Shortage = NO_SHORTAGE) -> bool:
+        return relief_bytes(await self.reclaimable_content(path, lambda some: relief_bytes(some) >= enough_bytes))
+
+    async def reclaimable_content(
+        self, path: str, is_enough: Callable[[BytesByCopies], bool] | None = None
+    ) -> BytesByCopies:
+        """Return the content that may give way to a write to this path, or a part of it that `is_enough`."""
+        return await self.old.measure(path, is_enough) if self._may_evict() else {}
+
+    async def make_room(
+        self, size_bytes: int, path: str = "", shortage: Shortage = NO_SHORTAGE, step_bytes: int = 0
+    ) -> bool:
         """Evict the oldest trash, enough to free `size_bytes` for a write to `path`. Return False, and evict nothing,
         if the trash cannot free that much.
+
+        Further week-old trash goes too, up to `step_bytes` in all, so that the next writes find free room.
         """
         freed_before = self._freed_bytes
         async with self._lock:
@@ -248,21 +270,12 @@ class Trash:
                 if size_bytes <= 0:
                     return True
             await self.expire()
-            victims = await self._victims(path, shortage)
-            freed = self._freed_by(victims, shortage)
-            count = int(np.searchsorted(np.cumsum(freed), max(1, size_bytes))) + 1
-            if count > len(victims):
+            choice = await self._choose(max(1, size_bytes), step_bytes, path, shortage) if self._may_evict() else None
+            if choice is None:
                 return False
-            chosen, now_ms = {victim.root for victim in victims[:count]}, self.clock().unix_ms
-
-            def evict(batch: WriteBatch) -> bool:
-                still = [each for each in eviction.find_victims(batch.table, now_ms, path) if each.root in chosen]
-                if len(still) == len(chosen):  # otherwise one was restored or given a `keep` meanwhile
-                    batch.evict([row for victim in still for row in victim.rows], room_for=path or "copies of files")
-                return len(still) == len(chosen)
-
-            if is_evicted := await self.namespace_db.remove(evict):
-                self._freed_bytes += int(freed[:count].sum())
+            is_evicted = await self.namespace_db.remove(partial(_evict, choice, path, self.clock().unix_ms))
+            if is_evicted:
+                self._freed_bytes += choice.freed_bytes
             return is_evicted
 
     async def check_quotas(self, path: str, size_bytes: int) -> None:
@@ -274,27 +287,42 @@ class Trash:
             lambda batch: folder_quotas.room_in_quotas(batch.table, batch.policies, path, content, batch.clock)
         )
 
-    async def _victims(self, path: str, shortage: Shortage) -> Sequence[eviction.Victim]:
-        """Return the trash that may give way, except that whose eviction would not reduce the shortage."""
-        now = self.clock()
-        if not self.engine.content_set.trash_bytes or self.engine.clocks.trusted_dates(now) is None:
-            return []
-        if self.engine.me.laptop and not (self.engine.active_plan and self.engine.active_plan.holders):
-            return []  # the shortage is in the laptop's own space, which the trash does not take
-        if self.engine.is_freeing_paused:  # the trash would go without freeing any room
-            return []
-        victims = await self.namespace_db.read(lambda txn: eviction.find_victims(txn.table, now.unix_ms, path))
-        if not shortage.fitting_copies:
-            return victims
-        return [victim for victim in victims if self._copies_of(victim) > shortage.fitting_copies]
+    def _may_evict(self) -> bool:
+        """Tell whether there is trash, its age is certain, and evicting it would free room."""
+        engine = self.engine
+        if not engine.content_set.trash_bytes or engine.clocks.trusted_dates(self.clock()) is None:
+            return False
+        if engine.me.laptop and not (engine.active_plan and engine.active_plan.holders):
+            return False  # the shortage is in the laptop's own space, which the trash does not take
+        return not engine.is_freeing_paused
 
-    def _copies_of(self, victim: eviction.Victim) -> int:
-        source = self.engine.content_set.get(victim.root)
-        return source.copies if source else 0
+    async def _choose(self, size_bytes: int, step_bytes: int, path: str, shortage: Shortage) -> _Choice | None:
+        """Choose the contents for `make_room`, or return None if all of them together free too little."""
+        content_set = self.engine.content_set
+        count = 2 * eviction.STEP_CONTENTS_MAX
+        while True:
+            oldest = await self.old.oldest(path, count)
+            useful = oldest[content_set.known.flags[oldest.numbers]]
+            useful = useful[content_set.options_at(useful.numbers).copies > shortage.fitting_copies]
+            freed = self.engine.table.freed_by(useful.numbers, shortage.machine_count, shortage.fitting_copies)
+            needed_count = int(np.searchsorted(np.cumsum(freed), size_bytes)) + 1
+            if len(oldest) < count or needed_count + eviction.STEP_CONTENTS_MAX <= len(useful):
+                break
+            count *= 2
+        if needed_count > len(useful):
+            return None
 
-    def _freed_by(self, victims: Sequence[eviction.Victim], shortage: Shortage) -> npt.NDArray[np.int64]:
-        roots = [each.root for each in victims]
-        return self.engine.table.freed_by(roots, shortage.machine_count, shortage.fitting_copies)
+        # The step ends with the last content that fits into it and frees something.
+        needed_bytes = int(freed[:needed_count].sum())
+        further = np.flatnonzero(useful.ranks > eviction.EARLY_RANK)
+        further = further[further >= needed_count][: eviction.STEP_CONTENTS_MAX]
+        freeing = np.flatnonzero((needed_bytes + np.cumsum(freed[further]) <= step_bytes) & (freed[further] > 0))
+        step = further[: freeing.max(initial=-1) + 1]
+        return _Choice(
+            needed=content_set.roots.at(useful.numbers[:needed_count]),
+            step=content_set.roots.at(useful.numbers[step]),
+            freed_bytes=needed_bytes + int(freed[step].sum()),
+        )
 
     async def _make_room_for_repair(self) -> None:
         """Evict trash if replicas have lacked space for two rounds in a row. Nodes that do this at the same time choose
@@ -312,6 +340,20 @@ class Trash:
         if is_lasting:
             self._was_short_of_room = False
             await self.make_room(shortage.replica_bytes, shortage=shortage)
+
+
+def _evict(choice: _Choice, path: str, now_ms: int, batch: WriteBatch) -> bool:
+    """Evict the chosen contents. Return False, and change nothing, if a needed one no longer qualifies, because it was
+    restored or given a `keep` meanwhile.
+    """
+    rules = eviction.EvictionRules(batch.table, now_ms)
+    early = {victim.root: victim for victim in rules.find_early_victims(path)}
+    needed = [early.get(root) or rules.find_victim(root) for root in choice.needed]
+    if not all(needed):
+        return False
+    victims = filter(None, [*needed, *map(rules.find_victim, choice.step)])
+    batch.evict([row for victim in victims for row in victim.rows], room_for=path or "copies of files")
+    return True
 
 
 def planned_host_count(engine: PoolView) -> int:

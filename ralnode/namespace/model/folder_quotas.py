@@ -11,6 +11,7 @@ not be evicted yet is *exempt* from the quota, up to the quota's own size.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
+from itertools import chain, islice
 from typing import NamedTuple
 
 from ralnode.api import Root
@@ -25,7 +26,14 @@ from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import NEVER, Content, Row, decode_facts, entry_of
 from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.model.trash import count_rows, trash_advice
-from ralnode.namespace.retention.eviction import Victim, find_victims
+from ralnode.namespace.retention.eviction import (
+    EARLY_RANK,
+    STEP_CONTENTS_MAX,
+    STEP_PARTS,
+    EvictionRules,
+    Victim,
+    find_victims,
+)
 from ralnode.namespace.retention.holds import held_within
 from ralnode.namespace.retention.mount_versions import kept_only_by_hold
 
@@ -52,19 +60,31 @@ def freeable(
     policies, held_paths = Policies(table), sorted({row.path for row in held_within(table, folder)})
     leaving = (row.content for each in held_paths for row in kept_only_by_hold(table, policies, each))
     found = [Victim(each.root, each.size_bytes, ()) for each in leaving if count_rows(table, each.root, folder, 2) == 1]
-    found += sorted(find_victims(table, now_ms, path, folder), key=lambda victim: victim.root not in preferred)
+    victims = find_victims(table, now_ms, path, folder)
+    if preferred:
+        victims = _preferred_first(victims, preferred, EvictionRules(table, now_ms, folder), path)
     credit_bytes, freed_bytes = policies.at(folder).quota_bytes, 0
-    if found:
-        families = patches.Families(table, folder)
-        for victim in (each for each in found if each.root != spared):
-            size_bytes = victim.size_bytes - families.remove(victim.root)
-            if not victim.rows:
-                size_bytes = min(size_bytes, credit_bytes)
-                credit_bytes -= size_bytes
-            freed_bytes += size_bytes
-            yield victim._replace(size_bytes=size_bytes)
+    families = None
+    for victim in (each for each in chain(found, victims) if each.root != spared):
+        families = families or patches.Families(table, folder)
+        size_bytes = victim.size_bytes - families.remove(victim.root)
+        if not victim.rows:
+            size_bytes = min(size_bytes, credit_bytes)
+            credit_bytes -= size_bytes
+        freed_bytes += size_bytes
+        yield victim._replace(size_bytes=size_bytes)
     if exempts_trash(table, folder):
         yield Victim(b"", max(0, min(credit_bytes, usage(table, folder).trash_bytes - freed_bytes)), ())
+
+
+def _preferred_first(
+    victims: Iterator[Victim], preferred: Collection[Root], rules: EvictionRules, path: str
+) -> Iterator[Victim]:
+    """Yield those of the preferred contents that are victims under these rules, and then the other victims."""
+    early = {victim.root: victim for victim in rules.find_early_victims(path)}
+    first = filter(None, (early.get(root) or rules.find_victim(root) for root in preferred))
+    yield from sorted(first, key=lambda victim: (victim.rank, victim.root))
+    yield from (victim for victim in victims if victim.root not in preferred)
 
 
 def exempts_trash(table: Table, folder: str) -> bool:
@@ -189,6 +209,20 @@ def _room_in_quota(
             charge.path, max(0, added_bytes), folder, quota_bytes, used, open_bytes, shortfall_bytes
         )
         raise QuotaError(str(cause)) from cause
+    if found:
+        sizes = {row.content.root: row.content.size_bytes for row in found}
+        found += _rows_of_step(candidates, quota_bytes // STEP_PARTS - sum(sizes.values()))
+    return found
+
+
+def _rows_of_step(victims: Iterator[Victim], step_bytes: int) -> list[Row]:
+    """Return the rows of the next week-old victims, for as long as their contents fit into `step_bytes`."""
+    found: list[Row] = []
+    for victim in islice((each for each in victims if each.rank != EARLY_RANK), STEP_CONTENTS_MAX):
+        step_bytes -= victim.rows[0].content.size_bytes
+        if step_bytes < 0:
+            break
+        found += victim.rows
     return found
 
 

@@ -20,8 +20,8 @@
 6. A file that a mount creates and deletes within a minute stays for one day, or not at all if it is empty. It gets its
    full time if it was renamed, if its name has an earlier version with its full time, or if it has content and a date
    of its own. A folder's row stays for one day too, if only a new date has replaced it within a minute (mount_history.py).
-7. Trash that is older than a week may be evicted to make room. An intermediate version may be evicted earlier, to make
-   room for the same file (eviction.py).
+7. Trash that is older than a week may be evicted to make room, in steps that may exceed the need. An intermediate
+   version may be evicted earlier, but only as far as the same file needs its room (eviction.py).
 8. A replaced row is *held* until the file is deleted, or a later version has all its replicas or one on every host. A
    hold outlasts rules 1, 3, 4 and 7, except for an empty open version. A mount's versions that lack their own replicas
    may be released sooner (holds.py).

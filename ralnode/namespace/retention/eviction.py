@@ -5,7 +5,8 @@ This module only reads. `WriteBatch.evict` blanks the chosen rows.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+import heapq
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from ralnode.api import Root
@@ -13,13 +14,24 @@ from ralnode.api._folders import is_within, joined
 from ralnode.namespace.model.change_log import Changes
 from ralnode.namespace.model.mount_marks import mark_of
 from ralnode.namespace.model.policy import Policies
-from ralnode.namespace.model.rows import DAY_MS, NEVER, STALE_MS, Row, entry_of, split
-from ralnode.namespace.model.state_index import HELD, WITH_CONTENT
+from ralnode.namespace.model.rows import DAY_MS, NEVER, STALE_MS, Dot, Row, entry_of
+from ralnode.namespace.model.state_index import HELD, INTERMEDIATE, WITH_CONTENT
 from ralnode.namespace.model.table import Table, within
-from ralnode.namespace.model.trash import ENDED, count_rows
+from ralnode.namespace.model.trash import ENDED
 from ralnode.namespace.retention.path_versions import ended_versions, has_version, rows_within
 from ralnode.namespace.retention.thinning import has_user_keep
 
+EARLY_RANK: Final = 0
+"""The rank of a victim that has no week-old row. Such victims go first."""
+PAGE_ROWS_MIN: Final = 512
+_PAGE_ROWS_MAX: Final = 4096
+"""The limits for a page of the old trash. Other queries wait while one is read."""
+STEP_PARTS: Final = 128
+"""A small eviction is rounded up with week-old trash to a *step*, which is the room or the quota divided by this number.
+Otherwise the next write would have to evict again.
+"""
+STEP_CONTENTS_MAX: Final = 512
+"""The most contents in that step, so that the write which pays for it does not wait long."""
 _EVICTABLE: Final = WITH_CONTENT - HELD
 _ENDED_BETWEEN: Final = (
     "SELECT DISTINCT r.parent, r.name FROM rows r INDEXED BY by_entry_end "
@@ -34,6 +46,30 @@ class Victim(NamedTuple):
     root: Root
     size_bytes: int
     rows: Sequence[Row]
+    rank: int = EARLY_RANK
+    """The place in the order of eviction: the latest end among the rows that qualify by their age."""
+
+
+class TrashPosition(NamedTuple):
+    """A place among the ended rows, which are sorted by these three columns."""
+
+    ended_ms: int
+    writer: int
+    number: int
+
+
+TRASH_START: Final = TrashPosition(-1, 0, 0)
+
+
+class TrashPage(NamedTuple):
+    """A part of the week-old trash."""
+
+    victims: Sequence[Victim]
+    row_count: int
+    position: TrashPosition
+    """The last row that was read."""
+    next_end_ms: int
+    """The end of the row that follows, or NEVER. That row may be younger than a week."""
 
 
 class OverdueCursor(NamedTuple):
@@ -101,34 +137,108 @@ def would_shorten(table: Table, path: str, keep_seconds: int) -> bool:
     return bool(list(table.rows(f"{ENDED} AND {where} LIMIT 1", **values)))
 
 
-def find_victims(table: Table, now_ms: int, path: str = "", folder: str = "") -> list[Victim]:
-    """Return the contents that may be evicted to make room for a write to `path`, in the order of eviction.
+class EvictionRules:
+    """Says which contents may be evicted to make room at one moment, and in which order.
 
-    With a `folder`, only the rows within it count. A content is left out if a row that must stay also refers to it.
+    With a `folder`, only the rows within it count. A content never qualifies if a row that must stay also refers to it.
     """
-    policies, due = Policies(table), {row.id: row.ended for row in find_overdue(table, now_ms)}
-    stale_ms = table.ages(now_ms).date_before(STALE_MS)
 
-    def rank(row: Row) -> int:
-        if row.id in due:
-            return 0
-        is_own_intermediate = row.path == path and row.is_intermediate
-        if not (is_own_intermediate or row.ended <= stale_ms) or has_user_keep(policies, row.path):
-            return NEVER
-        return 0 if is_own_intermediate else row.ended
+    def __init__(self, table: Table, now_ms: int, folder: str = "") -> None:
+        self._table = table
+        self._now_ms = now_ms
+        self._folder = folder
+        self._policies = Policies(table)
+        self.stale_ms = table.ages(now_ms).date_before(STALE_MS)
+        """The date up to which ended rows are a week old."""
 
-    where, values = within(folder)
-    # No index sorts the trash by its end. SQLite passes over the rows that are too young much faster than `rank` would.
-    may_rank = "(+r.ended <= :latest OR (+r.parent = :own_parent AND +r.name = :own_name))"
-    own_parent, own_name = split(path)
-    limits = {"latest": max([stale_ms, *due.values()]), "own_parent": own_parent, "own_name": own_name}
-    by_root: dict[Root, list[Row]] = {}
-    for row in table.rows(f"{ENDED} AND {where} AND {may_rank} ORDER BY r.ended", **values, **limits):
-        if not row.is_held and rank(row) < NEVER:
-            by_root.setdefault(row.content.root, []).append(row)
-    found = [
-        Victim(root, rows[0].content.size_bytes, rows)
-        for root, rows in by_root.items()
-        if len(rows) == count_rows(table, root, folder, len(rows) + 1)
-    ]
-    return sorted(found, key=lambda victim: max(map(rank, victim.rows)))
+    def find_early_victims(self, path: str) -> list[Victim]:
+        """Return the victims that qualify before they are a week old, in the order of eviction. They have an overdue
+        row, or an intermediate version of `path`, which is the file that needs the room.
+        """
+        early_rows = find_overdue(self._table, self._now_ms)
+        if path and not has_user_keep(self._policies, path):
+            early_rows += ended_versions(self._table, path, _EVICTABLE & INTERMEDIATE)
+        early_ids = {row.id for row in early_rows}
+        early_rows.sort(key=lambda row: row.ended)
+        roots = dict.fromkeys(row.content.root for row in early_rows if is_within(row.path, self._folder))
+        victims = [self.find_victim(root, early_ids) for root in roots]
+        return sorted(filter(None, victims), key=lambda victim: victim.rank)
+
+    def find_victim(self, root: Root, early_ids: Collection[Dot] = ()) -> Victim | None:
+        """Return a content as a victim if each of its rows is old trash or among `early_ids`, and otherwise None."""
+        where, values = within(self._folder)
+        rows: list[Row] = []
+        rank = EARLY_RANK
+        for row in self._table.with_root(root, where, **values):
+            if row.id not in early_ids:
+                if row.ended > self.stale_ms or row.is_held or has_user_keep(self._policies, row.path):
+                    return None
+                rank = max(rank, row.ended)
+            rows.append(row)
+        if not rows:
+            return None
+        rows.sort(key=lambda row: row.ended)
+        return Victim(root, rows[0].content.size_bytes, rows, rank)
+
+    def read_old_trash(self, after: TrashPosition, earlier_row_count: int) -> TrashPage:
+        """Read a page of the week-old rows that follow a position, and return the victims whose last row is among them.
+        If several rows of a content ended in the same millisecond, a later page may repeat its victim.
+
+        A page is as large as all earlier pages together, within limits, so that a short search reads little.
+        """
+        limit = min(_PAGE_ROWS_MAX, max(PAGE_ROWS_MIN, earlier_row_count))
+        where, values = within(self._folder)
+        entries = "SELECT id FROM entries WHERE name = :entry" if self._folder else "SELECT id FROM entries"
+        query = (
+            "SELECT r.ended, r.writer, r.number, r.root FROM rows r INDEXED BY by_entry_end "
+            f"WHERE r.entry IN ({entries}) AND (r.ended, r.writer, r.number) > (:ended_ms, :writer, :number) "
+            f"AND r.ended < {NEVER} AND r.root != x'' AND {where} ORDER BY r.ended, r.writer, r.number LIMIT :limit"
+        )
+        limits = {**after._asdict(), "entry": entry_of(self._folder), "limit": limit + 1}
+        found = self._table.db.execute(query, {**values, **limits}).fetchall()
+
+        position = after
+        next_end_ms = NEVER
+        roots: list[Root] = []
+        for ended_ms, writer, number, root in found:
+            if ended_ms > self.stale_ms or len(roots) == limit:
+                next_end_ms = ended_ms
+                break
+            position = TrashPosition(ended_ms, writer, number)
+            roots.append(root)
+        victims = filter(None, map(self.find_victim, dict.fromkeys(roots)))
+        reached = [victim for victim in victims if victim.rank <= position.ended_ms]
+        return TrashPage(sorted(reached, key=lambda victim: victim.rank), len(roots), position, next_end_ms)
+
+    def old_victims(self) -> Iterator[Victim]:
+        """Yield the victims that are a week old, oldest first. The rows are read only as they are needed."""
+        seen: set[Root] = set()
+        row_count = 0
+        page = TrashPage([], 0, TRASH_START, 0)
+        while page.next_end_ms <= self.stale_ms:
+            page = self.read_old_trash(page.position, row_count)
+            row_count += page.row_count
+            yield from (victim for victim in page.victims if victim.root not in seen)
+            seen.update(victim.root for victim in page.victims)
+
+
+def find_victims(table: Table, now_ms: int, path: str = "", folder: str = "") -> Iterator[Victim]:
+    """Yield the contents that may be evicted to make room for a write to `path`, in the order of eviction. With a
+    `folder`, only the rows within it count. Do not change the table during the iteration.
+    """
+    rules = EvictionRules(table, now_ms, folder)
+    early = rules.find_early_victims(path)
+    early_roots = {victim.root for victim in early}
+    old = (victim for victim in rules.old_victims() if victim.root not in early_roots)
+    return heapq.merge(early, old, key=lambda victim: victim.rank)
+
+
+def may_be_stale(row: Row, now_ms: int) -> bool:
+    """Tell whether a row ended a week before this time, without asking whether the clock can be trusted."""
+    return row.ended <= now_ms - STALE_MS
+
+
+def last_end_ms(table: Table, root: Root) -> int:
+    """Return the latest end among the rows of a content. It is NEVER if one of them is live, or if there is none."""
+    query = f"SELECT coalesce(max(ended), {NEVER}) FROM rows INDEXED BY by_root WHERE root = :root AND root != x''"
+    return table.number(query, {"root": root})

@@ -533,7 +533,10 @@ class WriteBatch:
     def release(self, rows: Sequence[Row]) -> None:
         """Release the holds on these versions. A released hold never returns."""
         current = (self.table.by_id(row.id) for row in rows if row.is_held)
-        self.rows.update([row for row in current if row and row.is_held], RELEASE_HOLD)
+        held = [row for row in current if row and row.is_held]
+        self.rows.update(held, RELEASE_HOLD)
+        # A week-old version can now be evicted, which files/write/old_trash.py learns through the engine.
+        self.touched.add_roots(row.content.root for row in held if eviction.may_be_stale(row, self.clock))
 
     def _blank(self, where: str, values: Mapping[str, str]) -> int:
         """Erase the ended rows that meet a condition, release their holds, and return how many there were.

@@ -43,7 +43,7 @@ class Bench:
             content_set=machine.files,
             clocks=self.clocks,
             active_plan=None,
-            table=BlockTable(),
+            table=BlockTable(machine.files.roots),
             is_freeing_paused=False,
         )
         self.engine = engine

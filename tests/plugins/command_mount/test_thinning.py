@@ -140,7 +140,7 @@ def test_a_mount_and_a_gateway_do_not_thin_out_each_others_versions(node):
 def test_the_other_versions_give_way_only_to_a_write_of_the_same_file(node):
     save(node, 0, 1, 2, 3)
     assert [LABELS[each.root] for each in eviction.find_victims(node.table, node.pool.now, PATH)] == [1, 2]
-    assert eviction.find_victims(node.table, node.pool.now, "top/other") == []
+    assert list(eviction.find_victims(node.table, node.pool.now, "top/other")) == []
 
 
 @pytest.mark.parametrize(("is_known", "still_held"), [(True, [5]), (False, list(range(5, 15)))])

@@ -90,6 +90,24 @@ class Past:
         self._commit(write)
         self._expire()
 
+    def add_old_trash(self, folder, file_count, size_bytes):
+        """Add files of this size that were deleted together ten days ago, and are still in the trash."""
+        blocks = [block_of(f"{folder} {number}".ljust(size_bytes)) for number in range(file_count)]
+        self.blocks += blocks
+
+        def write():
+            writer = self._start()
+            with self._change(writer, self._now_ms - 11 * DAY_MS) as batch:
+                paths = (f"{folder}/{number // 500}/{number}" for number in range(file_count))
+                dots = [
+                    batch.rows.insert_live(path, content_of(block), b"")
+                    for path, block in zip(paths, blocks, strict=True)
+                ]
+            with self._change(writer, self._now_ms - 10 * DAY_MS) as batch:
+                batch.end([batch.table.by_id(dot) for dot in dots])
+
+        self._commit(write)
+
     def add_versions(self, path, version_count):
         """Add a file that a gateway has written so often, a millisecond apart and up to now. No version is held."""
         blocks = [block_of(f"version {number} of {path}") for number in range(version_count)]

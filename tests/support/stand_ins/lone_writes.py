@@ -11,10 +11,10 @@ from ralnode.files.write.write_path import WritePath
 
 
 class NoTrash:
-    async def reclaimable_bytes(self, _path="", _shortage=None):
+    async def reclaimable_bytes(self, _path="", _shortage=None, enough_bytes=0):
         return 0
 
-    async def reclaimable_content(self, _path):
+    async def reclaimable_content(self, _path, _is_enough=None):
         return {}
 
 
