@@ -23,6 +23,7 @@ from ralnode.engine.cluster.hosts import Machines
 from ralnode.engine.placement.pool_offers import Offers, balance_of, is_restricted
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.spill import Spill
+from ralnode.files.write.stalls import peers_backlog_bytes
 
 NOTHING: Final[BytesByCopies] = {}
 DIP_SECONDS: Final = 30.0
@@ -72,6 +73,9 @@ class RoomAccount:
         """The recent offers in falling order, each with its expiry time, by node and capacity. None is this node before
         restrictions.
         """
+        self._removed_block_count = 0
+        self._removed_at = float("-inf")
+        """When it was last seen that blocks had left the pool."""
         self._judged_plan: object = None
         self._is_overcommitted = False
 
@@ -102,6 +106,7 @@ class RoomAccount:
         A dip must neither refuse a write nor evict trash. A new capacity counts at once.
         """
         now = time.monotonic()
+        self._note_removals(now)
         earlier = self._peaks
         self._peaks = {}
 
@@ -117,6 +122,23 @@ class RoomAccount:
         usage = self._storage.usage()
         own_bytes = note(None, usage.capacity_bytes, self._engine.unrestricted_offer_bytes(usage))
         return PlannedOffers(Machines(planned), by_node, own_bytes)
+
+    def _note_removals(self, now: float) -> None:
+        count = self._engine.table.removed_block_count
+        if count != self._removed_block_count:
+            self._removed_block_count = count
+            self._removed_at = now
+
+    def _hoped_offers(self) -> PlannedOffers:
+        """Return the offers that a write may wait for. These are the recent ones while blocks are being freed or moved.
+
+        Otherwise they are the current ones, because an offer also falls for good as the databases grow.
+        """
+        recent = self.recent_offers()
+        was_removed = time.monotonic() < self._removed_at + DIP_SECONDS
+        if was_removed or self._engine.is_freeing or peers_backlog_bytes(self._engine):
+            return recent
+        return self.current_offers()
 
     def content(self) -> BytesByCopies:
         """Return the size of the committed files and of the spilled parts."""
@@ -169,9 +191,9 @@ class RoomAccount:
         return self._shortage(claim, size_bytes, self.current_offers(), self.claimed(claim), evicted)
 
     def certain_shortage(self, claim: Claim, size_bytes: int, evicted: BytesByCopies = NOTHING) -> Shortage:
-        """Return what the write lacks even with the highest recent offers, and without the claims of committing writes."""
+        """Return what the write lacks even if dipped offers recover, and without the claims of committing writes."""
         claimed = self.claimed(claim, with_committing=False)
-        return self._shortage(claim, size_bytes, self.recent_offers(), claimed, evicted)
+        return self._shortage(claim, size_bytes, self._hoped_offers(), claimed, evicted)
 
     def _shortage(
         self, claim: Claim, size_bytes: int, offers: PlannedOffers, claimed: BytesByCopies, evicted: BytesByCopies

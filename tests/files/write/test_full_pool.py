@@ -5,6 +5,7 @@ import os
 import re
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from pkgutil import resolve_name
+from types import SimpleNamespace
 
 import pytest
 from pools.home_nodes import Home, know_each_other, whole
@@ -230,3 +231,44 @@ async def test_a_recorder_still_sees_room_while_the_other_machines_disk_has_fail
         await until(lambda: not a.writes.room.recent_offers().by_node[b.engine.me.id])
         assert (await a.tree.room()).free_bytes > 20 * MB
         await put(a, "clip", 20 * MB)
+
+
+async def lower_offer(node, monkeypatch):
+    """Let the offer fall by 4 MB, and return a size that fitted only before."""
+    offer_bytes = node.writes.room.recent_offers().own_bytes
+    free_bytes = node.status().storable_bytes
+    monkeypatch.setattr(node.engine, "unrestricted_offer_bytes", lambda _usage: offer_bytes - 4 * MB)
+    return free_bytes - 2 * MB
+
+
+def note_pauses(monkeypatch, on_pause):
+    """Call `on_pause` whenever a write pauses to wait for room."""
+
+    async def sleep(seconds):
+        on_pause()
+        await asyncio.sleep(seconds)
+
+    monkeypatch.setattr("ralnode.files.write.admission.asyncio", SimpleNamespace(**{**vars(asyncio), "sleep": sleep}))
+
+
+async def test_a_write_that_cannot_fit_is_refused_without_a_pause_if_nothing_was_freed(tmp_path, monkeypatch):
+    monkeypatch.setattr("ralnode.files.write.room_account.DIP_SECONDS", 600)
+    async with machines(tmp_path, solo=40) as (solo,):
+        await put(solo, "film", 20 * MB)
+        size_bytes = await lower_offer(solo, monkeypatch)
+        note_pauses(monkeypatch, lambda: pytest.fail("the write has waited"))
+        with pytest.raises(StorageFullError):
+            await put(solo, "more", size_bytes)
+
+
+async def test_a_write_waits_for_an_offer_that_has_dipped_after_a_deletion(tmp_path, monkeypatch):
+    monkeypatch.setattr("ralnode.files.write.room_account.DIP_SECONDS", 600)
+    async with machines(tmp_path, solo=40) as (solo,):
+        await put(solo, "film", 20 * MB)
+        await put(solo, "erased", MB)
+        await solo.namespace_db.remove(lambda batch: batch.erase("erased"))
+        await until(lambda: solo.engine.table.is_swept and not solo.engine.is_freeing)
+        with monkeypatch.context() as dip:
+            size_bytes = await lower_offer(solo, dip)
+            note_pauses(monkeypatch, dip.undo)
+            await put(solo, "more", size_bytes)
