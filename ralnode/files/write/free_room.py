@@ -11,7 +11,7 @@ from functools import partial
 from ralnode.api import Room
 from ralnode.api._room import RoomBalance, writable_bytes
 from ralnode.core.clock import clock
-from ralnode.engine.placement.pool_offers import balance_of
+from ralnode.engine.placement.pool_offers import balance_of, lasting_balance
 from ralnode.engine.placement.space_offer import within_disk
 from ralnode.files.write.write_path import WritePath
 from ralnode.namespace.model import folder_quotas
@@ -45,10 +45,20 @@ class FreeRoom:
 
         # Without a machine or its disk, the others may lack the room for second copies. A recorder must not delete its
         # clips because of that.
-        if writes.room.is_degraded() and not writes.room.needs_all_copies(policy):
+        if writes.room.may_postpone_copies(policy):
             alone = RoomBalance([writable_bytes(offers.get(engine.me.id, 0))], balance.content)
-            free_bytes = max(free_bytes, alone.stated_free_bytes(1))
+            complete = lasting_balance(engine.storing_members(), balance.content)
+            reserve_bytes = min(self._store_free_bytes(), complete.stated_free_bytes(policy.copies))
+            free_bytes = max(free_bytes, alone.stated_free_bytes(1), reserve_bytes)
         return Room(balance.content_bytes, free_bytes)
+
+    def _store_free_bytes(self) -> int:
+        """Return how much this node's store would still take, including the reserve that it keeps out of its offer."""
+        usage = self._writes.storage.usage()
+        free_bytes = usage.capacity_bytes - usage.used_bytes - usage.reserved_bytes
+        if usage.disk_total_bytes:
+            free_bytes = min(free_bytes, usage.disk_free_bytes)
+        return writable_bytes(free_bytes + usage.cache_bytes)
 
     def _in_own_store(self) -> Room:
         """Return the room of a node that has no plan, or of a laptop that is away."""

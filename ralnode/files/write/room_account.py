@@ -4,7 +4,8 @@ A write fits if the machines in the plan have room for all its copies. Unless a 
 also rely on this machine alone, and the status then reports the missing copies. That is allowed in two cases:
 
 - This machine is larger than the others can match, and has room left.
-- The pool lacks a machine or a disk, and this node's replicas stay within its own offer.
+- The pool lacks a machine or a disk. The write must then fit this node's own offer, or the room of all members. A
+  repair fills the offer, so in the second case the store's reserve takes the write until the pool is complete again.
 
 Equal machines therefore end full, with every file on both. The formulas are in api/_room.py.
 """
@@ -20,7 +21,7 @@ from ralnode.api import NodeId, NodeInfo, Storage
 from ralnode.api._room import NO_SHORTAGE, BytesByCopies, RoomBalance, Shortage, bytes_by_copies, writable_bytes
 from ralnode.api.policy import Policy
 from ralnode.engine.cluster.hosts import Machines
-from ralnode.engine.placement.pool_offers import Offers, balance_of, is_restricted
+from ralnode.engine.placement.pool_offers import Offers, balance_of, is_restricted, lasting_balance
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.spill import Spill
 from ralnode.files.write.stalls import peers_backlog_bytes
@@ -201,20 +202,39 @@ class RoomAccount:
         if not size_bytes or self._engine.active_plan is None:
             return NO_SHORTAGE
         is_exempt = bool(self._engine.me.laptop) or not claim.needs_own_room
-        if not self.has_peers():
-            own_balance = self._own_balance(offers).plus(claimed).minus(evicted)
-            return NO_SHORTAGE if is_exempt else own_balance.shortage_for(size_bytes, 1)
-
         copies = claim.policy.copies
         content = Counter(self.content()) + Counter(claimed)
-        balance = balance_of(offers.machines, offers.by_node, content - Counter(evicted))
+        remaining = content - Counter(evicted)
+        if not self.has_peers():
+            own_balance = self._own_balance(offers).plus(claimed).minus(evicted)
+            shortage = own_balance.shortage_for(size_bytes, 1)
+            if not shortage or is_exempt or self._fits_all_members(claim.policy, size_bytes, remaining):
+                return NO_SHORTAGE
+            return shortage
+
+        balance = balance_of(offers.machines, offers.by_node, remaining)
         shortage = balance.shortage_for(size_bytes, copies)
         if not shortage or self.needs_all_copies(claim.policy):
             return shortage
         if is_exempt or self._fits_oversized_machine(content + Counter({copies: size_bytes}), copies):
             return NO_SHORTAGE
         fits_own_offer = size_bytes <= self._own_balance(offers).plus(claimed).free_bytes(1)
-        return NO_SHORTAGE if fits_own_offer and self.is_degraded() else shortage
+        if fits_own_offer and self.is_degraded():
+            return NO_SHORTAGE
+        return NO_SHORTAGE if self._fits_all_members(claim.policy, size_bytes, remaining) else shortage
+
+    def _fits_all_members(self, policy: Policy, size_bytes: int, content: BytesByCopies) -> bool:
+        """Tell whether a write may wait for its copies, and all of them fit beside this content once the pool is
+        complete again.
+        """
+        if not self.may_postpone_copies(policy):
+            return False
+        balance = lasting_balance(self._engine.storing_members(), content)
+        return not balance.shortage_for(size_bytes, policy.copies)
+
+    def may_postpone_copies(self, policy: Policy) -> bool:
+        """Tell whether a machine or a disk is missing, and the copies of a write may wait for its return."""
+        return self.is_degraded() and not self.needs_all_copies(policy)
 
     def _own_balance(self, offers: PlannedOffers) -> RoomBalance:
         """Compare this node's offer with the replicas that it holds."""
