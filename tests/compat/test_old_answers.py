@@ -7,7 +7,7 @@ import urllib.request
 
 import pytest
 from pools.home_nodes import Home, add, know_each_other, whole
-from waits import until
+from waits import LIMIT_SECONDS, until
 
 from ralnode.api import Block, Health, NotFoundError, RefusedError, UsageError
 from ralnode.api.limits import MIB
@@ -15,6 +15,12 @@ from ralnode.control.commands.registry import Origin, run
 from ralnode.dag import cid
 
 pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(autouse=True)
+def await_every_count(monkeypatch):
+    """Keep the figures exact on a busy machine."""
+    monkeypatch.setattr("ralnode.compat.node.census_taker.WAIT_SECONDS_MAX", LIMIT_SECONDS)
 
 
 @pytest.fixture
@@ -121,8 +127,6 @@ async def test_the_page_takes_the_old_fields_and_keeps_its_rules(node):
 
 async def test_requests_that_wait_together_share_one_count(node):
     """Otherwise each of them waits in turn for a machine that does not answer."""
-    first, *waiting = await asyncio.gather(
-        *(node.compat.census.take(node.engine, node.finder, fresh=True) for _ in range(5))
-    )
+    first, *waiting = await asyncio.gather(*(node.compat.census.take(node, fresh=True) for _ in range(5)))
     assert len(set(waiting)) == 1
     assert first not in waiting, "it began before they asked"

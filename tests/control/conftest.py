@@ -60,6 +60,7 @@ from ralnode.control.server import serve_control
 from ralnode.core.config.effective import Config, UseOptions
 from ralnode.core.config.schema import NodeOptions
 from ralnode.core.loop.peer_vectors import PeerVectors
+from ralnode.core.loop.tasks import Tasks
 from ralnode.core.plugins.construction import Named
 from ralnode.core.plugins.finder import Refused
 from ralnode.core.plugins.host import PluginSet
@@ -368,6 +369,7 @@ class ControlNode:
         )
         self.gc_guard = GcGuard()
         self.compat = ControlAdapter()
+        self.tasks = Tasks(print)
         self.namespace = NamespaceAccess(
             self.namespace_db, self.engine, self.finder, lambda: self.now, self.check_clock, NoPeers()
         )

@@ -9,8 +9,9 @@ from __future__ import annotations
 from typing import Protocol
 
 from ralnode.compat.node import answers, commands, metrics, requests, roots  # noqa: F401 - metrics declares a command
-from ralnode.compat.node.census import CensusTaker
+from ralnode.compat.node.census_taker import CensusTaker
 from ralnode.control.access import ControlAccess
+from ralnode.core.loop.tasks import Tasks
 
 
 class ControlAdapter:
@@ -31,3 +32,4 @@ class CompatAccess(ControlAccess, Protocol):
     """A node as this package's handlers see it: the parts that any control command may use, and the adapter's caches."""
 
     compat: ControlAdapter
+    tasks: Tasks

@@ -4,10 +4,10 @@ them. No current key changes its meaning. The registry calls `run_with_old_keys`
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from ralnode.api import ClusterStatus, Held
+from ralnode.api import ClusterStatus, EntryStatus, Held
 from ralnode.compat.node.roots import LISTING_FILES_MAX, find_roots
 from ralnode.compat.node.sources import Json, describe_sources
 from ralnode.compat.node.status import describe_nodes, status_keys
@@ -28,7 +28,7 @@ async def run_with_old_keys(
     keys = await _request_keys(node, params)
     answer = await command(node, params)
     if name == "lists":
-        keys["sources"] = await describe_sources(node, node.status().entries, LISTING_FILES_MAX)
+        keys["sources"] = await _listed_sources(node, node.status().entries)
     return {**to_jsonable(answer), **keys, **await _answer_keys(node, answer)}
 
 
@@ -49,9 +49,10 @@ async def _answer_keys(node: CompatAccess, answer: Any) -> Json:
         case ClusterStatus():
             keys = await status_keys(node, answer)
         case answers.NodesAnswer():
-            keys = {"nodes": await describe_nodes(node, answer.nodes)}
+            census = await node.compat.census.take_promptly(node)
+            keys = {"nodes": describe_nodes(answer.nodes, census)}
         case listings.EntriesAnswer():
-            keys = {"sources": await describe_sources(node, answer.entries, LISTING_FILES_MAX)}
+            keys = {"sources": await _listed_sources(node, answer.entries)}
         case answers.PlanAnswer():
             keys = {"sources": await _plan_sources(node, answer)}
         case answers.WhyAnswer():
@@ -63,10 +64,15 @@ async def _answer_keys(node: CompatAccess, answer: Any) -> Json:
     return keys
 
 
+async def _listed_sources(node: CompatAccess, entries: Sequence[EntryStatus]) -> list[Json]:
+    census = await node.compat.census.take_promptly(node, names=[each.name for each in entries])
+    return await describe_sources(node, entries, census, LISTING_FILES_MAX)
+
+
 async def _plan_sources(node: CompatAccess, plan: answers.PlanAnswer) -> list[Json]:
     names = [line.name for line in plan.entries]
     roots = await find_roots(node, names, LISTING_FILES_MAX)
-    census = await node.compat.census.take(node.engine, node.finder, names=names)
+    census = await node.compat.census.take_promptly(node, names=names)
     return [
         {
             **to_jsonable(line),

@@ -1,5 +1,5 @@
 """Counts the replicas of every block by asking the live nodes. In the first release each node knew what all others
-held, so its status and metrics had such figures; the other adapters in this package get them from `CensusTaker`.
+held, so its status and metrics had such figures; the other adapters in this package get them through census_taker.py.
 
 A node that does not answer counts as holding nothing. A block that repeats within one file counts once.
 """
@@ -7,7 +7,6 @@ A node that does not answer counts as holding nothing. A block that repeats with
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
@@ -18,7 +17,7 @@ from ralnode.api import Keys, NodeId
 from ralnode.api.limits import KEYS_MAX
 from ralnode.blocks.finder import BlockFinder
 from ralnode.blocks.location_sample import CELLS
-from ralnode.engine.blockmap.block_rows import ABSENT, COPY, LINKED, Rows
+from ralnode.engine.blockmap.block_rows import COPY, LINKED, Rows
 from ralnode.engine.pool_view import PoolView
 from ralnode.engine.replication.have import Flags
 
@@ -27,11 +26,6 @@ LEVELS: Final = ("0", "1", "2", "3+")
 SMALL_POOL_BLOCKS_MAX: Final = 10_000
 """The most blocks of a pool that is counted again after every change, which then takes milliseconds."""
 _ONE_PART_BLOCKS_MAX: Final = 200_000
-_RETRY_SECONDS: Final = 10.0
-_PAUSE_FACTOR: Final = 100
-"""A larger pool is counted again only after this multiple of the last count's duration, so counting takes 1 % of the
-time.
-"""
 
 Numbers = npt.NDArray[np.int64]
 
@@ -63,11 +57,15 @@ class Census:
     drawn from the first part alone.
     """
 
-    def __init__(self, positions: Mapping[str, int], unlisted_counts: Numbers) -> None:
+    def __init__(self, positions: Mapping[str, int], unlisted_counts: Numbers, turn: int) -> None:
         """Start an empty census. `unlisted_counts` has, for each entry, the leaves of files whose interior nodes have
         not arrived.
         """
         self.positions = positions
+        self.turn = turn
+        """The turn of the content set at which the count began."""
+        self.age_seconds = 0.0
+        """The time since the count began if the census is outdated, and otherwise 0."""
         self.histograms: Numbers = np.zeros((len(positions), len(LEVELS)), np.int64)
         self.histograms[:, 0] = unlisted_counts
         self.unreachable = unlisted_counts.copy()
@@ -79,17 +77,18 @@ class Census:
         self.wanted_map = ""
         self.cell_starts: list[int] = []
         self.only_here_count = 0
-        self._least: list[tuple[int, int]] = [(0, 0)] if unlisted_counts.any() else []
+        self.least: list[tuple[int, int]] = [(0, 0)] if unlisted_counts.any() else []
+        """For each part, the lowest number of replicas of a block: on all nodes, and on the other nodes."""
 
     @property
     def copies_min(self) -> int:
         """Return the lowest number of replicas that any block has."""
-        return min((each for each, _ in self._least), default=0)
+        return min((each for each, _ in self.least), default=0)
 
     @property
     def copies_elsewhere_min(self) -> int:
         """Return the lowest number of replicas that any block has on other nodes."""
-        return min((each for _, each in self._least), default=0)
+        return min((each for _, each in self.least), default=0)
 
     def add(self, contents: Contents, holdings: Mapping[NodeId, Holdings], me: NodeId) -> None:
         """Count one part of the pool's blocks, given what each node holds of it. Call this in a thread."""
@@ -110,7 +109,7 @@ class Census:
             self.wanted_map, self.cell_starts = layout.draw(contents.wanted), layout.cell_starts.tolist()
         mine, rows = holdings[me], layout.rows
         if len(rows):
-            self._least.append((int(copies[rows].min()), int((copies - mine.copies)[rows].min())))
+            self.least.append((int(copies[rows].min()), int((copies - mine.copies)[rows].min())))
         self.only_here_count += int(layout.count((servers == 1) & (mine.copies | mine.linked)).sum())
 
 
@@ -140,53 +139,13 @@ def _running_sums(values: Numbers | Flags) -> Numbers:
     return np.append(0, np.cumsum(values, dtype=np.int64))
 
 
-class CensusTaker:
-    """The source of one node's censuses. It takes one at a time, and reuses the last while nothing has changed."""
-
-    def __init__(self) -> None:
-        self._lock = asyncio.Lock()
-        self._last: Census | None = None
-        self._state: object = None
-        self._live: set[NodeId] = set()
-        self._began_seconds = 0.0
-        self._next_seconds = 0.0
-
-    async def take(
-        self, engine: PoolView, finder: BlockFinder, *, names: Sequence[str] = (), fresh: bool = False
-    ) -> Census:
-        """Return a census that covers the entries `names`, as far as they exist. Unless `fresh` is set, the census of a
-        large pool may be out of date.
-        """
-        requested_seconds = time.monotonic()
-        async with self._lock:
-            if self._last is not None and self._began_seconds > requested_seconds:  # taken while this request waited
-                return self._last
-            began, state, live = time.monotonic(), _state_of(engine), set(engine.live())
-            if self._last is not None and live == self._live and not fresh:
-                may_lag = len(engine.table) > SMALL_POOL_BLOCKS_MAX and began < self._next_seconds
-                if state == self._state or (may_lag and all(name in self._last.positions for name in names)):
-                    return self._last
-            self._last, has_all_answered = await _count(engine, finder, sorted(live - {engine.me.id}))
-            self._state, self._live = state if has_all_answered else None, live
-            self._began_seconds = began
-            self._next_seconds = began + (time.monotonic() - began) * _PAUSE_FACTOR
-            if self._state is None:  # the time went into waiting for a peer, whose copies are not counted
-                self._next_seconds = min(self._next_seconds, time.monotonic() + _RETRY_SECONDS)
-            return self._last
-
-
-def _state_of(engine: PoolView) -> object:
-    """Summarise everything that changes when files or copies do."""
-    table, reports = engine.table, [(each.report, each.copy_bytes, each.used_bytes) for each in engine.nodes()]
-    return engine.content_set.turn, table.files_sum, table.figures(), table.count(ABSENT), reports
-
-
-async def _count(engine: PoolView, finder: BlockFinder, peers: Sequence[NodeId]) -> tuple[Census, bool]:
+async def count_replicas(engine: PoolView, finder: BlockFinder, peers: Sequence[NodeId]) -> tuple[Census, bool]:
     """Take a census, and return it with whether all peers have answered. A peer that fails once is not asked about
     later parts.
     """
     table, positions = engine.table, {name: position for position, name in enumerate(engine.content_set.entries)}
-    census, responsive = Census(positions, _unlisted_counts(engine, positions)), list(peers)
+    census = Census(positions, _unlisted_counts(engine, positions), engine.content_set.turn)
+    responsive = list(peers)
     for rows in [table.all_rows()] if len(table) <= _ONE_PART_BLOCKS_MAX else table.parts():
         contents = _contents_of(engine, rows, positions)
         holdings = {engine.me.id: Holdings(rows.held == COPY, rows.held == LINKED)}

@@ -168,7 +168,7 @@ async def foresee(node: CompatAccess, params: ForeseeParams) -> Json:
         found = await preview(
             node, PreviewParams(action, path, capacity_bytes=params.capacity_bytes, away_minutes=away)
         )
-    census = await node.compat.census.take(node.engine, node.finder, fresh=action == "stop")
+    census = await node.compat.census.take(node, fresh=action == "stop")
     is_leaving = action == "drain" or (action == "stop" and not params.away_minutes)
     staying_bytes = 0 if is_leaving else params.capacity_bytes or me.copy_bytes
     return {

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 @command("metrics", from_page=True)
 async def list_metrics(node: CompatAccess, _params: Nothing) -> Json:
     """Return every sample of /metrics."""
-    census = await node.compat.census.take(node.engine, node.finder)
+    census = await node.compat.census.take_promptly(node)
     current = node.metrics()
     return {"metrics": [each._asdict() for each in (*current, *_old_samples(node, census, current))]}
 
@@ -45,4 +45,5 @@ def _old_samples(node: CompatAccess, census: Census, current: Sequence[Metric]) 
     for copies, count in zip(LEVELS, census.histograms.sum(axis=0).tolist(), strict=True):
         yield sample("ralnode_blocks", count, copies=copies)
     yield sample("ralnode_unreachable_blocks", int(census.unreachable.sum()))
+    yield sample("ralnode_count_age_seconds", census.age_seconds)
     yield sample("ralnode_leftover_bytes", node.compat.leftovers.size_bytes)

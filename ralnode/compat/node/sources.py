@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from ralnode.api import EntryStatus, Health, NotFoundError
+from ralnode.compat.node.census import Census
 from ralnode.compat.node.roots import find_roots, resolve_source
 from ralnode.control.commands.declaration import command
 from ralnode.control.protocol.parameters import Nothing
@@ -40,16 +41,19 @@ def old_health(health: Health) -> str:
 
 @command("sources", from_page=True, needs_names=True)
 async def list_sources(node: CompatAccess, _params: Nothing) -> Json:
-    return {"sources": await describe_sources(node, node.status().entries)}
+    entries = node.status().entries
+    census = await node.compat.census.take(node, names=[each.name for each in entries])
+    return {"sources": await describe_sources(node, entries, census)}
 
 
 @command("source", from_page=True)
 async def show_source(node: CompatAccess, params: SourceParams) -> Json:
     engine, name = node.engine, await resolve_source(node, params.source)
-    described = await describe_sources(node, [each for each in node.status().entries if each.name == name])
-    census = await node.compat.census.take(engine, node.finder, names=[name]) if described else None
+    entries = [each for each in node.status().entries if each.name == name]
+    census = await node.compat.census.take(node, names=[name]) if entries else None
     if census is None or name not in census.positions:
         raise NotFoundError(f"no source is called {name[:200]!r} (`ralnode ls` shows all)")
+    described = await describe_sources(node, entries, census)
     numbers, position, holders = engine.content_set.known.numbers(), census.positions[name], []
     numbers = numbers[engine.content_set.by_entry(numbers, {name: 0})[0]]
     is_listed = bool(engine.table.listed.flags[numbers].all())
@@ -75,13 +79,12 @@ async def show_source(node: CompatAccess, params: SourceParams) -> Json:
 
 
 async def describe_sources(
-    node: CompatAccess, entries: Sequence[EntryStatus], files_max: float = math.inf
+    node: CompatAccess, entries: Sequence[EntryStatus], census: Census, files_max: float = math.inf
 ) -> list[Json]:
     """Describe each entry as the first release did. `files_max` bounds the work for the CIDs of folders; see
     `find_roots`.
     """
     roots = await find_roots(node, [each.name for each in entries if not each.root], files_max)
-    census = await node.compat.census.take(node.engine, node.finder, names=[each.name for each in entries])
     maps = {cid.peer_id(holder): digits for holder, digits in census.stored_maps.items()}
     me, described = cid.peer_id(node.engine.me.id), []
     for entry in entries:

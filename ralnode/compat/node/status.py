@@ -15,6 +15,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 
 from ralnode.api import ClusterStatus, EntryStatus, NodeStatus
 from ralnode.api._named_files import read_small_regular
+from ralnode.compat.node.census import Census
 from ralnode.compat.node.roots import LISTING_FILES_MAX, find_roots
 from ralnode.compat.node.sources import Json, describe_sources, old_health
 from ralnode.control.commands.declaration import command
@@ -37,8 +38,8 @@ class SourcesPageParams:
 async def status_keys(node: CompatAccess, status: ClusterStatus) -> Json:
     """Return the keys that only the first release had, and the lists whose items had more keys in that release."""
     moves = node.engine.plan_moves  # before anything is awaited, so that they match `status.plan_changes`
-    sources = await describe_sources(node, status.entries, LISTING_FILES_MAX)
-    census = await node.compat.census.take(node.engine, node.finder)
+    census = await node.compat.census.take_promptly(node, names=[each.name for each in status.entries])
+    sources = await describe_sources(node, status.entries, census, LISTING_FILES_MAX)
     certificate = node.config.with_certificate(node.config.tables.get("gateway", {}).get("ipfs", {})).get(
         "tls_certificate"
     )
@@ -46,8 +47,9 @@ async def status_keys(node: CompatAccess, status: ClusterStatus) -> Json:
     return {
         "sources": sources,
         "histogram": census.histograms.sum(axis=0).tolist(),
+        "count_age_seconds": census.age_seconds,
         "leftover_bytes": node.compat.leftovers.size_bytes,
-        "nodes": await describe_nodes(node, status.nodes),
+        "nodes": describe_nodes(status.nodes, census),
         "gateways": [to_jsonable(g) | {"fingerprint": fingerprint if g.tls_port else ""} for g in status.gateways],
         "plan_changes": [
             to_jsonable(change) | moved._asdict() | {"wanted_count": change.planned_count}
@@ -70,9 +72,8 @@ async def page_sources(node: CompatAccess, params: SourcesPageParams) -> Json:
     }
 
 
-async def describe_nodes(node: CompatAccess, nodes: Sequence[NodeStatus]) -> list[Json]:
+def describe_nodes(nodes: Sequence[NodeStatus], census: Census) -> list[Json]:
     """Return the nodes as JSON with the old counts of blocks. For a node that does not answer, use its last report."""
-    census = await node.compat.census.take(node.engine, node.finder)
     totals, described = {cid.peer_id(holder): counts for holder, counts in census.totals.items()}, []
     for each in nodes:
         stored, linked = totals.get(each.id, (each.planned_count - each.missing_count, 0))
