@@ -127,4 +127,4 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Another machine runs with a copy of the identity of {{ $labels.instance }}"
-          description: "Start the other machine with a new data folder (--data), and keep the old folder. This alert ends after a day, or when {{ $labels.instance }} restarts."
+          description: "Run `sudo ralnode install --new-node` on the copy. For a node without the service, its status names the command. This alert ends after a day, or when {{ $labels.instance }} restarts."

@@ -387,6 +387,8 @@ class ClusterStatus:
     """The faults of the whole pool, which the page and `ralnode doctor` list beside the nodes' problems."""
     used_percent: int | None = None
     """How full the pool is, counting its offline machines too; None until this node knows the size of all files."""
+    clone_warning: str = ""
+    """The sentences about a clone that this node is in contact with right now, with the remedy; otherwise empty."""
 
     @property
     def storing_nodes(self) -> tuple[NodeStatus, ...]:

@@ -325,7 +325,7 @@ def open_cluster(node: Node, names: NamespaceStore) -> None:
     me = replace(me, laptop=LaptopReport()) if node.data.is_laptop() else replace(me, draining=node.data.is_draining())
     name = node.chosen.one("planner").provider.name
     node.engine = engine = Engine(
-        replace(me, replaces=node.data.replaced()),
+        replace(me, replaces=node.data.replaced(), is_run_by_hand=not is_service_start(node.config, node.environ)),
         node.identity,
         node.gossip,
         engine_options(options, node.planner, node.planners.options_digest(name), node.planners.code_digest(name)),

@@ -1,4 +1,4 @@
-"""Two machines that run with one key: the later one ends, everybody is told, and nobody else is ever taken for a copy."""
+"""Two machines that run with one key: the later one ends if it has nothing of its own, everybody is told, and nobody else is ever taken for a copy."""
 
 from dataclasses import replace
 

@@ -19,6 +19,7 @@ from ralnode.engine.cluster.node_records import MergeResult, NodeRecords
 from ralnode.engine.cluster.sync_messages import SyncBody, decode_sync, encode_sync
 from ralnode.engine.cluster.sync_scheduler import SyncScheduler
 from ralnode.engine.events import SyncWith
+from ralnode.engine.version_vector import VersionVector
 
 _DELTA_BYTES: Final = 64 * limits.KIB
 """The bytes of records in one message: about 250 records, which take 40 ms to verify. The rest follows at once in
@@ -26,6 +27,10 @@ further messages.
 """
 _RECORDS_MAX: Final = _DELTA_BYTES // 150 + 1
 """The most records that a message may have. No record is shorter than 150 bytes."""
+_CLONE_SECONDS: Final = 25.0
+"""The time for which a clone counts as present after its last message. Its address is called every ten seconds."""
+_CLONE_WRITERS_MAX: Final = 100_000
+"""The most writers in the version vector for a clone. They fill a quarter of the largest message."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +52,7 @@ class AntiEntropy:
     ) -> None:
         self.run = 0
         self._started_at = 0.0
+        self._clone_heard_at = float("-inf")
         self._gossip = gossip
         self._node_records = node_records
         self._content_set = content_set
@@ -64,6 +70,18 @@ class AntiEntropy:
     def run_seconds(self, now: Instant) -> int:
         """Return the seconds since this node started."""
         return int(now.seconds - self._started_at)
+
+    def note_clone(self, now: Instant) -> None:
+        """Note that a clone of this node has sent a message."""
+        self._clone_heard_at = now.seconds
+
+    def meets_clone(self, now: Instant) -> bool:
+        return now.seconds < self._clone_heard_at + _CLONE_SECONDS
+
+    def _vector_for_clone(self) -> VersionVector | None:
+        """Return the changes that a clone may rely on this node to have, or None if this node cannot vouch for them."""
+        vector = self._content_set.version_vector
+        return None if self._content_set.is_lost or len(vector) > _CLONE_WRITERS_MAX else vector
 
     # --- who has updates --------------------------------------------------------------------------------------------
 
@@ -96,14 +114,18 @@ class AntiEntropy:
     def _request(self, now: Instant, peer: Peer, push: Sequence[bytes] = ()) -> SyncWith:
         if peer.id is not None:
             self._has_more.discard(peer.id)
-        return SyncWith(peer, encode_sync(self._body(push, peer.id, now)))
+        body = self._body(push, peer.id, now)
+        if peer.id is None and self.meets_clone(now):
+            body = replace(body, version_vector=self._vector_for_clone())
+        return SyncWith(peer, encode_sync(body))
 
     def answer(self, body: SyncBody, peer: NodeId, now: Instant) -> bytes:
         return encode_sync(self._body(self._node_records.delta(body.digest, _DELTA_BYTES), peer, now))
 
     def introduction(self, now: Instant) -> bytes:
-        """Return the reply to a sender that uses this node's own key. It only identifies this process."""
-        return encode_sync(SyncBody(unix_ms=max(0, now.unix_ms), run=self.run, run_seconds=self.run_seconds(now)))
+        """Return the reply to a sender that uses this node's own key. It identifies this process and its changes."""
+        body = SyncBody(unix_ms=max(0, now.unix_ms), run=self.run, run_seconds=self.run_seconds(now))
+        return encode_sync(replace(body, version_vector=self._vector_for_clone()))
 
     def push(self, body: SyncBody, asked: Peer, peer: NodeId, now: Instant) -> list[SyncWith]:
         """Return one more request if the response shows that the peer lacks records."""

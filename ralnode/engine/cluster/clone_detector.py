@@ -1,7 +1,7 @@
 """`CloneDetector` notices when two machines use the same node key, from the run numbers in their sync messages.
 
 A run that has ended never sends again. Two runs that take turns are therefore clones which cannot reach each other;
-clones that can reach each other settle the matter themselves (see cluster.py). The status shows the warning.
+clones that can reach each other settle the matter themselves (see own_clone.py). The status shows the warning.
 """
 
 from __future__ import annotations

@@ -34,6 +34,7 @@ from ralnode.engine.cluster.features import LAPTOPS, TURNED_AWAY
 from ralnode.engine.cluster.local_record import LOOKING_FOR_PEERS, LocalRecord
 from ralnode.engine.cluster.membership import LIVE
 from ralnode.engine.cluster.node_records import TOO_FAR_AHEAD, MergeResult
+from ralnode.engine.cluster.own_clone import LOG_INTERVAL_SECONDS, OwnClone, clone_remedy
 from ralnode.engine.cluster.pull_schedule import PullSchedule
 from ralnode.engine.cluster.reachability import cut_off_nodes
 from ralnode.engine.cluster.sync_messages import SyncBody, decode_sync
@@ -45,11 +46,7 @@ from ralnode.engine.state import Change, EngineState
 from ralnode.engine.version_vector import VersionVector
 
 _MAINTAIN_SECONDS: Final = 3600.0
-_TOGETHER_SECONDS: Final = 60
-"""Machines that start within this time were switched on together, after a power cut for instance."""
-_CLONE_LOG_INTERVAL_SECONDS: Final = 3600.0
-"""The least time between two log lines about a clone of this node."""
-_STALE_RECORD: Final = "other machines know newer records of this node: its disk was lost, or its key is used twice"
+_STALE_RECORD: Final = "other machines know newer records of this node: its disk was lost, or it has a clone"
 CUT_OFF_WARNING: Final = "no other machine can reach it, so the others store its copies too"
 
 
@@ -59,6 +56,7 @@ class Cluster:
         self._replicator = replicator
         self._record = record
         self.clones = CloneDetector()
+        self.own_clone = OwnClone(state, record)
         self.pulls = PullSchedule(state.burst)
         self.turned_away: dict[NodeId, Member] = {}
         """The outdated nodes that count as dead, with their real state according to gossip."""
@@ -74,7 +72,7 @@ class Cluster:
         self._is_clock_wrong = False
         self.clock_reported_at = float("-inf")
         self.maintain_at = float("inf")
-        self._clone_logged_at = self._stale_record_logged_at = float("-inf")
+        self._stale_record_logged_at = float("-inf")
 
     def datagram_received(self, event: ev.DatagramReceived, now: Instant) -> list[Effect]:
         try:
@@ -188,7 +186,8 @@ class Cluster:
     def sync_requested(self, event: ev.SyncRequested, now: Instant) -> list[Effect]:
         if event.peer == self._state.me.id:
             reply = ev.ReplySync(event.request, self._state.anti_entropy.introduction(now))
-            return [reply, *self._check_for_clone(event.body, event.seen_at, now)]
+            clone = self._read_clone_message(event.body)
+            return [reply, *self.own_clone.met(clone, event.seen_at, now)] if clone else [reply]
         effects: list[Effect] = []
         try:
             with self._state.fault_boundary.around():
@@ -207,11 +206,15 @@ class Cluster:
         if event.have_request:
             self._replicator.have_answered(event, now)
             return []
-        state.sync_scheduler.answered(event.asked, event.peer, now.seconds)
+        clone = self._read_clone_message(event.body) if event.peer == state.me.id else None
+        state.sync_scheduler.answered(event.asked, event.peer, now.seconds, is_clone=clone is not None)
         state.failed_syncs.clear(event.peer)
         self._review_reachability(now)
+        if clone and not state.anti_entropy.meets_clone(now):  # the first request lacked this node's version vector
+            for address in event.asked.addresses:
+                state.sync_scheduler.probe(address, now.seconds)
         if event.peer == state.me.id:
-            return self._check_for_clone(event.body, event.seen_at, now)
+            return self.own_clone.met(clone, event.seen_at, now) if clone else []
         effects: list[Effect] = []
         try:
             with state.fault_boundary.around():
@@ -279,38 +282,13 @@ class Cluster:
         self._hurried.add(peer)
         return [ev.PullNames(self._state.membership.peer(peer))]
 
-    def _check_for_clone(self, message: bytes, seen_at: Address, now: Instant) -> list[Effect]:
-        """Handle a message from a sender that uses this node's key: either this very process, or a clone.
-
-        A run that has ended sends nothing, so neither a restart nor a new address is mistaken for a clone. Of two
-        clones, the one that started clearly later stops; otherwise both warn. A delayed message understates the
-        sender's running time, so it never stops the wrong node.
-        """
-        state = self._state
+    def _read_clone_message(self, message: bytes) -> SyncBody | None:
+        """Decode a message from a sender that uses this node's key. Return None if this very process has sent it."""
         try:
             body = decode_sync(message)
         except ValueError:  # of another version of ralnode
-            return []
-        if body.run == state.anti_entropy.run:
-            return []
-        what = f"({state.me.name}): one of the two disks is a copy of the other"
-        remedy = (
-            f"Start the machine that is not to be {state.me.name} with a new folder of its own (ralnode run --data FOLDER "
-            "--join CODE), and keep its old folder: it may have the only copy of a file"
-        )
-        if body.run_seconds > state.anti_entropy.run_seconds(now) + _TOGETHER_SECONDS:
-            return [
-                ev.GiveUp(
-                    f"the machine at {seen_at.host} already runs as this same node {what}. This one was started later and "
-                    f"stops; nothing was deleted. {remedy}"
-                )
-            ]
-        if now.seconds >= self._clone_logged_at + _CLONE_LOG_INTERVAL_SECONDS:
-            self._clone_logged_at = now.seconds
-            state.log.add(now, "error", f"the machine at {seen_at.host} also runs as this same node {what}. {remedy}")
-            state.me = replace(state.me, copied_unix_ms=max(0, now.unix_ms))
-            self._record.publish(now)
-        return []
+            return None
+        return None if body.run == self._state.anti_entropy.run else body
 
     def probe_for_clones(self, addresses: Iterable[Address], now: Instant) -> None:
         """Try the addresses that a record of this node names but this node does not use. They are former addresses, or
@@ -435,9 +413,9 @@ class Cluster:
     def _records_changed(self, merged: MergeResult, now: Instant) -> list[Effect]:
         state = self._state
         state.documents.update(merged.documents)
-        if merged.own_came_back and now.seconds >= self._stale_record_logged_at + _CLONE_LOG_INTERVAL_SECONDS:
+        if merged.own_came_back and now.seconds >= self._stale_record_logged_at + LOG_INTERVAL_SECONDS:
             self._stale_record_logged_at = now.seconds
-            state.log.add(now, "warning", _STALE_RECORD)
+            state.log.add(now, "warning", f"{_STALE_RECORD}. {clone_remedy(state.me)}")
         self.probe_for_clones(merged.own_addresses, now)
         for refusal in merged.refused:
             if refusal.reason != TOO_FAR_AHEAD:  # a wrong clock is logged once, by `_clock_compared`

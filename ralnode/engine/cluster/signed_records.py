@@ -159,6 +159,7 @@ def _read(version: int, author: NodeId, clock: int, items: list[Any]) -> tuple[R
 
 def _pack(record: Record) -> list[Any]:
     info, report = record.info, record.info.report
+    by_hand = [True] if info.is_run_by_hand else []
     return [
         info.name,
         info.capacity_bytes,
@@ -173,7 +174,7 @@ def _pack(record: Record) -> list[Any]:
         not info.takes_copies,  # to older releases a laptop is draining, so they plan without it too
         info.away_until_ms,
         info.gateway_port,
-        [info.disk_total_bytes, info.disk_free_bytes, info.started_unix_ms, info.copied_unix_ms],
+        [info.disk_total_bytes, info.disk_free_bytes, info.started_unix_ms, info.copied_unix_ms, *by_hand],
         [info.room_bytes, info.copy_bytes, info.cache_bytes, info.replaces, info.upload_bytes],
         [
             report.digest, report.planned_count, report.planned_bytes, report.missing_count, report.missing_bytes,
@@ -237,6 +238,7 @@ def _read_node(author: NodeId, clock: int, items: list[Any]) -> Record:
         boot_id=fields.text(boot_id, "the boot id", SHORT_TEXT_BYTES_MAX),
         unreachable=tuple(fields.binary(node, "a node", NODE_ID_BYTES, NODE_ID_BYTES) for node in unreachable),
         laptop=laptop,
+        is_run_by_hand=len(machine) > 4 and machine[4] is True,
     )
     return Record(
         info,

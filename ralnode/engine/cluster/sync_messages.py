@@ -12,7 +12,8 @@ from typing import Final
 
 from ralnode.api.limits import AUTHORS_MAX, RECORD_BYTES_MAX, SYNC_BYTES_MAX
 from ralnode.engine.cluster.record_versions import Digest, PackedDigest, pack_digest, unpack_digest
-from ralnode.engine.encoding import dagcbor, fields
+from ralnode.engine.encoding import dagcbor, fields, vectors
+from ralnode.engine.version_vector import VersionVector
 
 VERSION: Final = 2
 TYPE_SYNC: Final = 1
@@ -37,14 +38,18 @@ class SyncBody:
     """The vector digest of the sender's namespace."""
     is_laptop: bool = False
     """Whether the sender is a laptop. Its record says so too, but is refused if a wrong clock has dated it."""
+    version_vector: VersionVector | None = None
+    """The changes that the sender has. It is sent only to a clone, and not by releases up to 0.6.0."""
 
 
 def encode_sync(body: SyncBody) -> bytes:
     """Encode a message. Raise ValueError if it exceeds `SYNC_BYTES_MAX`."""
     times = [body.unix_ms, body.run, body.run_seconds]
-    role = [True] if body.is_laptop else []
+    ending: list[object] = [True] if body.is_laptop else []
+    if body.version_vector is not None:
+        ending = [body.is_laptop, vectors.encode_full(body.version_vector)]
     data = dagcbor.encode(
-        [VERSION, TYPE_SYNC, pack_digest(body.digest), list(body.records), body.gossip, *times, body.names, *role]
+        [VERSION, TYPE_SYNC, pack_digest(body.digest), list(body.records), body.gossip, *times, body.names, *ending]
     )
     if len(data) > SYNC_BYTES_MAX:
         raise ValueError(f"the sync body has {len(data)} bytes; at most {SYNC_BYTES_MAX} are allowed")
@@ -74,6 +79,7 @@ def decode_sync(data: bytes, mine: Callable[[], Digest] = dict) -> SyncBody:
         run_seconds=fields.integer(run_seconds, "the time since the start"),
         names=fields.binary(names, "the mark of the names", 16),
         is_laptop=len(items) > 9 and items[9] is True,
+        version_vector=vectors.decode_full(items[10]) if len(items) > 10 and type(items[10]) is bytes else None,
     )
 
 

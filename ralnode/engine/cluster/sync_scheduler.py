@@ -107,11 +107,12 @@ class SyncScheduler:
         self._probes.add(address)
         self._hints.hinted(address, now_seconds, at_once=True)
 
-    def answered(self, asked: Peer, peer: NodeId, now_seconds: float) -> None:
+    def answered(self, asked: Peer, peer: NodeId, now_seconds: float, *, is_clone: bool = False) -> None:
+        """Note an answer. This node's own address is not called again, but that of a clone is."""
         self._end_exchange(_key(asked))
         self._last[peer] = now_seconds
         for address in asked.addresses if asked.id is None else ():
-            self._hints.answered(address, now_seconds, is_me=peer == self.me)
+            self._hints.answered(address, now_seconds, is_me=peer == self.me and not is_clone)
 
     def failed(self, asked: Peer, now_seconds: float) -> None:
         self._end_exchange(_key(asked))

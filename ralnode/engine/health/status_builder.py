@@ -18,6 +18,7 @@ from ralnode.engine.cluster.features import FILE_GROUPS, TURNED_AWAY
 from ralnode.engine.cluster.hosts import same_kernel
 from ralnode.engine.cluster.local_record import LocalRecord
 from ralnode.engine.cluster.membership import LIVE
+from ralnode.engine.cluster.own_clone import clone_remedy
 from ralnode.engine.cluster.planner_records import FAILING, MISSING, PINNED
 from ralnode.engine.health.headline import listed
 from ralnode.engine.health.laptop_status import with_laptops
@@ -110,6 +111,7 @@ class StatusBuilder:
         advice += self._planner_advice()
         advice += _almost_full_advice(status)
         status = self._replicator.copy_census.unmark(status, inputs.unlisted)
+        status = replace(status, clone_warning=self._cluster.own_clone.warning(now))
         return with_remarks(status, advice)
 
     def note_changeover(self, now: Instant) -> None:
@@ -190,9 +192,9 @@ class StatusBuilder:
     def _copied_disk_warning(self, info: NodeInfo, now: Instant) -> str:
         """Warn if a second machine runs, or has lately run, on a copy of this node's disk."""
         if info.copied_unix_ms and now.unix_ms - info.copied_unix_ms < _CLONE_WARNING_MS:
-            return "another machine was started with a copy of its disk. Start that one with a new data folder (--data)"
+            return f"another machine was started with a copy of its disk in the last day. {clone_remedy(info)}"
         if self._cluster.clones.is_cloned(info.id, now.seconds):
-            return "two machines run as this node, one of them on a copy of its disk. Switch that one off"
+            return f"two machines run as this node, one of them on a copy of its disk. {clone_remedy(info)}"
         return ""
 
 

@@ -1,0 +1,80 @@
+"""`OwnClone` decides what a node does when it meets a clone of itself. This module also words the remedy for a clone.
+
+A run that has ended sends nothing, so neither a restart nor a new address is mistaken for a clone. Neither machine can
+tell which of them is the copy. A node therefore stops only if the clone started clearly earlier, and has shown that it
+has all of this node's changes. Otherwise both run and warn.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final
+
+from ralnode.api import Address, Instant, NodeInfo
+from ralnode.engine.cluster.local_record import LocalRecord
+from ralnode.engine.cluster.sync_messages import SyncBody
+from ralnode.engine.events import Effect, GiveUp
+from ralnode.engine.state import EngineState
+
+LOG_INTERVAL_SECONDS: Final = 3600.0
+"""The least time between two log lines about a clone of this node."""
+_TOGETHER_SECONDS: Final = 60
+"""Machines that start within this time were switched on together, after a power cut for instance."""
+
+
+def clone_remedy(cloned: NodeInfo) -> str:
+    """Return the sentence, without its full stop, that says how the copy of a node becomes a second machine."""
+    if cloned.is_run_by_hand:
+        return (
+            "To make it a second machine, give the copy another host name, stop its node, and run "
+            "`ralnode run --data NEW_FOLDER --join CODE` on the copy. Keep its old folder, which may have files of its own"
+        )
+    return "To make it a second machine, run `sudo ralnode install --new-node` on the copy"
+
+
+class OwnClone:
+    """This node's meetings with other processes that use its key."""
+
+    def __init__(self, state: EngineState, record: LocalRecord) -> None:
+        self._state = state
+        self._record = record
+        self._host = ""
+        """The address from which a clone was last heard."""
+        self._logged_at = float("-inf")
+        self._has_been_ahead = False
+        """Whether a clone has lacked changes of this node. Peers may pass it their names later, without the blocks."""
+
+    def met(self, body: SyncBody, seen_at: Address, now: Instant) -> list[Effect]:
+        """Handle a clone's message. A delayed message understates the clone's running time, so it never stops the wrong
+        node.
+        """
+        state = self._state
+        self._host = seen_at.host
+        state.anti_entropy.note_clone(now)
+        if body.version_vector is not None and state.content_set.version_vector.ahead_of(body.version_vector):
+            self._has_been_ahead = True
+        has_all_changes = body.version_vector is not None and not self._has_been_ahead
+        is_later = body.run_seconds > state.anti_entropy.run_seconds(now) + _TOGETHER_SECONDS
+        if is_later and has_all_changes:
+            reason = (
+                f"this node stops, since it was started later than a clone that has all its changes. Nothing was deleted. "
+                f"{self._describe()}. If this machine is the original, start its node again afterwards"
+            )
+            return [GiveUp(reason)]
+        if now.seconds >= self._logged_at + LOG_INTERVAL_SECONDS:
+            self._logged_at = now.seconds
+            state.log.add(now, "error", self._describe())
+            state.me = replace(state.me, copied_unix_ms=max(0, now.unix_ms))
+            self._record.publish(now)
+        return []
+
+    def warning(self, now: Instant) -> str:
+        """Describe the clone that this node is in contact with, and the remedy. Return "" if there is none."""
+        return f"{self._describe()}." if self._state.anti_entropy.meets_clone(now) else ""
+
+    def _describe(self) -> str:
+        me = self._state.me
+        return (
+            f"The machine at {self._host} also runs as this same node ({me.name}), so one of the two is a copy of the "
+            f"other. {clone_remedy(me)}"
+        )
