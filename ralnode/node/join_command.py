@@ -92,6 +92,7 @@ def command(
 
     A node that is still empty and on its own leaves its users, keys and settings behind. If it has files or belongs to
     another pool, nothing is changed. While such a node runs, the command prints the steps for changing pools.
+    The command also refuses while the node meets a clone of itself.
 
     Every member can read and erase everything, with --no-storage too. Other people's computers should use WebDAV or SMB.
 
@@ -132,6 +133,7 @@ def command(
         systemd_service.enable()
     if state == "stored" and run is not True and not invocation.global_options and systemd_service.start(os.environ):
         state = "started"
+        running_node.check_inviter(client, found)
     at_terminal = sys.stdout.isatty() and not global_options(ctx).json
     runs = state == "stored" and (at_terminal if run is None else run)
     warning = f"A laptop keeps no copies for others. {FULL_ACCESS}" if no_storage else ""

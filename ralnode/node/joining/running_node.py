@@ -20,13 +20,17 @@ from ralnode.node.joining.saved_secret import STORES_ALREADY, save_code
 OWN_CODE: Final = "This is the code of this machine, which is alone in its pool. Use it on another machine."
 _WAIT_SECONDS_MAX: Final = 10.0
 """The longest wait for the node to meet a member. It is long enough for the node to have dialled every address."""
+_CALL_SECONDS_MAX: Final = 3.0
+"""The longest wait for an answer from the machine that has printed the code, which may be a clone of this one."""
 _POLL_SECONDS: Final = 0.2
 
 
 def pass_addresses_if_same_secret(
     client: NodeClient, code: JoinCode, invocation: Invocation, *, as_laptop: bool
 ) -> bool:
-    """Give the code's addresses to a running node that has its secret already, and return whether there is such a node."""
+    """Give the code's addresses to a running node that has its secret already, and return whether there is such a node.
+    Raise RefusedError if that node meets its own clone.
+    """
     try:
         own_code = JoinCode.decode(client.command("invite")["code"])
     except UnavailableError:
@@ -34,13 +38,40 @@ def pass_addresses_if_same_secret(
     if own_code.secret != code.secret:
         return False
     status = client.ask(ClusterStatus, "status")
+    _refuse_clone(status)
     if any(finding.kind == OTHER_POOL for finding in status.findings):
         raise leaving_steps.refusal(status, invocation)
     if as_laptop and client.command("storage")["is_storing"]:
         raise RefusedError(STORES_ALREADY)
     if addresses := [str(address) for address in code.addresses if address not in own_code.addresses]:
         client.command("hint_peer", {"addresses": addresses})
+        check_inviter(client, code)
     return True
+
+
+def check_inviter(client: NodeClient, code: JoinCode) -> None:
+    """Wait briefly until the running node has called the code's addresses. Raise RefusedError if it meets its clone."""
+    deadline = time.monotonic() + _CALL_SECONDS_MAX
+    try:
+        own_addresses = JoinCode.decode(client.command("invite")["code"]).addresses
+        addresses = {str(address) for address in code.addresses if address not in own_addresses}
+        while addresses and time.monotonic() < deadline:
+            status = client.ask(ClusterStatus, "status")
+            _refuse_clone(status)
+            if join_fault(status) or any(node.address in addresses for node in status.nodes):
+                return
+            time.sleep(_POLL_SECONDS)
+    except UnavailableError as error:
+        raise RefusedError(
+            "this machine has not joined, because its node has stopped. A node does that when it meets an older clone of "
+            f"itself, and its log then names the command to run on the copy. Details: {error}"
+        ) from error
+
+
+def _refuse_clone(status: ClusterStatus) -> None:
+    """Raise RefusedError while the node is in contact with a clone of itself, since the two cannot be two members."""
+    if status.clone_warning:
+        raise RefusedError(f"this machine cannot join while it has a clone. {status.clone_warning}")
 
 
 def change_secret(client: NodeClient, code: JoinCode, invocation: Invocation, *, again: bool, as_laptop: bool) -> bool:
@@ -49,6 +80,7 @@ def change_secret(client: NodeClient, code: JoinCode, invocation: Invocation, *,
         status = client.ask(ClusterStatus, "status")
     except UnavailableError:
         return save_code(invocation.folder, code, again=again, as_laptop=as_laptop, is_leaving=False)
+    _refuse_clone(status)
     _check_outlives_the_node(invocation.folder, again=again)
     _check_same_node(status, invocation.folder)
     has_had_peers = leaving_steps.has_peers(status) or read_standing(invocation.folder) is Standing.MEMBER
@@ -91,6 +123,7 @@ def await_members(client: NodeClient, code: JoinCode) -> tuple[tuple[str, ...], 
     deadline = time.monotonic() + _WAIT_SECONDS_MAX
     while True:
         status = client.ask(ClusterStatus, "status")
+        _refuse_clone(status)
         fault = join_fault(status)
         others = [node for node in status.nodes if not node.is_me]
         reached = tuple(node.name for node in others if node.liveness is Liveness.ALIVE)
