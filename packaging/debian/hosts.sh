@@ -1,9 +1,10 @@
-# Sourced by systemd-test: a machine with two disks is renamed, and stays one machine.
+# Sourced by systemd-test: a machine with two disks is renamed, and stays one machine. Then it is cloned, and the copy
+# becomes a second machine.
 status_of() { on "$1" ralnode status --json; } # PID
 hosts_of() { on "$1" ralnode nodes --json | grep -o '"host": "[^"]*"'; }
+counts_online() { [ "$(on "$1" ralnode nodes --json | grep -o '"liveness": "alive"' | wc -l)" = "$2" ]; } # PID NODES
 counts_as() { # PID NODES MACHINES: whether that many nodes are online, on that many hosts
-    [ "$(on "$1" ralnode nodes --json | grep -o '"liveness": "alive"' | wc -l)" = "$2" ] &&
-        [ "$(hosts_of "$1" | sort -u | wc -l)" = "$3" ]
+    counts_online "$1" "$2" && [ "$(hosts_of "$1" | sort -u | wc -l)" = "$3" ]
 }
 restart() { # PID UNIT...
     where=$1
@@ -49,4 +50,59 @@ restart "$nas" ralnode@disk1
 must "nodes on one kernel with different hosts are noticed inside the sandbox" until_true 60 says 'shares a computer' status_of "$nas"
 restart "$nas" ralnode
 must "... until both have the same host" stays_one
+
+# --- a clone, which has the original's host name and machine id
+
+shut_down "$nas"
+add_disk copy
+cp -a "$place/nas/up/." "$place/copy/up/"
+cp -a "$place/nas/disk/up/." "$place/copy/disk/up/"
+boot copy; copy=$booted
+on "$copy" sh -c 'systemctl stop ralnode ralnode@disk1; hostname nas; rm /run/ralnode.host'
+restart "$copy" ralnode ralnode@disk1
+copy_started=$(date +%s)
+boot nas; nas=$booted
+must "the original runs beside its copy" stays_one
+must "... and both have one host" test "$(hosts_of "$nas" | sort -u)" = "$(hosts_of "$copy" | sort -u)"
+for pid in $nas $copy; do
+    on "$pid" sh -c "echo $pid >/root/note-$pid; ralnode add /root/note-$pid" >/dev/null
+done
+has_run_long() { [ "$(date +%s)" -gt $((copy_started + 70)) ]; }
+until_true 90 has_run_long
+on "$nas" systemctl stop ralnode ralnode@disk1
+cable "$nas" 10.77.0.1 "$copy" 10.77.0.2
+on "$copy" systemctl stop ralnode@disk1 # it would pass the original's changes on to the copy
+restart "$nas" ralnode
+code_of() { on "$1" ralnode invite --json | sed -n 's/.*"code": "\([^"]*\)".*/\1/p'; }
+remedy='`sudo ralnode install --new-node` on the copy'
+must "join on the copy names the remedy" says "$remedy" on "$copy" ralnode join "$(code_of "$nas")"
+must "... and fails" not on "$copy" ralnode join "$(code_of "$nas")"
+sleep 12
+must "the original started later, and keeps running since the copy lacks its file" on "$nas" ralnode cat "note-$nas"
+for pid in $nas $copy; do
+    must "the status names the remedy" says "$remedy" status_of "$pid"
+    must "... and so does the doctor" says "$remedy" on "$pid" ralnode doctor --json
+    must "... and the log" says "$remedy" on "$pid" journalctl -u ralnode --no-pager
+done
+restart "$copy" ralnode@disk1
+must "without a terminal the remedy is refused" says 'already has a node' on "$copy" sudo ralnode install --new-node
+keys() { on "$copy" find /var/lib /mnt/disk1 -name identity.key -exec sha256sum {} + | cut -d' ' -f1 | sort; }
+keys >"$place/keys"
+typed() { on "$copy" sh -c "echo $1 | script -qec 'sudo ralnode install --new-node' /dev/null"; } # ANSWER
+must "in a terminal it asks" says 'Nothing was changed' typed n
+must "... and after a yes it says how to add the disk again" says 'sudo ralnode disk add /mnt/disk1' typed y
+cat "$place/said"
+must "... and the disk's old node is off" not on "$copy" systemctl is-active --quiet ralnode@disk1
+must "... and the new node is alone" counts_as "$copy" 1 1
+must "a second run does no harm" on "$copy" sudo ralnode install --new-node --yes
+must "... and both old nodes are kept" test "$(keys | grep -cFf "$place/keys")" = 2
+restart "$nas" ralnode@disk1
+must "the copy joins" says 'has joined' on "$copy" sudo ralnode join "$(code_of "$nas")"
+must "... and adds its disk" on "$copy" sudo ralnode disk add /mnt/disk1 --capacity 300MB
+must "the pool has four disks on two machines" until_true 60 counts_as "$nas" 4 2
+must "... and the copy reads the original's file" until_true 60 on "$copy" ralnode cat "note-$nas"
+shut_down "$copy"
+boot copy; copy=$booted
+must "after a reboot the copy's two nodes are one machine" until_true 60 counts_online "$copy" 2
+must "... and the pool still has two" test "$(hosts_of "$copy" | sort -u | wc -l)" = 2
 switch_off

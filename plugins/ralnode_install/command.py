@@ -14,17 +14,20 @@ from typing import Annotated
 import typer
 
 from ralnode.api import LocalError, RefusedError, UsageError
+from ralnode.cli.confirmation import Yes, confirm
 from ralnode.cli.context import global_options
 from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import show_json
 from ralnode.cli.path_arguments import file_path
 from ralnode.cli.text import clean
+from ralnode.identity.move_marker import is_occupied
 from ralnode.internal import account
 from ralnode.internal.layout import Layout
 from ralnode.internal.node_room import NodeRoom, describe_room, describe_shortage
 from ralnode_install.findings import describe_disk, describe_services_off, find_rooms, next_step, was_uninstalled
 from ralnode_install.install_steps import RELOAD, check, install_steps, packaged_install_steps
 from ralnode_install.node_migration import Choice, hold_service, plan_nodes
+from ralnode_install.node_replacement import WARNING, plan_replacement, was_in_use
 from ralnode_install.plan import Plan, StepReport, carry_out
 from ralnode_install.plugin_check import check_upgrade, package_warnings
 from ralnode_install.ports import Port, describe_ports, ports_of
@@ -74,8 +77,12 @@ def command(
     ] = None,
     new_node: Annotated[
         bool,
-        typer.Option("--new-node", help="Start an empty node, even if you have a node or the service's is missing."),
+        typer.Option(
+            "--new-node",
+            help="Start an empty node, as on a cloned machine. Asks before it sets the service's nodes aside; deletes nothing.",
+        ),
     ] = False,
+    yes: Yes = False,
     postinst: Annotated[bool, typer.Option("--postinst", hidden=True, help="For the Debian package.")] = False,
 ) -> None:
     """Copies it to /opt/ralnode and creates the user ralnode, systemd units, the command in /usr/local/bin, a commented
@@ -88,6 +95,7 @@ def command(
     Examples:
       sudo ./ralnode install --now --disk /mnt/disk1
       ./ralnode install --dry-run
+      sudo ralnode install --new-node    on the copy of a machine
     """
     refuse_given(ctx, "--node", "--socket", "--config", because="this installs the service of this machine")
     layout, program, is_json = Layout(root.absolute()), this_program(), global_options(ctx).json
@@ -95,6 +103,10 @@ def command(
         raise UsageError("--from cannot be combined with --new-node or --root. Nothing was changed")
     if disk and layout != Layout():
         raise UsageError("--disk cannot be combined with --root. Nothing was changed")
+    if new_node and layout != Layout() and is_occupied(layout.state_dir("ralnode")):
+        raise UsageError(
+            "--new-node cannot set the node of an image aside. Nothing was changed. Boot the copy, and run it there"
+        )
     if same_disk and not disk:
         raise UsageError("--same-disk needs --disk. Nothing was changed")
     packaged_build = build_of(layout.debian_share_dir) if layout.debian_program.exists() else ""
@@ -111,8 +123,24 @@ def command(
     plugin_notes = [] if is_packaged else check_upgrade(layout, program)
     is_reinstall = was_uninstalled(layout)
     place = disk.resolve() if disk else None
-    choice = Choice(account.invoker(), source, is_new=new_node, disk=place, same_disk=same_disk, dry_run=dry_run)
+    may_replace = new_node and (yes or dry_run or sys.stdin.isatty())
+    choice = Choice(
+        account.invoker(),
+        source,
+        is_new=new_node,
+        disk=place,
+        same_disk=same_disk,
+        dry_run=dry_run,
+        may_replace=may_replace,
+    )
     nodes = _plan(layout, choice)
+    if nodes.set_aside:
+        now = now or was_in_use(layout)
+    if nodes.set_aside and not (yes or dry_run):
+        for step in nodes.steps:
+            typer.echo(StepReport(step.what, "would").describe(), err=True)
+        typer.echo(WARNING, err=True)
+        confirm("set this machine's nodes aside, and start an empty one", yes=False)
     nodes.notes += plugin_notes
     if is_packaged:
         steps = packaged_install_steps(layout, nodes, start=now)
@@ -171,7 +199,8 @@ def _plan(layout: Layout, choice: Choice) -> Plan:
             raise RefusedError("the service is installed, so checking --disk needs root. Repeat this command with sudo")
         return Plan(notes=["only root can see whether a node must be moved: sudo ralnode install --dry-run"])
     try:
-        return plan_nodes(layout, choice)
+        replacement = plan_replacement(layout, choice) if choice.is_new else None
+        return replacement or plan_nodes(layout, choice)
     except OSError as error:
         raise LocalError(f"cannot look for this machine's nodes: {error}. Nothing was changed") from error
 

@@ -57,7 +57,8 @@ def check_disk(layout: Layout, place: Path, other_folders: Sequence[Path], *, sa
 
 def check_no_other_files(folder: Path) -> None:
     """Raise RefusedError if a folder that is to get a new node is not empty."""
-    if folder.exists() and any(not each.name.startswith(("lost+found", ".ralnode-")) for each in folder.iterdir()):
+    harmless = ("lost+found", ".ralnode-", "before-join-")
+    if folder.exists() and any(not each.name.startswith(harmless) for each in folder.iterdir()):
         raise RefusedError(f"{folder} has other files. Nothing was changed. Name another folder on this disk")
 
 

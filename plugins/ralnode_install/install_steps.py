@@ -116,13 +116,14 @@ def _unit_steps(
         yield Step(what, node_units.restart_running, lambda: not running)
         if any(layout.at("/etc/systemd/system").glob(node_units.SHARES)):
             yield Step("update and restart the SMB shares", node_units.upgrade_shares)
-    for unit in sorted(changed):
+    for unit in sorted(changed - set(nodes.set_aside)):
         was_interrupted = unit in nodes.moved and units.show(unit, "UnitFileState") == "enabled"
         has_restarted = is_upgrade and units.show(unit, "ActiveState") == "active"
         if (f"{unit}.service" in running or was_interrupted) and not has_restarted:
             yield Step(f"restart {unit} with its new folders", partial(units.restart, unit))
     for unit in map(layout.unit_of, [layout.config, *layout.disk_configs] if start else ()):
-        if unit not in nodes.faults:
+        is_gone = unit in nodes.set_aside and unit != "ralnode"
+        if unit not in nodes.faults and not is_gone:
             what = f"start {unit}.service, now and at every boot"
             start_unit = partial(units.start_now_and_at_boot, f"{unit}.service")
             yield Step(what, start_unit, partial(node_units.runs_now_and_at_boot, unit))

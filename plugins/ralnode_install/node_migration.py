@@ -60,6 +60,8 @@ class Choice:
     """The resolved argument of `--disk`."""
     same_disk: bool = False
     dry_run: bool = False
+    may_replace: bool = False
+    """Whether the owner has agreed to set the service's nodes aside, or can be asked."""
 
 
 def plan_nodes(layout: Layout, choice: Choice) -> Plan:
@@ -82,7 +84,7 @@ def _plan_unit(layout: Layout, config: Path, choice: Choice, plan: Plan) -> None
     unit = layout.unit_of(config)
     is_main = config == layout.config
     has_options = bool(choice.folder or choice.disk or choice.is_new)
-    if file := _overriding_drop_in(layout, unit):
+    if file := overriding_drop_in(layout, unit):
         note = f"{file} changes how {unit} starts, so install moves no node there. For that: ralnode move-data"
         if choice.folder or choice.disk:
             raise RefusedError(note)
@@ -112,26 +114,31 @@ def _plan_location(layout: Layout, config: Path, choice: Choice, plan: Plan) -> 
 
     This adds the steps that forget a missing node and that configure the disk, if the user has asked for them.
     """
-    configured = _configured_folder(layout, config)
+    configured = configured_folder(layout, config)
     target = data_folder(choice.disk) if choice.disk else configured
     is_main_disk = config == layout.config and choice.disk is None
     if layout.is_running_system and (point := node_units.missing_mount(target)):
         raise LocalError(f"{point} is not mounted. Mount it, then run this again{_IF_LOST if is_main_disk else ''}")
     try:
-        found = _find_service_node(layout, config, configured)
+        found = find_service_node(layout, config, configured)
     except (ConfigError, LocalError):
         if choice.disk and _is_recorded_node(layout, configured, target):
             found = target  # its disk has another mount point now
         elif choice.is_new or choice.folder:
             found = locate(target)
             what = "forget the service's missing node (its data are not deleted)"
-            plan.steps.append(Step(what, partial(_forget_missing_node, layout)))
+            plan.steps.append(Step(what, partial(forget_missing_node, layout)))
             plan.notes.append("if its pool still lists the former node, take it out with `ralnode forget`")
+            if layout.instances:
+                plan.notes.append(
+                    "the further disks keep their nodes. If this machine is a copy of another, start the service, and "
+                    "run `sudo ralnode install --new-node` on the copy once more"
+                )
         else:
             raise
     if choice.disk:
         found = _check_chosen_disk(layout, choice, choice.disk, found, plan)
-    elif found and config == layout.config and _has_lost_data_dir(layout, found):
+    elif found and config == layout.config and has_lost_data_dir(layout, found):
         target = found
     if target.resolve() != configured.resolve():
         head = chosen_disk_comment(target) if choice.disk else ""
@@ -151,7 +158,7 @@ def _is_recorded_node(layout: Layout, configured: Path, folder: Path) -> bool:
     return read_marker(folder) is None and bool(record.files()) and not record.files(except_node=node_id(folder))
 
 
-def _has_lost_data_dir(layout: Layout, found: Path) -> bool:
+def has_lost_data_dir(layout: Layout, found: Path) -> bool:
     """Tell whether both `data_dir` and its drop-in are gone, as after a purge of the package. That asks for no move."""
     is_configured = access.configured_path(layout.config, "data_dir") is not None
     has_drop_in = bool(data_folder_dropin.allowed_folders(layout, "ralnode"))
@@ -182,7 +189,7 @@ def _check_chosen_disk(layout: Layout, choice: Choice, place: Path, found: Path 
     return found
 
 
-def _forget_missing_node(layout: Layout) -> None:
+def forget_missing_node(layout: Layout) -> None:
     """Delete everything by which the main service remembers a node that is gone."""
     state = layout.state_dir("ralnode")
     if read_marker(state) and not (state / SECRET_FILE).exists():
@@ -196,9 +203,9 @@ def _forget_missing_node(layout: Layout) -> None:
 def hold_service(layout: Layout) -> Path | None:
     """Keep a new service from founding a pool until `install` has run, if a user has a node. Returns its folder."""
     nodes, state = user_nodes.find_all(layout), layout.state_dir("ralnode")
-    if not nodes or _overriding_drop_in(layout, "ralnode"):
+    if not nodes or overriding_drop_in(layout, "ralnode"):
         return None
-    if _find_service_node(layout, layout.config, _configured_folder(layout, layout.config)):
+    if find_service_node(layout, layout.config, configured_folder(layout, layout.config)):
         return None
     _record(layout, state, WAITING_SLOT, nodes[0].folder)
     return nodes[0].folder
@@ -238,13 +245,13 @@ def _records_folder(layout: Layout, state: Path) -> Iterator[Path]:
         raise LocalError(f"cannot write in {folder}: {error.strerror}. Fix that and run this again") from error
 
 
-def _overriding_drop_in(layout: Layout, unit: str) -> Path | None:
+def overriding_drop_in(layout: Layout, unit: str) -> Path | None:
     folders = {layout.drop_in_dir(unit), layout.drop_in_dir(re.sub(r"@.*", "@", unit))}
     files = sorted(file for folder in folders for file in folder.glob("*.conf"))
     return next((file for file in files if _OVERRIDE.search(file.read_text(errors="replace"))), None)
 
 
-def _configured_folder(layout: Layout, config: Path) -> Path:
+def configured_folder(layout: Layout, config: Path) -> Path:
     """Return the data folder that a unit's configuration chooses. Raises ConfigError."""
     state = layout.state_dir(layout.unit_of(config))
     target = state
@@ -255,7 +262,7 @@ def _configured_folder(layout: Layout, config: Path) -> Path:
     return target
 
 
-def _find_service_node(layout: Layout, config: Path, configured: Path) -> Path | None:
+def find_service_node(layout: Layout, config: Path, configured: Path) -> Path | None:
     """Return the folder of a unit's node, or None if it has never had one. Raises ConfigError or LocalError if the node
     is missing, or if the configured folder is recorded for another node.
     """
@@ -285,9 +292,11 @@ def _choose_user_node(layout: Layout, found: Path | None, choice: Choice, plan: 
     if found is None:
         chosen = None if choice.is_new else named or user_nodes.choose(nodes, choice.invoker)
     elif choice.is_new or (named and named.folder != found):
+        advice = f"sudo systemctl stop ralnode && sudo mv {shlex.quote(str(found))} {shlex.quote(f'{found}.old')}"
+        if choice.is_new:
+            advice = "sudo ralnode install --new-node --yes"
         raise RefusedError(
-            f"the service already has a node, in {found}. Nothing was changed. To set it aside: "
-            f"sudo systemctl stop ralnode && sudo mv {shlex.quote(str(found))} {shlex.quote(f'{found}.old')}"
+            f"the service already has a node, in {found}. Nothing was changed. To set it aside: {advice}"
         )
     else:
         chosen = None if _is_service_owned(layout, found) or read_marker(found) else user_nodes.in_folder(found, nodes)
@@ -319,7 +328,7 @@ def _plan_new_folder(layout: Layout, unit: str, target: Path, plan: Plan) -> Non
     """
 
     def create() -> None:
-        _check_reachable(layout, target)
+        check_reachable(layout, target)
         make_data_folder(target, account.owner(layout))
 
     if target == layout.state_dir(unit).resolve() or _is_service_owned(layout, target):
@@ -338,7 +347,7 @@ def _plan_move(layout: Layout, unit: str, source: Path, target: Path, plan: Plan
     check_move(source, target)
 
     def move() -> None:
-        _check_reachable(layout, target)
+        check_reachable(layout, target)
         if is_running:
             units.systemctl("stop", unit)
         move_node(source, target, account.owner(layout))
@@ -354,7 +363,7 @@ def _plan_move(layout: Layout, unit: str, source: Path, target: Path, plan: Plan
     plan.moved.append(unit)
 
 
-def _check_reachable(layout: Layout, folder: Path) -> None:
+def check_reachable(layout: Layout, folder: Path) -> None:
     """Raise RefusedError, with the commands that help, if the service's user cannot enter the folders above
     `folder`.
     """

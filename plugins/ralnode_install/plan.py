@@ -26,6 +26,8 @@ class Plan:
     """Units whose data folder is known to be the one that their configuration names."""
     moved: list[str] = field(default_factory=list)
     """Units whose node the steps move."""
+    set_aside: list[str] = field(default_factory=list)
+    """Units whose node the steps stop and set aside."""
     faults: dict[str, RalnodeError] = field(default_factory=dict)
     """Units whose node cannot be found or moved. Their drop-ins stay as they are, while an upgrade goes on."""
     notes: list[str] = field(default_factory=list)

@@ -12,7 +12,7 @@ from ralnode import __version__
 from ralnode.api import Address, NodeId, NodeInfo, Planner, Settings
 from ralnode.api._planner_flags import needs_files
 from ralnode.core.config.addresses import is_dual_stack
-from ralnode.core.config.host import boot_id, default_host
+from ralnode.core.config.host import boot_id, default_host, is_chosen_by_owner
 from ralnode.core.config.schema import NodeOptions
 from ralnode.core.plugins.planners import planner_label
 from ralnode.dag import cid
@@ -54,7 +54,7 @@ def info_of(me: NodeId, settings: Settings, addresses: tuple[Address, ...], goss
         gossip_port=gossip_port,
         version=__version__,
         host=settings.host or default_host(),
-        boot_id="" if settings.host else boot_id(),
+        boot_id="" if is_chosen_by_owner(settings.host) else boot_id(),
     )
 
 

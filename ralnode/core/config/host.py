@@ -22,6 +22,8 @@ SHARED_FILE: Final = Path("/run/ralnode.host")
 """The file is in no unit's runtime folder, because systemd deletes that folder when the unit stops."""
 HASH_PATTERN: Final = "[0-9a-f]{16}"
 """The form of a derived host."""
+COPY_PREFIX: Final = "copy-"
+"""The beginning of the host setting that `install --new-node` writes. The rest is random."""
 _MACHINE_ID_FILES: Final = ("/etc/machine-id", "/var/lib/dbus/machine-id")
 _BOOT_ID_FILE: Final = "/proc/sys/kernel/random/boot_id"
 
@@ -59,6 +61,11 @@ def derive_host() -> str:
 def is_derived(host: str) -> bool:
     """Tell whether a host has the form that `derive_host` gives it."""
     return re.fullmatch(HASH_PATTERN, host) is not None
+
+
+def is_chosen_by_owner(setting: str) -> bool:
+    """Tell whether a host setting is the owner's statement about which nodes share a computer."""
+    return bool(setting) and re.fullmatch(COPY_PREFIX + HASH_PATTERN, setting) is None
 
 
 def visible_boot_id() -> str:
