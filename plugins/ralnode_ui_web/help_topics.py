@@ -27,6 +27,7 @@ _SUBJECTS: Final[Mapping[str, tuple[str, ...]]] = {
     "guide/troubleshooting#a-write-is-refused-for-lack-of-room": (Health.FULL, Health.NO_ROOM),
     "laptops#alarms": (problems.UNSTORED, problems.LONG_AWAY),
     "links#who-can-open-it": ("link",),
+    "machines#a-cloned-machine": ("clone",),
     "machines#a-full-disk": (problems.DISK_FILLED,),
     "machines#after-a-restart": (problems.NAMES_BEHIND, problems.NAMES_IN_DOUBT),
     "machines#joining": ("joining",),

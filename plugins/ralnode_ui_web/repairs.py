@@ -12,7 +12,7 @@ from typing import Final
 from urllib.parse import quote
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
-from ralnode.api._joining import NOT_JOINED, OTHER_POOL
+from ralnode.api._joining import NOT_JOINED, ON_THE_COPY, OTHER_POOL
 from ralnode.api._missed_changes import describe_missed_changes
 from ralnode.api._phrases import counted
 from ralnode.api._repair_outlook import announced_nodes, why_not_replaced
@@ -136,7 +136,9 @@ def _overpromised(status: ClusterStatus) -> Iterator[Repair]:
 
 def _warned(status: ClusterStatus) -> Iterator[Repair]:
     for node in status.nodes:
-        if node.other_warning:
+        if ON_THE_COPY in node.other_warning:
+            yield Repair("clone", "error", f"{node.name} was cloned", sentence(node.other_warning))
+        elif node.other_warning:
             text = sentence(node.other_warning)
             yield Repair("other", "error", f"{node.name} needs attention", text, command="ralnode doctor")
 

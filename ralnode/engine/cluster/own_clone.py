@@ -11,10 +11,12 @@ from dataclasses import replace
 from typing import Final
 
 from ralnode.api import Address, Instant, NodeInfo
+from ralnode.api._joining import ON_THE_COPY
 from ralnode.engine.cluster.local_record import LocalRecord
 from ralnode.engine.cluster.sync_messages import SyncBody
 from ralnode.engine.events import Effect, GiveUp
 from ralnode.engine.state import EngineState
+from ralnode.engine.version_vector import EMPTY_VECTOR
 
 LOG_INTERVAL_SECONDS: Final = 3600.0
 """The least time between two log lines about a clone of this node."""
@@ -27,9 +29,9 @@ def clone_remedy(cloned: NodeInfo) -> str:
     if cloned.is_run_by_hand:
         return (
             "To make it a second machine, give the copy another host name, stop its node, and run "
-            "`ralnode run --data NEW_FOLDER --join CODE` on the copy. Keep its old folder, which may have files of its own"
+            f"`ralnode run --data NEW_FOLDER --join CODE` {ON_THE_COPY}"
         )
-    return "To make it a second machine, run `sudo ralnode install --new-node` on the copy"
+    return f"To make it a second machine, run `sudo ralnode install --new-node` {ON_THE_COPY}"
 
 
 class OwnClone:
@@ -51,14 +53,14 @@ class OwnClone:
         state = self._state
         self._host = seen_at.host
         state.anti_entropy.note_clone(now)
-        if body.version_vector is not None and state.content_set.version_vector.ahead_of(body.version_vector):
+        is_ahead = bool(state.content_set.version_vector.ahead_of(body.version_vector or EMPTY_VECTOR))
+        if is_ahead and body.version_vector is not None:
             self._has_been_ahead = True
-        has_all_changes = body.version_vector is not None and not self._has_been_ahead
         is_later = body.run_seconds > state.anti_entropy.run_seconds(now) + _TOGETHER_SECONDS
-        if is_later and has_all_changes:
+        if is_later and not is_ahead and not self._has_been_ahead:
             reason = (
-                f"this node stops, since it was started later than a clone that has all its changes. Nothing was deleted. "
-                f"{self._describe()}. If this machine is the original, start its node again afterwards"
+                f"{self._describe()}. This node stops, since it was started later and has no changes of its own. "
+                "Nothing was deleted. If this machine is the original, start its node again afterwards"
             )
             return [GiveUp(reason)]
         if now.seconds >= self._logged_at + LOG_INTERVAL_SECONDS:
@@ -70,11 +72,14 @@ class OwnClone:
 
     def warning(self, now: Instant) -> str:
         """Describe the clone that this node is in contact with, and the remedy. Return "" if there is none."""
-        return f"{self._describe()}." if self._state.anti_entropy.meets_clone(now) else ""
+        if not self._state.anti_entropy.meets_clone(now):
+            return ""
+        text = self._describe()
+        return f"{text[0].upper()}{text[1:]}."
 
     def _describe(self) -> str:
         me = self._state.me
         return (
-            f"The machine at {self._host} also runs as this same node ({me.name}), so one of the two is a copy of the "
-            f"other. {clone_remedy(me)}"
+            f"the machine at {self._host} already runs as this same node ({me.name}), so one of the two is a copy of the "
+            f"other. {clone_remedy(me)}, and keep its old folder, which may have files of its own"
         )

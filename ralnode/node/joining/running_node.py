@@ -71,7 +71,7 @@ def check_inviter(client: NodeClient, code: JoinCode) -> None:
 def _refuse_clone(status: ClusterStatus) -> None:
     """Raise RefusedError while the node is in contact with a clone of itself, since the two cannot be two members."""
     if status.clone_warning:
-        raise RefusedError(f"this machine cannot join while it has a clone. {status.clone_warning}")
+        raise RefusedError(f"this machine cannot join while it has a clone. {status.clone_warning.removesuffix('.')}")
 
 
 def change_secret(client: NodeClient, code: JoinCode, invocation: Invocation, *, again: bool, as_laptop: bool) -> bool:

@@ -378,3 +378,9 @@ def test_a_card_shows_the_stored_blocks_against_the_planned_ones() -> None:
         "1,050 of 1,200 planned blocks stored",
         "",
     ]
+
+
+def test_the_warning_about_a_clone_names_no_second_command() -> None:
+    cloned = node("attic", warning="run `sudo ralnode install --new-node` on the copy")
+    (repair,) = [each for each in repairs(replace(status(0), nodes=(cloned,))) if "--new-node" in each.text]
+    assert (repair.subject, repair.command) == ("clone", "")
