@@ -17,16 +17,12 @@ from pathlib import Path
 from pairs import sized
 
 sys.path.append(str(Path(__file__).parents[1] / "support"))
+from harness.cpu_time import cpu_seconds
 from waits import wait_for
 
 WAIT_SECONDS_MAX = sized(4 * 3600.0, 300.0)
 QUIET_CPU_SHARE, QUIET_SECONDS = sized((0.025, 2), (0.25, 0.2))
 POLL_SECONDS = sized(1.0, 0.1)
-
-
-def cpu_seconds(pid: int) -> float:
-    """Return the user and system time of all threads of a process since its start."""
-    return time.clock_gettime(~pid << 3 | 2)  # the number that clock_getcpuclockid(3) gives on Linux
 
 
 def written_bytes(pid: int) -> int:

@@ -43,9 +43,10 @@ def _halves(data, halfway):
     yield data[len(data) // 2 :]
 
 
-def signed_for_s3(name, secret, port, method, target, headers):
-    """Return the headers of a request with those that sign it for a key."""
-    date, parts = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(time.time())), urlsplit(target)
+def signed_for_s3(name, secret, port, method, target, headers, ahead_seconds=0):
+    """Return the headers of a request with those that sign it for a key, for a node whose clock is so far ahead."""
+    date = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(time.time() + ahead_seconds))
+    parts = urlsplit(target)
     required = {"host": f"127.0.0.1:{port}", "x-amz-content-sha256": UNSIGNED, "x-amz-date": date}
     headers = dict(sorted((headers | required).items()))
     claim = Claim(name, f"{date[:8]}/ralnode/s3/aws4_request", tuple(headers), "", date, False)
@@ -57,16 +58,20 @@ def signed_for_s3(name, secret, port, method, target, headers):
 
 class Entrances:
     """`ports`: of page, s3 and webdav. `folder` has the node's watched folder, and takes temporary files.
+    The names of keys are unique in a pool, so the entrances of a second node need a `key_prefix`.
 
     Call `close` at the end, for the mount that the first write through that entrance starts.
     """
 
+    ahead_seconds = 0
+    """How far the node's clock is ahead of this process's."""
     _mounted = None
 
-    def __init__(self, client, ports, folder):
+    def __init__(self, client, ports, folder, key_prefix=""):
         self.client, self._ports, self._folder = client, ports, folder
+        self._key = f"{key_prefix}write"
         self._secret, self._token = (
-            client.command("token", {"action": "add", "name": scope, "scopes": [scope]})["secret"]
+            client.command("token", {"action": "add", "name": key_prefix + scope, "scopes": [scope]})["secret"]
             for scope in ("write", "admin")
         )
         self.await_open()
@@ -83,7 +88,7 @@ class Entrances:
         getattr(self, f"_{entrance}")(path, data, halfway)
 
     def read(self, path):
-        return self._ask("webdav", "GET", f"/{path}", sign_in("write", self._secret))[1]
+        return self._ask("webdav", "GET", f"/{path}", sign_in(self._key, self._secret))[1]
 
     def _cli(self, path, data, halfway):
         file = self._folder / "upload"
@@ -180,7 +185,7 @@ class Entrances:
         self._ask("page", "PUT", target, {"authorization": f"Bearer {self._token}"}, data, halfway)
 
     def _webdav(self, path, data, halfway):
-        headers = sign_in("write", self._secret)
+        headers = sign_in(self._key, self._secret)
         if not self._has_top(path):
             self._ask("webdav", "MKCOL", f"/{path.partition('/')[0]}", headers)
         self._ask("webdav", "PUT", f"/{path}", headers, data, halfway)
@@ -211,7 +216,7 @@ class Entrances:
             self.ask_s3("PUT", f"/{path.partition('/')[0]}")
 
     def ask_s3(self, method, target, data=b"", halfway=lambda: None):
-        headers = signed_for_s3("write", self._secret, self._ports["s3"], method, target, {})
+        headers = signed_for_s3(self._key, self._secret, self._ports["s3"], method, target, {}, self.ahead_seconds)
         return self._ask("s3", method, target, headers, data, halfway)
 
     def _ask(self, door, method, target, headers, data=b"", halfway=lambda: None):
