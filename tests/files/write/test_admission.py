@@ -184,6 +184,7 @@ async def test_an_image_whose_blocks_are_mostly_on_peers_can_be_updated(tmp_path
 
 async def test_a_measured_add_takes_only_the_trash_that_its_new_blocks_need(tmp_path):
     async with Home(tmp_path).node("solo", "40 MB") as node:
+        await until(lambda: node.engine.active_plan)  # before its first plan, a node takes whatever fits its store
         await add(node, image := tmp_path / "image", 15 * MB)
         for name in "abc":
             await put(node, name, 4)
