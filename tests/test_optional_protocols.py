@@ -25,8 +25,8 @@ REQUIRED_PROTOCOLS = {"Gossip", "NodeApi", "Storage", "Transport"}
 """The protocols to which wrappers and stand-ins are cast. A missing member raises an error."""
 
 LIBRARY_ATTRIBUTES = {
-    "CLOCK_BOOTTIME", "MSG_CMSG_CLOEXEC", "POLLRDHUP", "_MEIPASS", "_fields", "aclose", "commands", "fdatasync", "filename",
-    "format_message", "frozen", "heif_context_set_max_decoding_threads", "heif_init", "ipv4_mapped", "memfd_create",
+    "CLOCK_BOOTTIME", "MSG_CMSG_CLOEXEC", "POLLRDHUP", "_MEIPASS", "_fields", "aclose", "commands", "encoding", "fdatasync",
+    "filename", "format_message", "frozen", "heif_context_set_max_decoding_threads", "heif_init", "ipv4_mapped", "memfd_create",
     "posix_fadvise", "reason", "sqlite_errorcode", "sqlite_errorname", "statx", "strerror", "sync_file_range", "text",
     "type",
 }  # fmt: skip

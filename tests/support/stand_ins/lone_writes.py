@@ -53,6 +53,7 @@ def lone_writes(storage, index, names=None):
         left_out=lambda _now: [],
         nodes=list,
         is_seeking_orphans=False,
+        is_freeing=False,
         unrestricted_offer_bytes=lambda usage: usage.room_bytes,
         me=NodeInfo(bytes(32), "lone", 0),
         is_away=lambda: False,
