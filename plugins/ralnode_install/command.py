@@ -27,7 +27,7 @@ from ralnode.internal.node_room import NodeRoom, describe_room, describe_shortag
 from ralnode_install.findings import describe_disk, describe_services_off, find_rooms, next_step, was_uninstalled
 from ralnode_install.install_steps import RELOAD, check, install_steps, packaged_install_steps
 from ralnode_install.node_migration import Choice, hold_service, plan_nodes
-from ralnode_install.node_replacement import WARNING, plan_replacement, was_in_use
+from ralnode_install.node_replacement import WARNING, is_service_in_use, plan_replacement
 from ralnode_install.plan import Plan, StepReport, carry_out
 from ralnode_install.plugin_check import check_upgrade, package_warnings
 from ralnode_install.ports import Port, describe_ports, ports_of
@@ -135,7 +135,7 @@ def command(
     )
     nodes = _plan(layout, choice)
     if nodes.set_aside:
-        now = now or was_in_use(layout)
+        now = now or is_service_in_use(layout)
     if nodes.set_aside and not (yes or dry_run):
         for step in nodes.steps:
             typer.echo(StepReport(step.what, "would").describe(), err=True)

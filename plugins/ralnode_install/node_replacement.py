@@ -83,7 +83,7 @@ def plan_replacement(layout: Layout, choice: Choice) -> Plan | None:
     return plan
 
 
-def was_in_use(layout: Layout) -> bool:
+def is_service_in_use(layout: Layout) -> bool:
     """Tell whether the main service runs, has failed, or starts at boot. Its new node is then started too."""
     return layout.is_running_system and f"{MAIN}.service" in (*node_units.running(), *node_units.enabled())
 
@@ -146,7 +146,7 @@ def _plan_disk(layout: Layout, config: Path, folder: Path | None, plan: Plan) ->
         plan.steps.append(_aside_step(state, "the records"))
     for file in (layout.reader_grants(config), config):  # the configuration is last, since it names the disk
         if file.exists():
-            aside = _free_name(file.with_name(f"old-{file.name}-"))
+            aside = _unused_path(file.with_name(f"old-{file.name}-"))
             plan.steps.append(
                 Step(f"set {file} aside as {aside}", partial(_rename, file.parent.resolve() / file.name, aside.name))
             )
@@ -203,13 +203,13 @@ def _plan_new_folder(layout: Layout, choice: Choice, former: Path, disk_folders:
 
 def _aside_step(folder: Path, contents: str = "the node") -> Step:
     """Return the step that renames a resolved folder. A mount point cannot be renamed, so its contents move to a subfolder."""
-    is_fixed = _is_mount_point(folder) or (folder / _UNFINISHED).exists()
-    aside = _free_name(folder / _ASIDE_PREFIX if is_fixed else folder.with_name(f"old-{folder.name}-"))
+    keeps_its_name = _is_mount_point(folder) or (folder / _UNFINISHED).exists()
+    aside = _unused_path(folder / _ASIDE_PREFIX if keeps_its_name else folder.with_name(f"old-{folder.name}-"))
 
     def set_aside() -> None:
         try:
             check_stopped(folder)
-            if is_fixed:
+            if keeps_its_name:
                 _move_contents(folder, aside.name)
             else:
                 _rename(folder, aside.name)
@@ -226,7 +226,7 @@ def _is_mount_point(folder: Path) -> bool:
     return mount_of(folder).point == folder
 
 
-def _free_name(beginning: Path) -> Path:
+def _unused_path(beginning: Path) -> Path:
     """Return an unused path that consists of `beginning` and the time."""
     stamped = f"{beginning}{time.strftime('%Y%m%d-%H%M%S')}"
     candidates = (Path(f"{stamped}-{number}" if number > 1 else stamped) for number in count(1))
@@ -248,7 +248,7 @@ def _move_contents(folder: Path, name: str) -> None:
         with hold_folder(folder / _UNFINISHED) as target:
             for entry in sorted(set(names) - {FOLDER, "lost+found"}, key=lambda each: each != KEY_FILE):
                 is_taken = os.path.lexists(target / entry)
-                (source / entry).rename(_free_name(target / f"{entry}-") if is_taken else target / entry)
+                (source / entry).rename(_unused_path(target / f"{entry}-") if is_taken else target / entry)
                 sync_folder(target)
                 sync_folder(source)
     _rename(folder / _UNFINISHED, name)

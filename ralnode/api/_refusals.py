@@ -108,7 +108,7 @@ def _reason_without_values(refusal: Refusal) -> str:
     reason = refusal.reason
     if _QUOTA_REFUSAL in reason:
         return reason
-    name_ends = _find_names(refusal)
+    name_ends = _locate_misleading_names(refusal)
     pieces = []
     copied_count = 0
     position = 0
@@ -121,7 +121,7 @@ def _reason_without_values(refusal: Refusal) -> str:
     return "".join(pieces) + reason[copied_count:]
 
 
-def _find_names(refusal: Refusal) -> dict[int, int]:
+def _locate_misleading_names(refusal: Refusal) -> dict[int, int]:
     """Find the request's names that look like values in its reason. Map each position within one to that name's end."""
     names = re.split(r" to /|/", refusal.what)[1:]
     misleading = [name for name in names if _ECHOED_VALUES.search(name) and re.search(r"\w", name)]

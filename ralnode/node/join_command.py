@@ -133,7 +133,7 @@ def command(
         systemd_service.enable()
     if state == "stored" and run is not True and not invocation.global_options and systemd_service.start(os.environ):
         state = "started"
-        running_node.check_inviter(client, found)
+        running_node.check_inviter_is_no_clone(client, found)
     at_terminal = sys.stdout.isatty() and not global_options(ctx).json
     runs = state == "stored" and (at_terminal if run is None else run)
     warning = f"A laptop keeps no copies for others. {FULL_ACCESS}" if no_storage else ""

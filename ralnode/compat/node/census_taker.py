@@ -42,7 +42,7 @@ class _Count:
     """The result of `_state_of`, or None if a peer did not answer."""
     live: frozenset[NodeId]
     began_seconds: float
-    next_seconds: float
+    due_seconds: float
     """The time before which a large pool is not counted again."""
 
 
@@ -116,12 +116,12 @@ class CensusTaker:
             self._error = error
             return
         ended_seconds = time.monotonic()
-        next_seconds = began_seconds + (ended_seconds - began_seconds) * _PAUSE_FACTOR
+        due_seconds = began_seconds + (ended_seconds - began_seconds) * _PAUSE_FACTOR
         if not has_all_answered:  # the time went into waiting for a peer, whose copies are not counted
             state = None
-            next_seconds = min(next_seconds, ended_seconds + _RETRY_SECONDS)
+            due_seconds = min(due_seconds, ended_seconds + _RETRY_SECONDS)
         self._error = None
-        self._last = _Count(census, number, state, live, began_seconds, next_seconds)
+        self._last = _Count(census, number, state, live, began_seconds, due_seconds)
 
 
 def _state_of(engine: PoolView) -> object:
@@ -132,7 +132,7 @@ def _state_of(engine: PoolView) -> object:
 
 def _may_lag(engine: PoolView, last: _Count, names: Sequence[str]) -> bool:
     """Tell whether the pool is so large that it need not be counted again yet."""
-    if len(engine.table) <= SMALL_POOL_BLOCKS_MAX or time.monotonic() >= last.next_seconds:
+    if len(engine.table) <= SMALL_POOL_BLOCKS_MAX or time.monotonic() >= last.due_seconds:
         return False
     return all(name in last.census.positions for name in names)
 

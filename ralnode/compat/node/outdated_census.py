@@ -28,16 +28,16 @@ def correct_outdated(old: Census, engine: PoolView, entries: Sequence[EntryStatu
 
     census = _carry_over(old, positions, counted)
     for node in census.owned.keys() - set(engine.live()):
-        _discount(census, census.owned.pop(node), census.linked.pop(node))
+        _subtract_offline_node(census, census.owned.pop(node), census.linked.pop(node))
         del census.totals[node]
     leaf_counts = _leaf_counts(engine, uncounted)
     for position, entry in enumerate(entries):
         if entry.name in uncounted:
-            _estimate(census, position, entry, leaf_counts.get(position, 0))
+            _estimate_uncounted(census, position, entry, leaf_counts.get(position, 0))
             continue
         if engine.content_set.changed_at(entry.name) > old.turn:
             _drop_surplus(census, position, entry)
-        _reconcile(census, position, entry)
+        _show_known_fault(census, position, entry)
     _draw_maps(census, old, counted)
     return census
 
@@ -68,7 +68,7 @@ def _carry_over(old: Census, positions: Mapping[str, int], counted: Mapping[str,
     return census
 
 
-def _discount(census: Census, owned: Numbers, linked: Numbers) -> None:
+def _subtract_offline_node(census: Census, owned: Numbers, linked: Numbers) -> None:
     """Remove an offline node's replicas. The census does not say which blocks they were, so every level of a histogram
     loses as many as the node could have held.
     """
@@ -95,7 +95,7 @@ def _leaf_counts(engine: PoolView, positions: Mapping[str, int]) -> dict[int, in
     return leaf_counts
 
 
-def _estimate(census: Census, position: int, entry: EntryStatus, leaf_count: int) -> None:
+def _estimate_uncounted(census: Census, position: int, entry: EntryStatus, leaf_count: int) -> None:
     """Give an entry that was not counted only the replicas that its health proves."""
     level = 0
     if is_safe(entry.health):
@@ -113,7 +113,7 @@ def _drop_surplus(census: Census, position: int, entry: EntryStatus) -> None:
     histogram[level + 1 :] = 0
 
 
-def _reconcile(census: Census, position: int, entry: EntryStatus) -> None:
+def _show_known_fault(census: Census, position: int, entry: EntryStatus) -> None:
     """If an entry's health names a fault that its old figures lack, show that fault for one block."""
     histogram = census.histograms[position]
     if entry.health is not Health.UNAVAILABLE and entry.health not in _LACKING_HEALTHS:

@@ -13,25 +13,25 @@ from ralnode.core.config.toml_file import parse_toml
 
 DISK_HEAD: Final = "# Made by `ralnode disk add`. To undo: ralnode disk remove."
 """The first line of a configuration whose unit is started and purged with the main one."""
-_SAVED_HOST: Final = re.compile(rf'^host = "{HASH_PATTERN}"$', re.MULTILINE)
+_DERIVED_HOST_LINE: Final = re.compile(rf'^host = "{HASH_PATTERN}"$', re.MULTILINE)
 
 
-def is_of_disk(text: str) -> bool:
+def is_made_by_disk_add(text: str) -> bool:
     """Tell whether `disk add` has made the configuration with this text."""
     return text.startswith(DISK_HEAD)
 
 
-def has_saved_host(text: str) -> bool:
+def has_derived_host(text: str) -> bool:
     """Tell whether a configuration has the line in which `disk add` of releases up to 0.6.0 saved a derived host.
 
     Any other spelling of the line, such as one with a comment, is the owner's.
     """
-    return is_of_disk(text) and _SAVED_HOST.search(text) is not None
+    return is_made_by_disk_add(text) and _DERIVED_HOST_LINE.search(text) is not None
 
 
 def mark_host_as_set(text: str) -> str:
     """Return a disk's configuration in which an owner's host that looks like a derived one has a comment."""
-    return _SAVED_HOST.sub(r"\g<0>  # as set for the main node", text)
+    return _DERIVED_HOST_LINE.sub(r"\g<0>  # as set for the main node", text)
 
 
 def read_host_setting(file: Path) -> object:

@@ -120,8 +120,10 @@ def load(
         layers.warnings.append(
             f"{found} contains the join code, and every user of this machine can read it; run: chmod o-r {found}"
         )
-    if found and (disk_host.is_of_disk(text) or _is_instance(found)):
-        layers.take_host_of_main_node(found.with_name(SYSTEM_FILE.name), is_own_saved=disk_host.has_saved_host(text))
+    if found and (disk_host.is_made_by_disk_add(text) or _is_instance(found)):
+        layers.take_host_of_main_node(
+            found.with_name(SYSTEM_FILE.name), is_own_derived=disk_host.has_derived_host(text)
+        )
     layers.take_environment(environ)
     layers.take_flags(flags or {})
     use = UseOptions(**layers.values["use"])
@@ -209,12 +211,12 @@ class _Layers:
         self.written[f"{section}.{name}"] = written
         self.places[f"{section}.{name}"] = place
 
-    def take_host_of_main_node(self, main_file: Path, *, is_own_saved: bool) -> None:
+    def take_host_of_main_node(self, main_file: Path, *, is_own_derived: bool) -> None:
         """Give a further disk the host that the main node's file sets, unless the owner has set one for this disk.
 
-        `is_own_saved` says that the disk's own value is a derived one, which is ignored.
+        `is_own_derived` says that the disk's own value is a derived one, which is ignored.
         """
-        if is_own_saved:
+        if is_own_derived:
             self.values["node"].pop("host", None)
             self.provenance.pop("node.host", None)
         if self.values["node"].get("host"):

@@ -33,7 +33,7 @@ found faster.
 _ENTRY: Final = struct.Struct("<II")
 """One entry of a bucket: 32 further bits of a root's hash, and the root's number."""
 _TAG: Final = struct.Struct("<I")
-_CHANGES_KEPT: Final = 1 << 17
+_KEPT_CHANGES_MIN: Final = 1 << 17
 """The least number of changes that `RecentChanges` remembers. They take half a megabyte."""
 
 
@@ -53,9 +53,9 @@ class RecentChanges:
 
     def note(self, numbers: Iterable[int]) -> None:
         self._numbers.extend(numbers)
-        if len(self._numbers) > 2 * _CHANGES_KEPT:
-            self._forgotten_count += len(self._numbers) - _CHANGES_KEPT
-            del self._numbers[:-_CHANGES_KEPT]
+        if len(self._numbers) > 2 * _KEPT_CHANGES_MIN:
+            self._forgotten_count += len(self._numbers) - _KEPT_CHANGES_MIN
+            del self._numbers[:-_KEPT_CHANGES_MIN]
 
     def since(self, count: int) -> Numbers | None:
         """Return the contents that have changed since the log had this `count`, or None if that is too long ago."""

@@ -27,7 +27,7 @@ further messages.
 """
 _RECORDS_MAX: Final = _DELTA_BYTES // 150 + 1
 """The most records that a message may have. No record is shorter than 150 bytes."""
-_CLONE_SECONDS: Final = 25.0
+_CLONE_CONTACT_SECONDS: Final = 25.0
 """The time for which a clone counts as present after its last message. Its address is called every ten seconds."""
 _CLONE_WRITERS_MAX: Final = 100_000
 """The most writers in the version vector for a clone. They fill a quarter of the largest message."""
@@ -76,7 +76,7 @@ class AntiEntropy:
         self._clone_heard_at = now.seconds
 
     def meets_clone(self, now: Instant) -> bool:
-        return now.seconds < self._clone_heard_at + _CLONE_SECONDS
+        return now.seconds < self._clone_heard_at + _CLONE_CONTACT_SECONDS
 
     def _vector_for_clone(self) -> VersionVector | None:
         """Return the changes that a clone may rely on this node to have, or None if this node cannot vouch for them."""

@@ -40,7 +40,7 @@ class OwnClone:
     def __init__(self, state: EngineState, record: LocalRecord) -> None:
         self._state = state
         self._record = record
-        self._host = ""
+        self._clone_address = ""
         """The address from which a clone was last heard."""
         self._logged_at = float("-inf")
         self._has_been_ahead = False
@@ -51,13 +51,13 @@ class OwnClone:
         node.
         """
         state = self._state
-        self._host = seen_at.host
+        self._clone_address = seen_at.host
         state.anti_entropy.note_clone(now)
         is_ahead = bool(state.content_set.version_vector.ahead_of(body.version_vector or EMPTY_VECTOR))
         if is_ahead and body.version_vector is not None:
             self._has_been_ahead = True
-        is_later = body.run_seconds > state.anti_entropy.run_seconds(now) + _TOGETHER_SECONDS
-        if is_later and not is_ahead and not self._has_been_ahead:
+        has_started_later = body.run_seconds > state.anti_entropy.run_seconds(now) + _TOGETHER_SECONDS
+        if has_started_later and not is_ahead and not self._has_been_ahead:
             reason = (
                 f"{self._describe()}. This node stops, since it was started later and has no changes of its own. "
                 "Nothing was deleted. If this machine is the original, start its node again afterwards"
@@ -80,6 +80,6 @@ class OwnClone:
     def _describe(self) -> str:
         me = self._state.me
         return (
-            f"the machine at {self._host} already runs as this same node ({me.name}), so one of the two is a copy of the "
-            f"other. {clone_remedy(me)}, and keep its old folder, which may have files of its own"
+            f"the machine at {self._clone_address} already runs as this same node ({me.name}), so one of the two is a "
+            f"copy of the other. {clone_remedy(me)}, and keep its old folder, which may have files of its own"
         )

@@ -130,7 +130,7 @@ class RoomAccount:
             self._removed_block_count = count
             self._removed_at = now
 
-    def _hoped_offers(self) -> PlannedOffers:
+    def _attainable_offers(self) -> PlannedOffers:
         """Return the offers that a write may wait for. These are the recent ones while blocks are being freed or moved.
 
         Otherwise they are the current ones, because an offer also falls for good as the databases grow.
@@ -194,7 +194,7 @@ class RoomAccount:
     def certain_shortage(self, claim: Claim, size_bytes: int, evicted: BytesByCopies = NOTHING) -> Shortage:
         """Return what the write lacks even if dipped offers recover, and without the claims of committing writes."""
         claimed = self.claimed(claim, with_committing=False)
-        return self._shortage(claim, size_bytes, self._hoped_offers(), claimed, evicted)
+        return self._shortage(claim, size_bytes, self._attainable_offers(), claimed, evicted)
 
     def _shortage(
         self, claim: Claim, size_bytes: int, offers: PlannedOffers, claimed: BytesByCopies, evicted: BytesByCopies

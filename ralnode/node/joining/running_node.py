@@ -45,11 +45,11 @@ def pass_addresses_if_same_secret(
         raise RefusedError(STORES_ALREADY)
     if addresses := [str(address) for address in code.addresses if address not in own_code.addresses]:
         client.command("hint_peer", {"addresses": addresses})
-        check_inviter(client, code)
+        check_inviter_is_no_clone(client, code)
     return True
 
 
-def check_inviter(client: NodeClient, code: JoinCode) -> None:
+def check_inviter_is_no_clone(client: NodeClient, code: JoinCode) -> None:
     """Wait briefly until the running node has called the code's addresses. Raise RefusedError if it meets its clone."""
     deadline = time.monotonic() + _CALL_SECONDS_MAX
     try:

@@ -179,7 +179,7 @@ class LivedPool:
         running = {status["me"] for status in statuses}
         progress = []
         for status in statuses:
-            if not status["plan_agreement"] or not all(_is_planned_rightly(node, running) for node in status["nodes"]):
+            if not status["plan_agreement"] or not all(_is_state_noticed(node, running) for node in status["nodes"]):
                 return None
             own = next(node for node in status["nodes"] if node["is_me"])
             progress.append(Progress(status["plan_digest"], own["copy_bytes"], own["missing_count"]))
@@ -210,7 +210,7 @@ class LivedPool:
         return safe
 
 
-def _is_planned_rightly(node, running):
+def _is_state_noticed(node, running):
     """Tell whether a node of a status counts as online if it runs, and has been left out of the plan if it is off."""
     if node["id"] in running:
         return node["liveness"] == "alive"
