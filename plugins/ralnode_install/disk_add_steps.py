@@ -157,7 +157,7 @@ def _describe_gain(main: Disk, capacity_bytes: int) -> list[str]:
 
 def _location(pool: _Pool) -> dict[Key, str]:
     """Return the main node's host and zone settings if they do not come from its configuration file, as when a systemd
-    drop-in sets them. A derived host is no setting, and is never returned.
+    drop-in sets them. A derived host is never returned, because it must not be saved.
     """
     location: dict[Key, str] = {}
     starts = all_starts(pool.main.layout.state_dir(MAIN))

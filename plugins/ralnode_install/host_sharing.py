@@ -27,6 +27,7 @@ def main(root: Path) -> None:
     file = layout.at(str(host.SHARED_FILE))
     if host.read_shared(file):
         return
+    # Read again, since another node may have written a good file just now.
     is_unusable = file.exists() and not host.read_shared(file)
     shared = host.SharedHost(_host_in_use(layout) or host.derive_host(), host.visible_boot_id())
     try:
@@ -39,7 +40,7 @@ def main(root: Path) -> None:
 def _host_in_use(layout: Layout) -> str:
     """Return the derived host of a running node, preferably the main one, or an empty string if there is none.
 
-    After an upgrade, a node of an earlier release may still run with the host that it derived under a former name.
+    After an upgrade, a node of an earlier release may still run. Its host may stem from a former host name.
     """
     configs = (layout.config, *layout.instances)
     sockets = [path for path in map(layout.control_socket, configs) if path.exists()]

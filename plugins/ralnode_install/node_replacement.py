@@ -2,8 +2,9 @@
 set aside by renaming, and the machine gets a host of its own.
 
 The order of the steps makes an interruption harmless. The units are disabled first, so that no old node starts with the
-new host. The main node is set aside last, so that a repeated command finds it and plans the remaining steps. After that
-the service refuses to start until the command is repeated, and node_migration.py forgets the missing node.
+new host. The main node is set aside last, so that a repeated command finds it and plans the remaining steps. If the
+command is interrupted just after that, the service refuses to start. A repeated command then forgets the missing node
+through node_migration.py.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ WARNING: Final = (
     "one's files. First save the files that only this machine has, with `ralnode get`."
 )
 _ASIDE_PREFIX: Final = "before-join-"
-"""The beginning of the name of a subfolder with a former node, which `ralnode join` uses too."""
+"""The prefix of a subfolder that holds a former node. `ralnode join` uses the same prefix."""
 _UNFINISHED: Final = f"{_ASIDE_PREFIX}unfinished"
 """The subfolder of a mount point that collects a node's files until all of them have arrived."""
 _HOST_VARIABLE: Final = re.compile(r"^\s*Environment=.*\bRALNODE_HOST=", re.MULTILINE)
@@ -130,7 +131,7 @@ def _stop_nodes() -> None:
 def _plan_disk(layout: Layout, config: Path, folder: Path | None, plan: Plan) -> None:
     """Add the steps that set aside a further disk's node, records and settings.
 
-    The disk gets no new node, since that needs the secret of the pool which this machine has yet to join.
+    The disk gets no new node yet. That needs the pool's secret, which this machine gets only when it joins.
     """
     unit = layout.unit_of(config)
     state = layout.state_dir(unit).resolve()
@@ -160,8 +161,8 @@ def _plan_disk(layout: Layout, config: Path, folder: Path | None, plan: Plan) ->
 
 
 def _plan_host(layout: Layout, plan: Plan) -> None:
-    """Add the step that sets a random host. A copy derives the original's host, unless its name or machine id differs,
-    and nothing on the copy proves that they do.
+    """Add the step that sets a random host. A copy with the original's host name and machine id would derive the
+    original's host, and the copy cannot tell whether either was changed.
     """
     host = COPY_PREFIX + secrets.token_hex(8)
     write = partial(write_settings, layout, {("node", "host"): host})
@@ -241,7 +242,7 @@ def _rename(path: Path, name: str) -> None:
 
 
 def _move_contents(folder: Path, name: str) -> None:
-    """Move a node's files into the subfolder `name`. The key moves first, so that the node cannot start with a part of them."""
+    """Move a node's files into the subfolder `name`. The key moves first, so that a half-moved node cannot start."""
     with hold_folder(folder) as source:
         (source / _UNFINISHED).mkdir(mode=0o700, exist_ok=True)
         names = [path.name for path in source.iterdir() if not path.name.startswith(_ASIDE_PREFIX)]

@@ -1,4 +1,4 @@
-"""Names the findings of a node that has not met its pool or has a clone, for the node that makes them and the commands that read them."""
+"""Names the findings of a node that has not met its pool, or that has a clone. The node and the commands share them."""
 
 from __future__ import annotations
 

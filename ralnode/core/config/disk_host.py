@@ -1,4 +1,4 @@
-"""Decides which `[node] host` applies to a further disk of the service. effective.py calls it for every file."""
+"""Decides which `[node] host` applies to a further disk of the service. effective.py applies it while loading."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ def is_made_by_disk_add(text: str) -> bool:
 def has_derived_host(text: str) -> bool:
     """Tell whether a configuration has the line in which `disk add` of releases up to 0.6.0 saved a derived host.
 
-    Any other spelling of the line, such as one with a comment, is the owner's.
+    If the line is spelled in any other way, for example with a comment, the owner has written it.
     """
     return is_made_by_disk_add(text) and _DERIVED_HOST_LINE.search(text) is not None
 
 
 def mark_host_as_set(text: str) -> str:
-    """Return a disk's configuration in which an owner's host that looks like a derived one has a comment."""
+    """Add a comment to a host line that looks like a derived one, so that the disk's node takes it as the owner's."""
     return _DERIVED_HOST_LINE.sub(r"\g<0>  # as set for the main node", text)
 
 

@@ -214,7 +214,7 @@ class _Layers:
     def take_host_of_main_node(self, main_file: Path, *, is_own_derived: bool) -> None:
         """Give a further disk the host that the main node's file sets, unless the owner has set one for this disk.
 
-        `is_own_derived` says that the disk's own value is a derived one, which is ignored.
+        `is_own_derived` says that the disk's file has a derived host, which `disk add` once saved. That host is ignored.
         """
         if is_own_derived:
             self.values["node"].pop("host", None)

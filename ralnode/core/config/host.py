@@ -4,8 +4,8 @@ derived.py puts the host and the boot id into the node record. They are keyed ha
 raw id stay private.
 
 The machine id and the host name can change while nodes run, and the service's sandbox hides the boot id. So root saves
-both hashes in `SHARED_FILE` before the service's first node starts, and every node reads them there. That file ends
-with the boot. It must not be on a disk, where an image or a moved disk would take it to another computer.
+both hashes in `SHARED_FILE` before the service's first node starts, and every node reads them there. A reboot removes
+that file. It must not be on a disk, because an image or a moved disk would take it to another computer.
 """
 
 from __future__ import annotations
@@ -39,13 +39,13 @@ class SharedHost(NamedTuple):
 
 
 def default_host() -> str:
-    """Return the host of a node that has no such setting: the shared one, or else one that is derived now."""
+    """Return the host for a node without `[node] host`. It is read from `SHARED_FILE`, or else derived now."""
     shared = read_shared(SHARED_FILE)
     return shared.host if shared else derive_host()
 
 
 def boot_id() -> str:
-    """Return a hash that identifies the running kernel, or an empty string if it is both hidden and not shared."""
+    """Return a hash that identifies the running kernel, or an empty string if neither `SHARED_FILE` nor /proc has it."""
     shared = read_shared(SHARED_FILE)
     return shared.boot_id if shared else visible_boot_id()
 
@@ -64,7 +64,7 @@ def is_derived(host: str) -> bool:
 
 
 def is_chosen_by_owner(setting: str) -> bool:
-    """Tell whether a host setting is the owner's statement about which nodes share a computer."""
+    """Tell whether the owner has written a host setting. An empty one and that of `install --new-node` do not count."""
     return bool(setting) and re.fullmatch(COPY_PREFIX + HASH_PATTERN, setting) is None
 
 

@@ -28,9 +28,9 @@ further messages.
 _RECORDS_MAX: Final = _DELTA_BYTES // 150 + 1
 """The most records that a message may have. No record is shorter than 150 bytes."""
 _CLONE_CONTACT_SECONDS: Final = 25.0
-"""The time for which a clone counts as present after its last message. Its address is called every ten seconds."""
+"""The time for which a clone counts as present after its last message. This node calls it every ten seconds."""
 _CLONE_WRITERS_MAX: Final = 100_000
-"""The most writers in the version vector for a clone. They fill a quarter of the largest message."""
+"""The most writers in a version vector that is sent to a clone. So many fill a quarter of the largest message."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,10 +76,11 @@ class AntiEntropy:
         self._clone_heard_at = now.seconds
 
     def meets_clone(self, now: Instant) -> bool:
+        """Tell whether a clone of this node has sent a message recently."""
         return now.seconds < self._clone_heard_at + _CLONE_CONTACT_SECONDS
 
     def _vector_for_clone(self) -> VersionVector | None:
-        """Return the changes that a clone may rely on this node to have, or None if this node cannot vouch for them."""
+        """Return the version vector to show to a clone, or None if the namespace was lost or the vector is too large."""
         vector = self._content_set.version_vector
         return None if self._content_set.is_lost or len(vector) > _CLONE_WRITERS_MAX else vector
 

@@ -283,7 +283,7 @@ class Cluster:
         return [ev.PullNames(self._state.membership.peer(peer))]
 
     def _read_clone_message(self, message: bytes) -> SyncBody | None:
-        """Decode a message from a sender that uses this node's key. Return None if this very process has sent it."""
+        """Decode a message from a sender that uses this node's key. Return None if it is unreadable or this process's own."""
         try:
             body = decode_sync(message)
         except ValueError:  # of another version of ralnode

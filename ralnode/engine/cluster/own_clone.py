@@ -44,11 +44,14 @@ class OwnClone:
         """The address from which a clone was last heard."""
         self._logged_at = float("-inf")
         self._has_been_ahead = False
-        """Whether a clone has lacked changes of this node. Peers may pass it their names later, without the blocks."""
+        """Whether a clone has lacked changes of this node since its start. This node then keeps running even if the clone
+        catches up, because peers may give the clone those rows without their blocks.
+        """
 
     def met(self, body: SyncBody, seen_at: Address, now: Instant) -> list[Effect]:
-        """Handle a clone's message. A delayed message understates the clone's running time, so it never stops the wrong
-        node.
+        """Handle a clone's message, and stop this node or warn.
+
+        A delayed message understates the clone's running time, so a delay never stops the node that started first.
         """
         state = self._state
         self._clone_address = seen_at.host

@@ -108,7 +108,7 @@ class SyncScheduler:
         self._hints.hinted(address, now_seconds, at_once=True)
 
     def answered(self, asked: Peer, peer: NodeId, now_seconds: float, *, is_clone: bool = False) -> None:
-        """Note an answer. This node's own address is not called again, but that of a clone is."""
+        """Note an answer. If this very process has answered, its address is not called again. A clone's address is."""
         self._end_exchange(_key(asked))
         self._last[peer] = now_seconds
         for address in asked.addresses if asked.id is None else ():

@@ -21,7 +21,7 @@ OWN_CODE: Final = "This is the code of this machine, which is alone in its pool.
 _WAIT_SECONDS_MAX: Final = 10.0
 """The longest wait for the node to meet a member. It is long enough for the node to have dialled every address."""
 _CALL_SECONDS_MAX: Final = 3.0
-"""The longest wait for an answer from the machine that has printed the code, which may be a clone of this one."""
+"""The longest wait for an answer from the inviter, the machine that has printed the code. The inviter may be a clone."""
 _POLL_SECONDS: Final = 0.2
 
 
@@ -50,7 +50,10 @@ def pass_addresses_if_same_secret(
 
 
 def check_inviter_is_no_clone(client: NodeClient, code: JoinCode) -> None:
-    """Wait briefly until the running node has called the code's addresses. Raise RefusedError if it meets its clone."""
+    """Wait briefly until the running node has called the code's addresses.
+
+    Raise RefusedError if the node meets its clone, or has stopped.
+    """
     deadline = time.monotonic() + _CALL_SECONDS_MAX
     try:
         own_addresses = JoinCode.decode(client.command("invite")["code"]).addresses
