@@ -34,7 +34,7 @@ _ENTRY: Final = struct.Struct("<II")
 """One entry of a bucket: 32 further bits of a root's hash, and the root's number."""
 _TAG: Final = struct.Struct("<I")
 _KEPT_CHANGES_MIN: Final = 1 << 17
-"""The least number of changes that `RecentChanges` remembers. They take half a megabyte."""
+"""`RecentChanges` remembers at least this many changes, which take half a megabyte, and at most twice as many."""
 
 
 class RecentChanges:

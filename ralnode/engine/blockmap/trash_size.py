@@ -31,8 +31,8 @@ def estimate_trash(table: BlockTable, content_set: ContentSet) -> BytesByCopies:
 
 
 def measure_contents(table: BlockTable, numbers: Numbers, dropped_before: Numbers = NO_NUMBERS) -> BytesByCopies:
-    """Return exactly what dropping these contents would free, beyond what dropping the other ones frees. This scans all
-    rows, unless there are no contents.
+    """Return exactly what dropping the contents `numbers` would free, once those of `dropped_before` have gone. This
+    scans all rows, unless `numbers` is empty.
     """
     if not len(numbers):
         return {}

@@ -74,7 +74,7 @@ _LISTED_COPIES_MAX: Final = 200_000
 _FREEING_SECONDS: Final = 30.0
 """The longest that the blocks of evicted trash may take to become free."""
 _TRASH_STEP_BYTES_MIN: Final = 2 * MIB
-"""The step of eviction in a small pool, whose offers vary by about a megabyte."""
+"""The smallest step of eviction. It exceeds the megabyte or so by which the offers vary."""
 _STEP_PARTS: Final = 8
 """Space for a stream is freed in steps of an eighth of what it has stored so far, since its remainder may need no
 space.
@@ -740,8 +740,9 @@ class Admission:
     async def _can_end_shortage(
         self, path: str, shortage_after: Callable[[BytesByCopies], Shortage], *, with_staged: bool = False
     ) -> bool:
-        """Tell whether no shortage is left once the `_evictable_content` has gone. `shortage_after` returns the shortage
-        that remains after the eviction of some content.
+        """Tell whether there is no shortage, or evicting idle uploads and old trash would end it.
+
+        `shortage_after` is given the size of the evicted content, and returns the shortage that would remain.
         """
         if not shortage_after(NOTHING):
             return True
@@ -752,7 +753,7 @@ class Admission:
         self, path: str, is_enough: Callable[[BytesByCopies], bool], *, with_staged: bool = False
     ) -> BytesByCopies:
         """Return the size of the idle uploads and the old trash that may give way to a write, by their copies. The trash
-        is counted only until the sum `is_enough`. `with_staged` includes the blocks that the uploads have not spilled.
+        is counted only until `is_enough` accepts the sum. `with_staged` includes the uploads' blocks that are not spilled.
         """
         uploads = Counter[int]()
         for upload in await self.upload_evictor.candidates(path):

@@ -1,6 +1,6 @@
 """`OldTrash` knows which trash may give way to a write, so that a write need not read the whole trash.
 
-It reads the week-old trash once, oldest first, and only as far as a question requires. After that it reads only the
+It reads the week-old trash once, oldest first, and only as far as a caller needs. After that it reads only the
 contents that the engine has seen change, and the rows that have become a week old. It keeps 12 bytes for each content
 that it has read. Its answers only choose the candidates; `Trash` checks each one again in the change that evicts it.
 """
@@ -66,7 +66,7 @@ class _Progress(NamedTuple):
     next_end_ms: int = 0
     """No unread row has ended before this date."""
     row_count: int = 0
-    """The number of rows that were read."""
+    """The number of rows that were read, which sets the size of the next page."""
 
 
 class _Reading(NamedTuple):
@@ -100,14 +100,14 @@ class OldTrash:
         self._lock = asyncio.Lock()
         self._progress = _Progress()
         self._change_count = 0
-        """The count of the engine's changes at the last query."""
+        """The `RecentChanges.count` at the last query."""
         self._old = NO_CANDIDATES
         self._old_sizes: BytesByCopies | None = None
         """The room that evicting `_old` would free, or None if it has to be measured again."""
 
     async def measure(self, path: str, is_enough: Callable[[BytesByCopies], bool] | None = None) -> BytesByCopies:
-        """Return the room that evicting trash for a write to this path would free. With `is_enough`, return as soon as
-        a part of the trash satisfies that function.
+        """Return the room that evicting trash for a write to this path would free. With `is_enough`, stop reading as
+        soon as that function accepts the room found so far.
         """
         wanted_count = 0
         while True:
@@ -169,7 +169,10 @@ class OldTrash:
             return _Known(self._old, early, reading.is_complete)
 
     def _candidates_of(self, victims: Sequence[Victim], other_than: Candidates) -> Candidates:
-        """Number these victims. Those that the engine lacks are left out, and count as changed once it has them."""
+        """Turn victims into candidates, without the contents in `other_than`.
+
+        A content that the engine does not know yet is left out too. It appears in `RecentChanges` when it arrives.
+        """
         if not victims:
             return NO_CANDIDATES
         ranks = {self._engine.content_set.roots.number_of(victim.root): victim.rank for victim in victims}

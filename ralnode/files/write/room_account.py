@@ -4,8 +4,8 @@ A write fits if the machines in the plan have room for all its copies. Unless a 
 also rely on this machine alone, and the status then reports the missing copies. That is allowed in two cases:
 
 - This machine is larger than the others can match, and has room left.
-- The pool lacks a machine or a disk. The write must then fit this node's own offer, or the room of all members. A
-  repair fills the offer, so in the second case the store's reserve takes the write until the pool is complete again.
+- The pool lacks a machine or a disk. The write must then fit this node's own offer. If a repair has filled that offer,
+  the store's reserve still takes a write whose copies will fit once all members are back.
 
 Equal machines therefore end full, with every file on both. The formulas are in api/_room.py.
 """
@@ -76,7 +76,7 @@ class RoomAccount:
         """
         self._removed_block_count = 0
         self._removed_at = float("-inf")
-        """When it was last seen that blocks had left the pool."""
+        """The time when this account last noticed that blocks had left the pool."""
         self._judged_plan: object = None
         self._is_overcommitted = False
 
@@ -131,9 +131,10 @@ class RoomAccount:
             self._removed_at = now
 
     def _attainable_offers(self) -> PlannedOffers:
-        """Return the offers that a write may wait for. These are the recent ones while blocks are being freed or moved.
+        """Return the highest offers that a write could get by waiting.
 
-        Otherwise they are the current ones, because an offer also falls for good as the databases grow.
+        While blocks are being freed or moved, an offer can recover to its recent peak. Otherwise the current offer
+        counts, because a drop that the growing databases have caused is permanent.
         """
         recent = self.recent_offers()
         was_removed = time.monotonic() < self._removed_at + DIP_SECONDS
@@ -224,9 +225,7 @@ class RoomAccount:
         return NO_SHORTAGE if self._fits_all_members(claim.policy, size_bytes, remaining) else shortage
 
     def _fits_all_members(self, policy: Policy, size_bytes: int, content: BytesByCopies) -> bool:
-        """Tell whether a write may wait for its copies, and all of them fit beside this content once the pool is
-        complete again.
-        """
+        """Tell whether a write's copies may be postponed, and will fit beside `content` once all members are back."""
         if not self.may_postpone_copies(policy):
             return False
         balance = lasting_balance(self._engine.storing_members(), content)

@@ -252,7 +252,7 @@ class Trash:
     async def reclaimable_content(
         self, path: str, is_enough: Callable[[BytesByCopies], bool] | None = None
     ) -> BytesByCopies:
-        """Return the content that may give way to a write to this path, or a part of it that `is_enough`."""
+        """Return the size of the trash that may give way to a write to this path. Stop counting once `is_enough` accepts it."""
         return await self.old.measure(path, is_enough) if self._may_evict() else {}
 
     async def make_room(
@@ -312,7 +312,7 @@ class Trash:
         if needed_count > len(useful):
             return None
 
-        # The step ends with the last content that fits into it and frees something.
+        # Add further week-old contents up to `step_bytes`, but end with one that frees something.
         needed_bytes = int(freed[:needed_count].sum())
         further = np.flatnonzero(useful.ranks > eviction.EARLY_RANK)
         further = further[further >= needed_count][: eviction.STEP_CONTENTS_MAX]

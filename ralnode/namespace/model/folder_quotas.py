@@ -80,7 +80,7 @@ def freeable(
 def _preferred_first(
     victims: Iterator[Victim], preferred: Collection[Root], rules: EvictionRules, path: str
 ) -> Iterator[Victim]:
-    """Yield those of the preferred contents that are victims under these rules, and then the other victims."""
+    """Yield the `preferred` contents that these rules allow to evict, and then the other victims."""
     early = {victim.root: victim for victim in rules.find_early_victims(path)}
     first = filter(None, (early.get(root) or rules.find_victim(root) for root in preferred))
     yield from sorted(first, key=lambda victim: (victim.rank, victim.root))

@@ -22,16 +22,16 @@ from ralnode.namespace.retention.path_versions import ended_versions, has_versio
 from ralnode.namespace.retention.thinning import has_user_keep
 
 EARLY_RANK: Final = 0
-"""The rank of a victim that has no week-old row. Such victims go first."""
+"""The rank of a victim whose rows all qualify early; see `EvictionRules.find_early_victims`. Such victims go first."""
 PAGE_ROWS_MIN: Final = 512
 _PAGE_ROWS_MAX: Final = 4096
 """The limits for a page of the old trash. Other queries wait while one is read."""
 STEP_PARTS: Final = 128
-"""A small eviction is rounded up with week-old trash to a *step*, which is the room or the quota divided by this number.
-Otherwise the next write would have to evict again.
+"""A *step* is the pool's room, or a folder's quota, divided by this number. A smaller eviction takes further week-old
+trash up to one step, so that the next write need not evict again.
 """
 STEP_CONTENTS_MAX: Final = 512
-"""The most contents in that step, so that the write which pays for it does not wait long."""
+"""The most contents that a step adds to an eviction, so that the evicting write does not wait long."""
 _EVICTABLE: Final = WITH_CONTENT - HELD
 _ENDED_BETWEEN: Final = (
     "SELECT DISTINCT r.parent, r.name FROM rows r INDEXED BY by_entry_end "
@@ -47,7 +47,7 @@ class Victim(NamedTuple):
     size_bytes: int
     rows: Sequence[Row]
     rank: int = EARLY_RANK
-    """The place in the order of eviction: the latest end among the rows that qualify by their age."""
+    """The sort key for eviction, lowest first. It is the latest end among the rows that qualify by their age."""
 
 
 class TrashPosition(NamedTuple):
@@ -149,7 +149,7 @@ class EvictionRules:
         self._folder = folder
         self._policies = Policies(table)
         self.stale_ms = table.ages(now_ms).date_before(STALE_MS)
-        """The date up to which ended rows are a week old."""
+        """A row that ended at or before this date is at least a week old."""
 
     def find_early_victims(self, path: str) -> list[Victim]:
         """Return the victims that qualify before they are a week old, in the order of eviction. They have an overdue

@@ -535,7 +535,7 @@ class WriteBatch:
         current = (self.table.by_id(row.id) for row in rows if row.is_held)
         held = [row for row in current if row and row.is_held]
         self.rows.update(held, RELEASE_HOLD)
-        # A week-old version can now be evicted, which files/write/old_trash.py learns through the engine.
+        # A released week-old version may now be evicted. Reporting its root makes files/write/old_trash.py check it again.
         self.touched.add_roots(row.content.root for row in held if eviction.may_be_stale(row, self.clock))
 
     def _blank(self, where: str, values: Mapping[str, str]) -> int:
