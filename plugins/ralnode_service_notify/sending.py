@@ -42,6 +42,7 @@ _CHAT_UNITS_MAX: Final = 2000
 _NTFY_TEXT_BYTES_MAX: Final = 4000
 """The longest text for ntfy, as JSON. By default, ntfy refuses a text of 4,096 bytes and a request of twice that size."""
 _LAST_LINE_CHARS_MAX: Final = 300
+"""The most characters of a text's last line that stay when the text is cut for ntfy."""
 _NTFY_STYLES: Final = {"problem": (4, "warning"), "resolved": (3, "white_check_mark")}
 """The priority (3 is the default) and tag of each event, as docs.ntfy.sh/publish defines them."""
 _HTTP_REASONS: Final = {

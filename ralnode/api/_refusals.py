@@ -32,7 +32,7 @@ _URL_SECRETS: Final = re.compile(r"(?<=\bs/)[\w%=-]{16,}|(?<=://)\S+|(?<=[?&])[\
 _ECHOED_VALUES: Final = re.compile(r"""(?<![\w/])(['"])(?:\\.|(?!\1).)*\1?|(?<= = )[^\s'":]+""", re.DOTALL)
 """A quoted or assigned value. That is how errors repeat their input, which may be a secret in the wrong field."""
 _QUOTA_REFUSAL: Final = ") does not fit the quota of "
-"""The words of a quota's refusal. It repeats no value, and its paths need not be those of the request."""
+"""The words that identify a quota's refusal. Such a reason is logged whole, because it repeats only paths."""
 _NAMES_MAX: Final = 16
 """The most names of a request that are looked for in its reason. This bounds the work for each line."""
 _RATE_LIMIT_NOTICE: Final = " (for up to a minute, further ones are logged only at debug level)"
@@ -104,7 +104,7 @@ def _line_of(refusal: Refusal) -> str:
 
 
 def _reason_without_values(refusal: Refusal) -> str:
-    """Hide the values that a reason repeats. A quote within a name from the request's path begins no such value."""
+    """Hide the values that a reason repeats. A quotation mark in a name from the request's path does not start a value."""
     reason = refusal.reason
     if _QUOTA_REFUSAL in reason:
         return reason
@@ -122,7 +122,10 @@ def _reason_without_values(refusal: Refusal) -> str:
 
 
 def _locate_misleading_names(refusal: Refusal) -> dict[int, int]:
-    """Find the request's names that look like values in its reason. Map each position within one to that name's end."""
+    """Find where the reason repeats a name from the request's path that looks like a quoted or assigned value.
+
+    Return a map from each position within such a name to the end of that name.
+    """
     names = re.split(r" to /|/", refusal.what)[1:]
     misleading = [name for name in names if _ECHOED_VALUES.search(name) and re.search(r"\w", name)]
     ends = {}

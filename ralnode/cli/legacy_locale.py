@@ -19,7 +19,7 @@ def escape_missing_letters() -> None:
 
 
 def decode_as_utf8(typed: str) -> str:
-    """Read an argument as UTF-8 if its bytes are valid UTF-8, as those of a name that `ls` or `get` has written are.
+    """Read an argument as UTF-8 if its bytes are valid UTF-8. That is the case for a name that `ls` or `get` has written.
 
     Any other argument keeps the meaning that the locale gives it.
     """

@@ -55,7 +55,7 @@ _NO_CONTENTS = ContentsChanged()
 
 
 class _StartOverError(Exception):
-    """Rolls back a group commit, so that it can run again without a refused change."""
+    """Ends a group commit with a rollback, so that the commit can run again without a refused change."""
 
 
 def _is_table_fault(error: Exception) -> bool:
@@ -190,8 +190,8 @@ class NamespaceStore:
         each change that has run, and one event for them all. The caller must pass the remaining changes again.
 
         A change that raises fails alone. If it has already written, the whole transaction is rolled back, and the changes
-        before it run again and are committed. The commit ends there, so that many refusals do not repeat the same work.
-        A disk error or damage rolls back all changes and raises LocalError.
+        before it run again and are committed. The changes after it wait for the next call, so that each further refusal
+        does not repeat the same work. A disk error or damage rolls back all changes and raises LocalError.
 
         A savepoint for each change would lose data. Before 3.50.2, SQLite can write invalid frames into the WAL when it
         commits after a partial rollback, and the next start then drops that commit and all later ones.
@@ -209,7 +209,7 @@ class NamespaceStore:
     def _commit_unrefused(
         self, works: Sequence[Callable[[WriteBatch], T]], refusals: dict[int, Exception], now_ms: int
     ) -> tuple[list[T | Exception], NamesChanged]:
-        """Commit the changes whose positions are not in `refusals`, and add further refusals there.
+        """Commit the changes whose positions are not in `refusals`. Add the error of each change that raises to `refusals`.
 
         Roll back and raise `_StartOverError` if a refused change has written, or if no change has succeeded before it.
         """

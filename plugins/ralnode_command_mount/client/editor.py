@@ -193,7 +193,10 @@ class Editor:
         return await (self._reader.holes(inode.entry) if content is None else content.holes())
 
     async def _free_bytes(self, path: str) -> int:
-        """Return the pool's free room. A quota has counted a file's holes already, and refuses its growth by itself."""
+        """Return the pool's free room, ignoring quotas if the node can.
+
+        A quota has charged for the file's holes already, and is checked anyway when the file grows.
+        """
         if messages.POOL_ROOM in self._node.features:
             return int((await self._node.ask(messages.PoolRoom(path))).value)
         _, free_bytes = (await self._node.ask(messages.Space(path))).value

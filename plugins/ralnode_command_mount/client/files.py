@@ -178,8 +178,8 @@ class FileHandlers:
         return abi.SIZE_OUT.pack(await self._change(target, copy))
 
     async def fallocate(self, request: Request, offset: int, size_bytes: int, mode: int) -> None:
-        """Allocate a range or punch a hole. If allocating were unsupported, glibc would write zeros instead, unseen by
-        the program.
+        """Allocate a range or punch a hole. Allocating must be supported, because glibc would otherwise silently fill the
+        range with zeros.
         """
         inode = self._inodes[request.inode_id]
         if mode == abi.ALLOCATE:

@@ -1,7 +1,7 @@
 """Remembers the processes of a node's mounts, because a frozen mount does not reconnect after a restart of the node.
 
 The list is a state document of the store. It is bounded by dropping the ended processes at each start and connection.
-It is saved with the boot id, because after a reboot its IDs belong to other processes.
+It is saved with the boot id, because after a reboot the same PIDs belong to other processes.
 A mount outside the node's PID namespace cannot be remembered.
 """
 
@@ -46,7 +46,7 @@ class MountProcesses:
         self._saved_boot_id = b""
 
     async def load(self) -> None:
-        """Read the list that the previous run has saved, and drop it if that run is known to be of another boot."""
+        """Read the list that the previous run has saved, and drop it if the machine is known to have rebooted since."""
         documents = await self._storage.load_state(_STATE_KEY)
         with suppress(KeyError, ValueError, TypeError):
             self._saved = {int(pid): str(identity) for pid, identity in json.loads(documents[_STATE_KEY])}

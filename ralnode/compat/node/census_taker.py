@@ -38,6 +38,7 @@ class _Count:
 
     census: Census
     number: int
+    """The position of this count among all that the node has begun, from 1."""
     state: object
     """The result of `_state_of`, or None if a peer did not answer."""
     live: frozenset[NodeId]
@@ -78,7 +79,7 @@ class CensusTaker:
         return _outdated_census(node, self._last)
 
     async def _take_since(self, node: CompatAccess, next_number: int, names: Sequence[str], *, fresh: bool) -> Census:
-        """Wait for a usable census. The count `next_number` is the first that begins after the request."""
+        """Wait for a usable census. Counts from `next_number` on began after the request, so they are always usable."""
         while True:
             last = self._last
             if last is not None and last.number >= next_number:
@@ -131,7 +132,7 @@ def _state_of(engine: PoolView) -> object:
 
 
 def _may_lag(engine: PoolView, last: _Count, names: Sequence[str]) -> bool:
-    """Tell whether the pool is so large that it need not be counted again yet."""
+    """Tell whether the last count may be reused: the pool is large, no new count is due, and `names` were counted."""
     if len(engine.table) <= SMALL_POOL_BLOCKS_MAX or time.monotonic() >= last.due_seconds:
         return False
     return all(name in last.census.positions for name in names)

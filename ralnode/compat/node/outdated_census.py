@@ -43,7 +43,7 @@ def correct_outdated(old: Census, engine: PoolView, entries: Sequence[EntryStatu
 
 
 def _is_counted(old: Census, engine: PoolView, entry: EntryStatus) -> bool:
-    """Tell whether the old figures still describe an entry. A changed folder usually keeps most of its blocks."""
+    """Tell whether the old figures still describe an entry. They do for a changed folder, which keeps most blocks."""
     if entry.name not in old.positions:
         return False
     return entry.is_folder or engine.content_set.changed_at(entry.name) <= old.turn
@@ -69,8 +69,8 @@ def _carry_over(old: Census, positions: Mapping[str, int], counted: Mapping[str,
 
 
 def _subtract_offline_node(census: Census, owned: Numbers, linked: Numbers) -> None:
-    """Remove an offline node's replicas. The census does not say which blocks they were, so every level of a histogram
-    loses as many as the node could have held.
+    """Remove an offline node's replicas. The census does not say which blocks the node held. So on every level of a
+    histogram, as many blocks as it could have held move down by one.
     """
     lowered = np.minimum(census.histograms[:, 1:], owned[:, np.newaxis])
     census.histograms[:, 1:] -= lowered
@@ -96,7 +96,7 @@ def _leaf_counts(engine: PoolView, positions: Mapping[str, int]) -> dict[int, in
 
 
 def _estimate_uncounted(census: Census, position: int, entry: EntryStatus, leaf_count: int) -> None:
-    """Give an entry that was not counted only the replicas that its health proves."""
+    """Fill in an entry that was not counted. It gets only the replicas that its health proves."""
     level = 0
     if is_safe(entry.health):
         level = min(entry.copies, *entry.other_copies, _TOP_LEVEL)

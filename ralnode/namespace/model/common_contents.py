@@ -174,8 +174,10 @@ class CommonContents:
 
     @contextmanager
     def _updating(self) -> Iterator[None]:
-        """Enclose an update of the temporary tables, in a transaction of its own unless one is open. If it fails, the
-        stamps differ, and the caller must roll back its open transaction.
+        """Enclose an update of the temporary tables, in a transaction of its own unless one is open.
+
+        After a failure the stamp in the table is outdated, so `catch_up` starts afresh. A caller with an open
+        transaction must roll it back.
         """
         self._stamp += 1
         with ExitStack() as stack:

@@ -1,4 +1,4 @@
-"""`UndoLog` rolls back the state that changes keep in memory, together with their transaction.
+"""`UndoLog` restores the in-memory state that a change has altered, when that change's transaction is rolled back.
 
 A change runs again if another change of its group commit is refused. It must then find the same state as the first time.
 """

@@ -56,7 +56,7 @@ class _RecentNames:
         self._changes[path] = time.monotonic(), change
 
     def _forget(self, batch: WriteBatch, path: str) -> None:
-        """Forget the change of a name, and have a rollback bring it back."""
+        """Forget the latest change of a name. A rollback restores it."""
         earlier = self._changes.pop(path, None)
 
         def restore() -> None:

@@ -176,7 +176,7 @@ class NamespaceDb:
                     self._waiting[:0] = works[answered_count:]
 
     async def _write(self, works: Sequence[_Work]) -> int:
-        """Make one commit of the first changes, answer them, and return their number."""
+        """Commit one or more changes from the front of `works`, answer them, and return their number."""
         try:
             async with self._lock:
                 write = partial(self.store.write, [work.run for work in works], self._clock().unix_ms)

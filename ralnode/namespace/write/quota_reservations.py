@@ -64,7 +64,7 @@ def reserve(batch: WriteBatch, key: str, version: NewVersion, ahead_bytes: int) 
 @contextmanager
 def redeeming(batch: WriteBatch, key: str, version: NewVersion) -> Iterator[None]:
     """Use a reservation up, and evict the trash that its version needs. The body writes that version, which no quota
-    refuses. The reservation's owner removes the empty entry.
+    refuses. The reservation stays listed with 0 bytes until its owner removes it.
     """
     _restore_on_rollback(batch, key)
     if key in batch.table.reserved_quota:

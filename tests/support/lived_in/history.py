@@ -126,7 +126,7 @@ class History:
             self._write("home", self._dice.randint(*_NOTE_BYTES))
 
     def _fill(self, folder, percent, size_range):
-        """Write files until the old pool is so full, or has refused several."""
+        """Write files until the old pool is `percent` full, or has refused several of them."""
         wanted_bytes = round(self._old.room_bytes() * percent / 100)
         refused_count = 0
         while refused_count < _REFUSED_COUNT_MAX and not self._has_waited_too_long():

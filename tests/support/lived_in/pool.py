@@ -108,7 +108,7 @@ class LivedPool:
     def _start_machine(self, name, capacity_bytes):
         """Start a new machine. The first one founds the pool itself, since only then does it get a new pool's features."""
         machine = self._pool.machine(name, gateway="s3")
-        machine.is_founder = False  # That mark stands in for a real founding, and only for this checkout.
+        machine.is_founder = False  # That flag only simulates a founding, and works only for this checkout.
         machine.s3_port = int(machine.gateway_url.rpartition(":")[2])
         machine.add_webdav()
         machine.configure(machine.config.read_text().replace("400 MB", f"{capacity_bytes} B"))
@@ -211,7 +211,7 @@ class LivedPool:
 
 
 def _is_state_noticed(node, running):
-    """Tell whether a node of a status counts as online if it runs, and has been left out of the plan if it is off."""
+    """Tell whether a status shows a running node as online, or a stopped node as offline and out of the plan."""
     if node["id"] in running:
         return node["liveness"] == "alive"
     return node["liveness"] != "alive" and not node["repair_in_seconds"] and not node["planned_count"]

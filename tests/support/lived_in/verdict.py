@@ -24,7 +24,7 @@ class Answer:
     seconds: float
     """The elapsed time. It is shown but never judged, because it depends on the load of the computer."""
     level_bytes: int
-    """The size of the pool's files, without the trash, if this write is counted among them."""
+    """The size of the pool's files plus this write, without the trash."""
     refusal: str = ""
     is_safe: bool = False
     """Whether the write was acknowledged, and later found whole with its copies."""
@@ -53,7 +53,10 @@ class Phase:
         return [write for write in self.writes if write.old.is_safe and not write.new.is_safe]
 
     def has_equal_work(self) -> bool:
-        """Tell whether the CPU times can be compared. They cannot if only the new version took over a quarter of the writes."""
+        """Tell whether the CPU times can be compared.
+
+        They cannot if the new version stored more than a quarter of the writes while the old one refused them.
+        """
         extra = [write for write in self.writes if write.old.refusal and not write.new.refusal]
         return 4 * len(extra) <= len(self.writes)
 
