@@ -214,4 +214,4 @@ def _is_state_noticed(node, running):
     """Tell whether a status shows a running node as online, or a stopped node as offline and out of the plan."""
     if node["id"] in running:
         return node["liveness"] == "alive"
-    return node["liveness"] != "alive" and not node["repair_in_seconds"] and not node["planned_count"]
+    return node["liveness"] == "dead" and node["repair_in_seconds"] is None
