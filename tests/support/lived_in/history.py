@@ -38,7 +38,7 @@ def choose_capacities(dice):
 class History:
     """Plays the history on two `LivedPool`s, and records it in `phases` and `held_bytes`, as `Verdict` takes them.
 
-    Percentages refer to the room that the old version states. `announce` is called with the name of each phase.
+    Percentages refer to the room that the old version states for its empty pool. `announce` is called with the name of each phase.
     """
 
     def __init__(self, old, new, dice, announce):
@@ -49,6 +49,7 @@ class History:
         self._announce = announce
         self._unaudited = []
         self._write_count = 0
+        self._room_bytes = 0
         self.phases = []
         self.held_bytes = 0
 
@@ -57,6 +58,7 @@ class History:
             pool.make_folder("home")
             pool.make_folder("surplus")
         self._wait_for_rest()
+        self._room_bytes = self._old.free_bytes()
         with self._phase("small writes, empty pool"):
             self._write_notes(60)
         with self._phase("adding a library"):
@@ -127,7 +129,7 @@ class History:
 
     def _fill(self, folder, percent, size_range):
         """Write files until the old pool is `percent` full, or has refused several of them."""
-        wanted_bytes = round(self._old.room_bytes() * percent / 100)
+        wanted_bytes = round(self._room_bytes * percent / 100)
         refused_count = 0
         while refused_count < _REFUSED_COUNT_MAX and not self._has_waited_too_long():
             lacking_bytes = wanted_bytes - self._old.level_bytes()

@@ -160,8 +160,8 @@ class LivedPool:
         """Return the size of the files, without the trash."""
         return sum(size_bytes for size_bytes, _ in self._files.values())
 
-    def room_bytes(self):
-        """Return how much the pool says that it can hold in all."""
+    def free_bytes(self):
+        """Return how much further content the pool says that it can hold."""
         return self._machines[WRITERS[0]].status()["storable_bytes"]
 
     def cpu_seconds(self):
