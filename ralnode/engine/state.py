@@ -127,7 +127,9 @@ class EngineState:
         self.failed_syncs = FailureStreaks()
         self.failed_delta_pulls = FailureStreaks()
         self.sync_scheduler = SyncScheduler(me.id, self.membership, options.rounds, rng)
-        self.anti_entropy = AntiEntropy(gossip, self.node_records, self.content_set, self.sync_scheduler)
+        self.anti_entropy = AntiEntropy(
+            gossip, self.node_records, self.content_set, self.sync_scheduler, self.has_planned_blocks
+        )
         self.burst = BurstDetector()
         self.pace = Pace(me.id, self.burst)
         self.record_schedule = RecordSchedule(
@@ -138,6 +140,12 @@ class EngineState:
             self.pace,
         )
         self.clocks = ClockGuard(self.me, self.membership, self.node_records, self.content_set, self.name)
+
+    def has_planned_blocks(self) -> bool:
+        """Tell whether the plan covers every known file, and this node holds all blocks that the plan gives it."""
+        if self.interiors.count or self.indexer.is_busy:
+            return False
+        return self.table.is_planned and not self.table.figures().missing_count
 
     def wake_releaser(self, now: Instant) -> None:
         """Have the releaser try a batch within a second.

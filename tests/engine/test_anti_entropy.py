@@ -43,7 +43,7 @@ class Side:
         self.name = name
         self.publish(1000)
         self.rounds = SyncScheduler(self.id, self, RoundOptions(1e9, 1e9), Random(1))
-        self.exchange = AntiEntropy(NoGossip(), self.node_records, self.content_set, self.rounds)  # type: ignore[arg-type]
+        self.exchange = AntiEntropy(NoGossip(), self.node_records, self.content_set, self.rounds, lambda: True)  # type: ignore[arg-type]
 
     def publish(self, capacity_bytes: int) -> None:
         self.node_records.put_node(NodeInfo(self.id, self.name, capacity_bytes), NOW)

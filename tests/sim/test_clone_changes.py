@@ -22,6 +22,9 @@ class Clones:
         self.cluster.run(5)
         self.later = self.cluster["n0"]
         self.earlier = self.cluster.copy_of("n0")
+        self.earlier.stop()
+        self.earlier.disk.put(self.cluster.world.blocks(self.later.disk.stored()))
+        self.earlier.start()
         self.cut()
         for name in writers:
             content = self.cluster.world.contents.make(name, 1, 1000, 1, 0, None)
@@ -111,3 +114,20 @@ def test_every_machine_names_the_command_for_a_node_without_a_service(parts):
         warning = status_of(each).nodes[0].warning
         assert "`ralnode run --data NEW_FOLDER --join CODE` on the copy" in warning
         assert "install" not in warning
+
+
+@pytest.mark.parametrize("caller", ["earlier", "later"])
+def test_a_node_does_not_stop_for_a_clone_that_has_its_names_without_their_blocks(parts, caller):
+    clones = Clones(parts, [])
+    clones.cut()
+    content = clones.cluster.world.contents.make("only here", 1, 1000, 1, 0, None)
+    assert clones.later.add(content)
+    earlier = clones.earlier
+    delta = clones.later.serve_names(EMPTY_VECTOR)  # as a third node would pass it on
+    earlier.send_event(earlier.names.names.merge(delta, earlier.now.unix_ms, None))
+    clones.cluster.run(10)
+    clones.cluster.heal()
+    clones.meet(caller)
+    assert clones.later.is_up
+    assert clones.later.engine.content_set.version_vector == earlier.engine.content_set.version_vector
+    assert REMEDY in status_of(clones.later).clone_warning

@@ -8,7 +8,7 @@ the namespace's vector digest; if those differ, `Cluster` pulls the namespace se
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -48,8 +48,14 @@ class AntiEntropy:
     """
 
     def __init__(
-        self, gossip: Gossip, node_records: NodeRecords, content_set: ContentSet, rounds: SyncScheduler
+        self,
+        gossip: Gossip,
+        node_records: NodeRecords,
+        content_set: ContentSet,
+        rounds: SyncScheduler,
+        has_planned_blocks: Callable[[], bool],
     ) -> None:
+        self._has_planned_blocks = has_planned_blocks
         self.run = 0
         self._started_at = 0.0
         self._clone_heard_at = float("-inf")
@@ -80,9 +86,13 @@ class AntiEntropy:
         return now.seconds < self._clone_heard_at + _CLONE_CONTACT_SECONDS
 
     def _vector_for_clone(self) -> VersionVector | None:
-        """Return the version vector to show to a clone, or None if the namespace was lost or the vector is too large."""
+        """Return the version vector to show to a clone, which may stop because of it. Return None if the vector is too
+        large, or if this node lacks some names or blocks of the changes in it.
+        """
         vector = self._content_set.version_vector
-        return None if self._content_set.is_lost or len(vector) > _CLONE_WRITERS_MAX else vector
+        if self._content_set.is_lost or len(vector) > _CLONE_WRITERS_MAX:
+            return None
+        return vector if self._has_planned_blocks() else None
 
     # --- who has updates --------------------------------------------------------------------------------------------
 

@@ -46,7 +46,10 @@ from ralnode.engine.state import Change, EngineState
 from ralnode.engine.version_vector import VersionVector
 
 _MAINTAIN_SECONDS: Final = 3600.0
-_STALE_RECORD: Final = "other machines know newer records of this node: its disk was lost, or it has a clone"
+_STALE_RECORD: Final = (
+    "other machines know newer records of this node. That is harmless after its disk was lost or restored. "
+    "Otherwise this machine is a copy of another, or has one"
+)
 CUT_OFF_WARNING: Final = "no other machine can reach it, so the others store its copies too"
 
 

@@ -2,7 +2,7 @@
 
 A run that has ended sends nothing, so neither a restart nor a new address is mistaken for a clone. Neither machine can
 tell which of them is the copy. A node therefore stops only if the clone started clearly earlier, and has shown that it
-has all of this node's changes. Otherwise both run and warn.
+has all of this node's changes, with their blocks. Otherwise both run and warn.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ def clone_remedy(cloned: NodeInfo) -> str:
     """Return the sentence, without its full stop, that says how the copy of a node becomes a second machine."""
     if cloned.is_run_by_hand:
         return (
-            "To make it a second machine, give the copy another host name, stop its node, and run "
+            "To make the copy a second machine, give it another host name, stop its node, and run "
             f"`ralnode run --data NEW_FOLDER --join CODE` {ON_THE_COPY}"
         )
-    return f"To make it a second machine, run `sudo ralnode install --new-node` {ON_THE_COPY}"
+    return f"To make the copy a second machine, run `sudo ralnode install --new-node` {ON_THE_COPY}"
 
 
 class OwnClone:
@@ -45,7 +45,7 @@ class OwnClone:
         self._logged_at = float("-inf")
         self._has_been_ahead = False
         """Whether a clone has lacked changes of this node since its start. This node then keeps running even if the clone
-        catches up, because peers may give the clone those rows without their blocks.
+        catches up, so that it does not stop in the middle of the remedy.
         """
 
     def met(self, body: SyncBody, seen_at: Address, now: Instant) -> list[Effect]:

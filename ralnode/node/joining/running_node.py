@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api import ClusterStatus, Liveness, RefusedError, UnavailableError
-from ralnode.api._joining import OTHER_POOL, join_fault
+from ralnode.api._joining import ON_THE_COPY, OTHER_POOL, join_fault
 from ralnode.cli.client import NodeClient
 from ralnode.cli.commands.stop import wait_until_gone
 from ralnode.identity.data_dir import LOCK_FILE, Standing, read_standing
@@ -67,7 +67,8 @@ def check_inviter_is_no_clone(client: NodeClient, code: JoinCode) -> None:
     except UnavailableError as error:
         raise RefusedError(
             "this machine has not joined, because its node has stopped. A node does that when it meets an older clone of "
-            f"itself, and its log then names the command to run on the copy. Details: {error}"
+            f"itself, and its log then has the remedy. For a service, run `sudo ralnode install --new-node` {ON_THE_COPY}. "
+            f"Details: {error}"
         ) from error
 
 
