@@ -7,7 +7,7 @@ from random import Random
 import pytest
 from names.name_tables import Tables, content
 
-from ralnode.api import RalnodeError
+from ralnode.api import RalnodeError, StorageFullError
 from ralnode.namespace.model import content_refs
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import DAY_MS
@@ -200,3 +200,15 @@ def test_contents_are_described_although_the_temporary_tables_cannot_grow():
     node.table.db.execute("PRAGMA temp.max_page_count = 1")
     assert [source.file_count for source in all_sources(node.names, 100)] == [MANY]
     assert not node.table.number("SELECT count(*) FROM common_rows")
+
+
+def test_a_removal_passes_when_it_is_repeated_although_the_temporary_tables_cannot_grow():
+    (node,) = open_tables(2).nodes
+    node.change(lambda batch: [batch.rows.insert_live(f"many/{number}", EQUAL, b"") for number in range(MANY)])
+    node.table.db.executescript("DELETE FROM common_stamp; DELETE FROM common_rows")
+    node.table.db.execute("INSERT INTO sizes VALUES(zeroblob(200000), 0)")
+    node.table.db.execute("PRAGMA temp.max_page_count = 1")
+    with pytest.raises(StorageFullError):  # `NamespaceDb.remove` repeats a removal after this error
+        node.change(lambda batch: batch.erase("many/1"))
+    node.change(lambda batch: batch.erase("many/1"))
+    assert [source.file_count for source in all_sources(node.names, 100)] == [MANY - 1]

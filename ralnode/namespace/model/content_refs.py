@@ -66,6 +66,8 @@ class ContentRefs:
         self._common = CommonContents(table)
         self._described: set[Root] = set()
         """The contents with many rows that the running pass of `sources_after` has returned."""
+        self._has_failed_change = False
+        """Whether the temporary tables have just failed a change on a full disk. Its repetition then does without them."""
 
     def sources_of(self, roots: Iterable[Root]) -> list[Source]:
         """Return a `Source` for each of these roots that some row refers to, in ascending order of root."""
@@ -97,10 +99,15 @@ class ContentRefs:
         """
         was_in_transaction = self._table.db.in_transaction
         try:
-            return self._describe_with_common(roots, frequent)
+            if not self._has_failed_change:
+                return self._describe_with_common(roots, frequent)
         except sqlite3.Error as error:  # a node must start on a full disk, where the temporary tables cannot grow
-            if not is_full(error) or was_in_transaction:  # no commit may follow a statement that has failed
+            if not is_full(error):
                 raise
+            if was_in_transaction:  # no commit may follow a statement that has failed
+                self._has_failed_change = True
+                raise
+        self._has_failed_change = False
         found = sources_of(self._table, roots)
         frequent.update(roots)
         return found
