@@ -192,3 +192,13 @@ async def test_a_failed_count_fails_its_request_but_not_the_node(attic, counts):
         await ask(attic, "status")
     counts.error = None
     assert (await ask(attic, "status"))["histogram"] == [0, 0, 0, 0]
+
+
+async def test_a_failed_later_count_leaves_the_status_with_the_last_one(attic, home, counts):
+    await store(attic, home, "film", 2)
+    counted = await ask(attic, "status")
+    counts.error = MemoryError("too many blocks")
+    await store(attic, home, "song", 1)
+    status = await ask(attic, "status")
+    assert by_name(status)["film"]["histogram"] == by_name(counted)["film"]["histogram"]
+    assert status["count_age_seconds"] > 0

@@ -9,7 +9,6 @@ import asyncio
 import logging
 import time
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
@@ -73,9 +72,12 @@ class CensusTaker:
         next_number = self._begun_count + 1
         while self._last is None:
             await self._await_count(node)
-        with suppress(TimeoutError):
+        try:
             async with asyncio.timeout(WAIT_SECONDS_MAX):
                 return await self._take_since(node, next_number, names, fresh=False)
+        except Exception as error:
+            if error is not self._error and not isinstance(error, TimeoutError):
+                raise
         return _outdated_census(node, self._last)
 
     async def _take_since(self, node: CompatAccess, next_number: int, names: Sequence[str], *, fresh: bool) -> Census:

@@ -116,7 +116,7 @@ TABLE: Final[Mapping[str, tuple[Spec, ...]]] = {
         Spec("ralnode_sources", "gauge", "As ralnode_files; every lack of copies is `repairing`", ("health",)),
         Spec("ralnode_blocks", "gauge", "Blocks by their copies on nodes that answer", ("copies",)),
         Spec("ralnode_unreachable_blocks", "gauge", "Blocks that no node that answers can serve"),
-        Spec("ralnode_count_age_seconds", "gauge", "Age of the count of these blocks if it is outdated, else 0"),
+        Spec("ralnode_count_age_seconds", "gauge", "Age of the count behind ralnode_blocks if it is outdated, else 0"),
         Spec("ralnode_deficit_bytes", "gauge", "The same as ralnode_missing_bytes"),
         Spec("ralnode_leftover_bytes", "gauge", "Copies of no file, as `ralnode leftovers` counted last"),
         Spec("ralnode_node_used_bytes", "gauge", "Space used, cache included", ("node", "id")),
