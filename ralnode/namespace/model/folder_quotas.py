@@ -27,7 +27,6 @@ from ralnode.namespace.model.rows import NEVER, Content, Row, decode_facts, entr
 from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.model.trash import count_rows, trash_advice
 from ralnode.namespace.retention.eviction import (
-    EARLY_RANK,
     STEP_CONTENTS_MAX,
     STEP_PARTS,
     EvictionRules,
@@ -218,7 +217,7 @@ def _room_in_quota(
 def _rows_of_step(victims: Iterator[Victim], step_bytes: int) -> list[Row]:
     """Return the rows of the next week-old victims, for as long as their contents fit into `step_bytes`."""
     found: list[Row] = []
-    for victim in islice((each for each in victims if each.rank != EARLY_RANK), STEP_CONTENTS_MAX):
+    for victim in islice((each for each in victims if each.is_week_old), STEP_CONTENTS_MAX):
         step_bytes -= victim.rows[0].content.size_bytes
         if step_bytes < 0:
             break

@@ -49,6 +49,11 @@ class Victim(NamedTuple):
     rank: int = EARLY_RANK
     """The sort key for eviction, lowest first. It is the latest end among the rows that qualify by their age."""
 
+    @property
+    def is_week_old(self) -> bool:
+        """Tell whether every row of this content is at least a week old."""
+        return bool(self.rows) and all(row.ended <= self.rank for row in self.rows)
+
 
 class TrashPosition(NamedTuple):
     """A place among the ended rows, which are sorted by these three columns."""

@@ -186,3 +186,11 @@ async def test_a_folder_at_its_quota_evicts_a_step_of_its_old_trash(attic):
     assert await trash_count() == 2
     await put(403)
     assert await trash_count() == 1, "the young trash has not stayed"
+
+
+def test_a_content_with_a_young_intermediate_version_is_not_week_old():
+    old_row, young_row = SimpleNamespace(ended=5), SimpleNamespace(ended=9)
+    assert eviction.Victim(b"root", 1, [old_row], rank=5).is_week_old
+    assert not eviction.Victim(b"root", 1, [old_row, young_row], rank=5).is_week_old
+    assert not eviction.Victim(b"root", 1, [young_row]).is_week_old
+    assert not eviction.Victim(b"", 1, []).is_week_old
