@@ -45,7 +45,10 @@ class Candidates:
 
     def without(self, numbers: Numbers) -> Candidates:
         """Return the candidates that are not among these contents."""
-        return self[~np.isin(self.numbers, numbers)] if len(numbers) else self
+        if not len(numbers):
+            return self
+        are_among = np.isin(self.numbers, numbers)
+        return self[~are_among] if are_among.any() else self
 
     def merged_with(self, others: Candidates) -> Candidates:
         """Return both lists in one order. They must have no content in common."""
