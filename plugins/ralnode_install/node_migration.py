@@ -292,11 +292,9 @@ def _choose_user_node(layout: Layout, found: Path | None, choice: Choice, plan: 
     if found is None:
         chosen = None if choice.is_new else named or user_nodes.choose(nodes, choice.invoker)
     elif choice.is_new or (named and named.folder != found):
-        advice = f"sudo systemctl stop ralnode && sudo mv {shlex.quote(str(found))} {shlex.quote(f'{found}.old')}"
-        if choice.is_new:
-            advice = "sudo ralnode install --new-node --yes"
         raise RefusedError(
-            f"the service already has a node, in {found}. Nothing was changed. To set it aside: {advice}"
+            f"the service already has a node, in {found}. Nothing was changed. To set it aside: "
+            f"sudo systemctl stop ralnode && sudo mv {shlex.quote(str(found))} {shlex.quote(f'{found}.old')}"
         )
     else:
         chosen = None if _is_service_owned(layout, found) or read_marker(found) else user_nodes.in_folder(found, nodes)
