@@ -15,6 +15,7 @@ from lived_in.verdict import Phase, Write
 _CAPACITIES_MB = (150, 180, 210)
 _NOTE_BYTES = (2_000, 45_000)
 _PHOTO_BYTES = (60_000, 250_000)
+_CLIP_BYTES = (500_000, 1_500_000)
 _FILM_BYTES = (1_000_000, 12_000_000)
 _LIBRARY_FILE_BYTES = (2_000, 14_000)
 _LIBRARY_COUNT = 3000
@@ -87,8 +88,8 @@ class History:
                 pool.switch_on()
         self._audit()
 
-        with self._phase("filling to 93 %, trash gives way"):
-            self._fill("home", 93, _FILM_BYTES)
+        with self._phase("filling until trash gives way"):
+            self._fill_until_eviction()
         with self._phase("small writes, trash gives way"):
             self._write_notes(100)
         self._audit()
@@ -137,6 +138,18 @@ class History:
                 return
             write = self._write(folder, min(lacking_bytes, self._dice.randint(*size_range)))
             refused_count += bool(write.old.refusal)
+
+    def _fill_until_eviction(self):
+        """Write files until both pools have evicted some trash, or have refused several. The files are so small that
+        most of the trash remains.
+        """
+        before = {pool: pool.trash_bytes() for pool in self._pools}
+        refused_count = 0
+        while refused_count < _REFUSED_COUNT_MAX and not self._has_waited_too_long():
+            if all(pool.trash_bytes() < before[pool] for pool in self._pools):
+                return
+            write = self._write("home", self._dice.randint(*_CLIP_BYTES))
+            refused_count += bool(write.old.refusal or write.new.refusal)
 
     def _has_waited_too_long(self):
         answers = [answer for write in self.phases[-1].writes for answer in (write.old, write.new)]

@@ -164,6 +164,9 @@ class LivedPool:
         """Return how much further content the pool says that it can hold."""
         return self._machines[WRITERS[0]].status()["storable_bytes"]
 
+    def trash_bytes(self):
+        return self._machines[WRITERS[0]].status()["trash_bytes"]
+
     def cpu_seconds(self):
         """Return the CPU time that the nodes and the mounts have used so far."""
         pids = [machine.process.pid for machine in self._running()]
