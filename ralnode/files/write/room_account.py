@@ -29,6 +29,10 @@ from ralnode.files.write.stalls import peers_backlog_bytes
 NOTHING: Final[BytesByCopies] = {}
 DIP_SECONDS: Final = 30.0
 """The longest that an offer dips between the deletion of blocks and the return of their space."""
+_RECOVERY_SECONDS: Final = 16.0
+"""The time after a removal in which a peer measures its freed space and announces its offer. A write that waits this long
+is still refused before an SMB client gives up, after 20 seconds.
+"""
 
 
 @dataclass(eq=False, slots=True)
@@ -137,7 +141,7 @@ class RoomAccount:
         counts, because a drop that the growing databases have caused is permanent.
         """
         recent = self.recent_offers()
-        was_removed = time.monotonic() < self._removed_at + DIP_SECONDS
+        was_removed = time.monotonic() < self._removed_at + _RECOVERY_SECONDS
         if was_removed or self._engine.is_freeing or peers_backlog_bytes(self._engine):
             return recent
         return self.current_offers()

@@ -261,14 +261,30 @@ async def test_a_write_that_cannot_fit_is_refused_without_a_pause_if_nothing_was
             await put(solo, "more", size_bytes)
 
 
+async def erase_a_file(node):
+    await put(node, "film", 20 * MB)
+    await put(node, "erased", MB)
+    await node.namespace_db.remove(lambda batch: batch.erase("erased"))
+    await until(lambda: node.engine.table.is_swept and not node.engine.is_freeing)
+
+
 async def test_a_write_waits_for_an_offer_that_has_dipped_after_a_deletion(tmp_path, monkeypatch):
     monkeypatch.setattr("ralnode.files.write.room_account.DIP_SECONDS", 600)
+    monkeypatch.setattr("ralnode.files.write.room_account._RECOVERY_SECONDS", 600)
     async with machines(tmp_path, solo=40) as (solo,):
-        await put(solo, "film", 20 * MB)
-        await put(solo, "erased", MB)
-        await solo.namespace_db.remove(lambda batch: batch.erase("erased"))
-        await until(lambda: solo.engine.table.is_swept and not solo.engine.is_freeing)
+        await erase_a_file(solo)
         with monkeypatch.context() as dip:
             size_bytes = await lower_offer(solo, dip)
             note_pauses(monkeypatch, dip.undo)
+            await put(solo, "more", size_bytes)
+
+
+async def test_a_write_does_not_wait_for_an_offer_that_has_had_its_time_to_recover(tmp_path, monkeypatch):
+    monkeypatch.setattr("ralnode.files.write.room_account.DIP_SECONDS", 600)
+    monkeypatch.setattr("ralnode.files.write.room_account._RECOVERY_SECONDS", 0)
+    async with machines(tmp_path, solo=40) as (solo,):
+        await erase_a_file(solo)
+        size_bytes = await lower_offer(solo, monkeypatch)
+        note_pauses(monkeypatch, lambda: pytest.fail("the write has waited"))
+        with pytest.raises(StorageFullError):
             await put(solo, "more", size_bytes)
