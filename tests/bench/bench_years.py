@@ -11,7 +11,7 @@ import subprocess
 import sys
 import time
 import traceback
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -189,9 +189,29 @@ def trash() -> Iterator[Figure]:
         in_a_run = measure(sides, lambda each: each.s3.put(_small_files(TRASH_WRITE_COUNT), 1))
         assert IS_SMALL or old.first.status()["trash_bytes"] < trash_bytes, "the writes have evicted no trash"
         spaced = measure(sides, write_now_and_then)
+        mounted = _write_through_mounts(sides)
     what = f"CPU of a small write to a full pool with {TRASH_COUNT:,} old files in its trash ÷ an empty pool's"
     yield _cpu_ratio(f"{what}, in a run", *in_a_run, TRASH_WRITE_COUNT, 1.5)
     yield _cpu_ratio(f"{what}, a minute apart", *spaced, SPACED_WRITE_COUNT, 1.5)
+    if mounted:
+        yield _cpu_ratio(f"{what}, in a mount after df", *mounted, TRASH_WRITE_COUNT, 1.5)
+
+
+def _write_through_mounts(sides: Sequence[Side]) -> Sequence[Work]:
+    """Ask each pool's mount for its free room, which reads all old trash, and then measure small writes through it."""
+    if not has_programs("fusermount3"):
+        return []
+    if not os.access("/dev/fuse", os.W_OK):
+        leave_out("the figure of the mount, which needs /dev/fuse")
+        return []
+    with ExitStack() as mounts:
+        folders = {}
+        for each in sides:
+            mount = mounts.enter_context(Mount(each.first))
+            each.other_pids.append(mount.process.pid)
+            folders[each] = mount / ""
+            os.statvfs(folders[each])
+        return measure(sides, lambda each: write_tree(folders[each], dict(_small_files(TRASH_WRITE_COUNT, "mounted"))))
 
 
 def idle() -> Iterator[Figure]:
