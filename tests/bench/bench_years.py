@@ -13,6 +13,7 @@ import time
 import traceback
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
+from itertools import count
 from pathlib import Path
 
 from many_files import FILE_BYTES, figure
@@ -52,8 +53,7 @@ TRASH_WRITE_COUNT = sized(2000, 20)
 SPACED_WRITE_COUNT, SPACED_PAUSE_SECONDS = sized((5, 60), (1, 0.2))
 IDLE_SECONDS = sized(30, 2)
 _FILES_PER_FOLDER = 500
-_FILLING_EXCESS_BYTES = 2_000_000
-"""The stated free room is a little less than the true one."""
+_FILM_BYTES_MIN = sized(2_000_000, 500_000)
 _ANNOUNCING_SECONDS = sized(30, 1)
 """The time in which the nodes measure their data folders, and tell each other."""
 
@@ -170,7 +170,7 @@ def _has_passed_files(machine: Machine) -> bool:
 
 
 def trash() -> Iterator[Figure]:
-    """One large file fills the old pool, so that each further write needs the room of some week-old trash."""
+    """Large files fill the old pool, so that each further write needs the room of some week-old trash."""
 
     def write_now_and_then(each: Side) -> None:
         for file in _small_files(SPACED_WRITE_COUNT, "spaced"):
@@ -182,8 +182,7 @@ def trash() -> Iterator[Figure]:
         at_once(Side.start, sides)
         restart_aged(old, new, lambda past: past.add_old_trash("deleted", TRASH_COUNT, TRASH_FILE_BYTES))
         at_once(Side.rest, sides)
-        filling_bytes = old.first.status()["storable_bytes"] + _FILLING_EXCESS_BYTES
-        old.first.add("large", {"film": os.urandom(filling_bytes)})
+        _fill_until_eviction(old)
         at_once(lambda each: each.s3.put(_small_files(WARM_UP_COUNT, "warm-up"), 1), sides)
         trash_bytes = old.first.status()["trash_bytes"]
         in_a_run = measure(sides, lambda each: each.s3.put(_small_files(TRASH_WRITE_COUNT), 1))
@@ -195,6 +194,18 @@ def trash() -> Iterator[Figure]:
     yield _cpu_ratio(f"{what}, a minute apart", *spaced, SPACED_WRITE_COUNT, 1.5)
     if mounted:
         yield _cpu_ratio(f"{what}, in a mount after df", *mounted, TRASH_WRITE_COUNT, 1.5)
+
+
+def _fill_until_eviction(pool: Side) -> None:
+    """Add large files until some trash has given way. The stated free room grows as the mean block does."""
+    trash_bytes = pool.first.status()["trash_bytes"]
+    for number in count():
+        status = pool.first.status()
+        if status["trash_bytes"] < trash_bytes:
+            return
+        size_bytes = max(_FILM_BYTES_MIN, status["storable_bytes"])
+        pool.first.add(f"large-{number}", {"film": os.urandom(size_bytes)})
+        pool.rest()
 
 
 def _write_through_mounts(sides: Sequence[Side]) -> Sequence[Work]:
