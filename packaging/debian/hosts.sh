@@ -94,7 +94,8 @@ must "... and after a yes it says how to add the disk again" says 'sudo ralnode 
 cat "$place/said"
 must "... and the disk's old node is off" not on "$copy" systemctl is-active --quiet ralnode@disk1
 must "... and the new node is alone" counts_as "$copy" 1 1
-must "a second run does no harm" on "$copy" sudo ralnode install --new-node --yes
+on "$copy" systemctl disable --now ralnode # as an interrupted run leaves it
+must "a second run does no harm" on "$copy" sudo ralnode install --new-node --yes --now
 must "... and both old nodes are kept" test "$(keys | grep -cFf "$place/keys")" = 2
 restart "$nas" ralnode@disk1
 must "the copy joins" says 'has joined' on "$copy" sudo ralnode join "$(code_of "$nas")"

@@ -20,7 +20,8 @@ SHARES: Final = "ralnode-smb-*.service"
 
 def running() -> list[str]:
     """List the node units that are active, starting, reloading or failed."""
-    return _list("list-units", "active,activating,reloading,failed")
+    listing = systemctl("list-units", "--plain", "--no-legend", "--state=active,activating,reloading,failed", *NODES)
+    return [line.split()[0] for line in listing.splitlines() if line.strip()]
 
 
 def restart_reader() -> None:
@@ -89,12 +90,11 @@ def stop_smart() -> None:
 
 
 def enabled() -> list[str]:
-    """List the node units that start at boot."""
-    instances = Path("/etc/systemd/system").glob("*.wants/ralnode@*.service")  # no unit files, so not listed
-    return [*_list("list-unit-files", "enabled"), *(link.name for link in instances)]
+    """List the node units that start at boot.
 
-
-def _list(command: str, states: str) -> list[str]:
-    """Return the names of the node units that a listing command of systemctl shows in these states."""
-    lines = systemctl(command, "--plain", "--no-legend", f"--state={states}", *NODES).splitlines()
-    return [line.split()[0] for line in lines if line.strip()]
+    `systemctl list-unit-files` does not serve here: it omits the disks' units, and fails if no unit is enabled.
+    """
+    names = [link.name for link in Path("/etc/systemd/system").glob("*.wants/ralnode@*.service")]
+    if show("ralnode.service", "UnitFileState") == "enabled":
+        names.insert(0, "ralnode.service")
+    return names
