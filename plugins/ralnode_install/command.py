@@ -147,10 +147,15 @@ def command(
     else:
         steps = install_steps(layout, program, nodes, start=now)
     reports = []
-    for report in carry_out(steps, dry_run=dry_run):
-        reports.append(report)
-        if _is_change(report) and not is_json:
-            typer.echo(report.describe())
+    try:
+        for report in carry_out(steps, dry_run=dry_run):
+            reports.append(report)
+            if _is_change(report) and not is_json:
+                typer.echo(report.describe())
+    except KeyboardInterrupt:
+        if nodes.set_aside and not dry_run:
+            typer.echo(_describe_interruption(should_start=now), err=True)
+        raise
     if layout == Layout() and os.geteuid() == 0 and account.exists(layout):
         nodes.notes += unreadable_notes(layout)
     nodes.notes += describe_services_off(layout, is_reinstall=is_reinstall)
@@ -171,6 +176,14 @@ def command(
         raise LocalError("; ".join(f"{unit} keeps its earlier folders: {why}" for unit, why in nodes.faults.items()))
     if not (dry_run or is_json):
         typer.echo(next_step(layout))
+
+
+def _describe_interruption(*, should_start: bool) -> str:
+    """Say how to finish `--new-node`. Its first step disables the service, so a repetition needs `--now` to start it."""
+    words = list(sys.argv)
+    if should_start and "--now" not in words:
+        words.append("--now")
+    return f"interrupted. The nodes may be stopped, but nothing was deleted. To finish: sudo {shlex.join(words)}"
 
 
 def _is_change(report: StepReport) -> bool:

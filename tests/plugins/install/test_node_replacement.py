@@ -171,26 +171,46 @@ def test_a_drop_in_that_would_defeat_the_command_is_refused(copy, line):
     assert copy.contents() == before
 
 
+@pytest.fixture
+def install(copy, program, monkeypatch):
+    """Return a function that runs `install --new-node` on the copy. Without an `answer` there is no terminal."""
+    monkeypatch.setattr(command, "Layout", lambda *_: copy.layout)
+    monkeypatch.setattr(command, "this_program", lambda: program)
+    for name in ("check_upgrade", "unreadable_notes"):
+        monkeypatch.setattr(command, name, lambda *_: [])
+    monkeypatch.setattr(command, "install_steps", lambda _layout, _program, plan, start: plan.steps)
+
+    def run(*options, answer=None, user_id=0):
+        words = ["install", "--new-node", *options]
+        monkeypatch.setattr(sys, "argv", ["ralnode", *words])
+        monkeypatch.setattr(command, "os", Mock(geteuid=lambda: user_id))
+        monkeypatch.setattr(typer, "confirm", lambda *_, **__: answer)
+        app = typer.Typer()
+        app.callback()(lambda: monkeypatch.setattr(sys.stdin, "isatty", lambda: answer is not None))
+        app.command("install")(command.command)
+        return CliRunner().invoke(app, words)
+
+    return run
+
+
 @pytest.mark.parametrize(
     ("options", "answer", "is_replaced"),
     [([], None, False), (["--yes"], None, True), (["--dry-run"], None, False), ([], False, False), ([], True, True)],
 )
-def test_the_command_needs_consent(copy, program, monkeypatch, options, answer, is_replaced):
-    monkeypatch.setattr(command, "Layout", lambda *_: copy.layout)
-    monkeypatch.setattr(command, "this_program", lambda: program)
-    monkeypatch.setattr(command, "os", Mock(geteuid=lambda: 0))
-    for name in ("check_upgrade", "unreadable_notes"):
-        monkeypatch.setattr(command, name, lambda *_: [])
-    monkeypatch.setattr(command, "install_steps", lambda _layout, _program, plan, start: plan.steps)
-    monkeypatch.setattr(typer, "confirm", lambda *_, **__: answer)
-    app = typer.Typer()
-    app.callback()(lambda: monkeypatch.setattr(sys.stdin, "isatty", lambda: answer is not None))
-    app.command("install")(command.command)
+def test_the_command_needs_consent(copy, install, options, answer, is_replaced):
     before = copy.contents()
-    result = CliRunner().invoke(app, ["install", "--new-node", *options])
+    result = install(*options, answer=answer)
     if is_replaced:
         assert result.exit_code == 0, result.exception
         copy.check_replaced()
     else:
         assert copy.contents() == before
     assert isinstance(result.exception, RefusedError) == (answer is None and not options)
+
+
+def test_an_interrupted_command_says_how_to_finish(install, monkeypatch):
+    monkeypatch.setattr(command, "is_service_in_use", lambda _: True)
+    monkeypatch.setattr(node_replacement, "_rename", Mock(side_effect=KeyboardInterrupt))
+    result = install("--yes")
+    assert result.exit_code != 0
+    assert "To finish: sudo ralnode install --new-node --yes --now\n" in result.output
