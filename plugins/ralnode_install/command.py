@@ -208,9 +208,13 @@ def _plan(layout: Layout, choice: Choice) -> Plan:
     if layout != Layout():
         return Plan()
     if os.geteuid() != 0 and account.exists(layout):
-        if choice.disk:
-            raise RefusedError("the service is installed, so checking --disk needs root. Repeat this command with sudo")
-        return Plan(notes=["only root can see whether a node must be moved: sudo ralnode install --dry-run"])
+        if choice.disk or choice.is_new:
+            option = "--disk" if choice.disk else "--new-node"
+            raise RefusedError(
+                f"the service is installed, so checking {option} needs root. Repeat this command with sudo"
+            )
+        note = "only root can see whether a node must be moved: sudo ralnode install --dry-run"
+        return Plan(can_see_nodes=False, notes=[note])
     try:
         replacement = plan_replacement(layout, choice) if choice.is_new else None
         return replacement or plan_nodes(layout, choice)

@@ -99,7 +99,7 @@ def _unit_steps(
     """
     changed = set(nodes.moved)
     for unit, step in data_folder_dropin.steps(layout):
-        if unit in nodes.faults:
+        if unit in nodes.faults or not nodes.can_see_nodes:
             continue
         if not step.is_done():
             changed.add(unit)

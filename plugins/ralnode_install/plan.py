@@ -30,6 +30,8 @@ class Plan:
     """Units whose node the steps stop and set aside."""
     faults: dict[str, RalnodeError] = field(default_factory=dict)
     """Units whose node cannot be found or moved. Their drop-ins stay as they are, while an upgrade goes on."""
+    can_see_nodes: bool = True
+    """False in a dry run without root, which may be unable to read the settings that name the nodes' folders."""
     notes: list[str] = field(default_factory=list)
     """Remarks that are shown to the user after the steps."""
 

@@ -9,6 +9,7 @@ import stat
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -205,6 +206,17 @@ def test_the_user_is_made_in_the_tree_and_not_on_this_machine(tmp_path: Path, pr
 
 def drop_in(layout: Layout, unit: str) -> Path:
     return layout.at(f"/etc/systemd/system/{unit}.service.d/50-data-folder.conf")
+
+
+def test_a_dry_run_that_may_not_read_the_settings_announces_no_change_of_folders(
+    layout: Layout, program: Program, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    install(layout, program)
+    layout.config.write_text('[node]\ndata_dir = "/mnt/disk1/ralnode"\n')
+    install(layout, program)
+    monkeypatch.setattr("ralnode.internal.access.read_settings", Mock(side_effect=PermissionError))
+    steps = install_steps(layout, program, Plan(can_see_nodes=False), start=False)
+    assert states(list(carry_out(steps, dry_run=True))) == {"kept"}
 
 
 def test_a_data_folder_elsewhere_may_be_written_and_its_disk_is_waited_for(layout: Layout, program: Program) -> None:

@@ -214,3 +214,7 @@ def test_an_interrupted_command_says_how_to_finish(install, monkeypatch):
     result = install("--yes")
     assert result.exit_code != 0
     assert "To finish: sudo ralnode install --new-node --yes --now\n" in result.output
+
+
+def test_a_dry_run_without_root_is_refused_instead_of_omitting_the_nodes(install):
+    assert "checking --new-node needs root" in str(install("--dry-run", user_id=1000).exception)
