@@ -9,6 +9,7 @@ import socket
 from collections.abc import Iterator
 from typing import Final
 
+from ralnode.api._joining import ON_THE_COPY
 from ralnode.api.checks import Finding
 from ralnode.api.sockets import socket_for
 from ralnode.core.config.addresses import is_dual_stack
@@ -16,6 +17,7 @@ from ralnode_doctor.finding import Target, bad, ok, warning
 
 _CLOCK_WARNING: Final = re.compile(r"\bits clock[^;]*(; see `ralnode clock`)?(; )?")
 """The part of a node's warning that clock.py reports."""
+_CLONE_REMEDY: Final = "if the copy already has a new node, do not repeat that command; this warning ends within a day"
 
 
 def check(target: Target) -> Iterator[Finding]:
@@ -26,7 +28,7 @@ def check(target: Target) -> Iterator[Finding]:
         for me in target.status.nodes:
             text = _CLOCK_WARNING.sub("", me.other_warning).removesuffix("; ")
             if me.is_me and text:
-                remedy = "mend the cause"
+                remedy = _CLONE_REMEDY if ON_THE_COPY in text else "mend the cause"
                 if "already in use" in text:
                     remedy += "; `ss -lntup` shows which program uses the port"
                 yield warning("this machine", text, remedy)

@@ -142,6 +142,11 @@ def test_what_the_node_warns_of_is_reported(tmp_path: Path) -> None:
     assert list(ports.check(target(tmp_path, STATUS))) == []
 
 
+def test_the_warning_about_a_clone_says_that_it_outlasts_the_remedy(tmp_path: Path) -> None:
+    status = replace(STATUS, nodes=(replace(ME, warning="run `sudo ralnode install --new-node` on the copy"),))
+    assert "do not repeat" in worst(ports, "this machine", target(tmp_path, status)).remedy
+
+
 def test_only_a_warning_about_a_port_in_use_gets_advice_about_ports(tmp_path: Path) -> None:
     def remedy(text: str) -> str:
         status = replace(STATUS, nodes=(replace(ME, warning=text),))
