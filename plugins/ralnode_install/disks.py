@@ -124,7 +124,8 @@ def describe(disk: Disk, main: NodeStatus | None) -> DiskLine:
     node, place = disk.status(), (disk.unit, str(disk.folder))
     if node is not None:
         apart = " and ".join(key for key in ("host", "zone") if main and getattr(node, key) != getattr(main, key))
-        advice = apart and f"it differs from the main node in {apart}; check {disk.config}, then restart both"
+        remedy = f"restart both. If that does not help, check {disk.config}"
+        advice = apart and f"it differs from the main node in {apart}; {remedy}"
         warning = "; ".join(filter(None, (*node.warnings_below(pool_headline=""), advice)))
         state = node.activity or "online"
         return DiskLine(disk.name, node.name, *place, state, True, node.used_bytes, node.capacity_bytes, warning)
