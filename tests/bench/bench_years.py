@@ -48,8 +48,8 @@ WARM_UP_COUNT = sized(20, 1)
 UNRELATED_WRITE_COUNT, UNRELATED_PAUSE_SECONDS = sized((9, 10), (1, 0.2))
 TRASH_COUNT = sized(100_000, 600)
 TRASH_FILE_BYTES = 2000
-TRASH_WRITE_COUNT = sized(2000, 20)
-"""These writes need the room of several steps of eviction."""
+TRASH_WRITE_COUNT = sized(6000, 20)
+"""Eviction comes in bursts, so a fair average needs many steps of it."""
 SPACED_WRITE_COUNT, SPACED_PAUSE_SECONDS = sized((5, 60), (1, 0.2))
 IDLE_SECONDS = sized(30, 2)
 _FILES_PER_FOLDER = 500

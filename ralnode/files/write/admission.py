@@ -243,6 +243,20 @@ class Admission:
         await self.check_copies(request, new_bytes)
         self.room.grant(request.claim, new_bytes)
 
+    async def try_claim_room(self, path: str, claim: Claim, new_bytes: int) -> bool:
+        """Claim the pool's room for a write that need neither wait nor evict anything. Return False for any other write.
+
+        In a full pool the offers keep falling, and trash is evicted only once a fall has lasted. Until then a write
+        passes if old trash covers the fall.
+        """
+        if self.room.try_grant(claim, new_bytes):
+            return True
+        if not self.engine.content_set.trash_bytes or self.room.would_evict(claim, new_bytes):
+            return False
+        shortage_after = partial(self.room.possible_shortage, claim, new_bytes)
+        evictable = await self.trash.reclaimable_content(path, lambda some: not shortage_after(some))
+        return self.room.try_grant(claim, new_bytes, evictable)
+
     async def can_fit_copies(self, request: SpaceRequest, new_bytes: int) -> bool:
         """Tell whether the pool is sure to have the room for this much new content, or to be able to free it."""
         shortage_after = partial(self.room.possible_shortage, request.claim, new_bytes)

@@ -28,8 +28,9 @@ from ralnode.engine.events import Listed
 from ralnode.files.push.push import Push
 from ralnode.files.push.pusher import Pusher
 from ralnode.files.push.targets import Placement
+from ralnode.files.write.admission import Admission
 from ralnode.files.write.destination import Destinations
-from ralnode.files.write.room_account import Claim, RoomAccount
+from ralnode.files.write.room_account import Claim
 from ralnode.namespace.model.rows import split
 from ralnode.namespace.service.database import NamespaceDb, resolve_all
 from ralnode.namespace.write.batch import WriteBatch
@@ -80,14 +81,14 @@ class GroupCommit:
         namespace_db: NamespaceDb,
         destinations: Destinations,
         pusher: Pusher,
-        room: RoomAccount,
+        admission: Admission,
     ) -> None:
         self._storage = storage
         self._guard = guard
         self._namespace_db = namespace_db
         self._destinations = destinations
         self._pusher = pusher
-        self._room = room
+        self._admission = admission
         self._waiting: list[_File] = []
         self._wanted_count = 1
         self._enough = asyncio.Event()
@@ -144,13 +145,14 @@ class GroupCommit:
         """Write a group, and return when its files are answered or have waited a while for a slow peer."""
         try:
             policies = await self._expected_policies([file.path for file in group])
+            are_granted = [await self._claim_room(file, policy) for file, policy in zip(group, policies, strict=True)]
         except Exception as error:
             resolve_all([file.done for file in group], [error] * len(group))
             return
         synced = []
         plain = []
-        for file, policy in zip(group, policies, strict=True):
-            if not self._claim_room(file, policy):
+        for file, policy, is_granted in zip(group, policies, are_granted, strict=True):
+            if not is_granted:
                 resolve_all([file.done], [NeedsTransactionError()])
             elif policy.sync:
                 synced.append((file, policy))
@@ -167,11 +169,12 @@ class GroupCommit:
         if tasks:
             await asyncio.wait(tasks, timeout=_NEXT_GROUP_DELAY_SECONDS_MAX)
 
-    def _claim_room(self, file: _File, policy: Policy) -> bool:
-        """Claim the pool's room for a file until it is answered. Return False unless the file is sure to fit."""
+    async def _claim_room(self, file: _File, policy: Policy) -> bool:
+        """Claim the pool's room for a file until it is answered. Return False if the file must wait, or evict something."""
         claim = Claim(policy, is_committing=True)
-        file.done.add_done_callback(lambda _: self._room.release(claim))
-        return self._room.try_grant(claim, len(file.block.data))
+        is_granted = await self._admission.try_claim_room(file.path, claim, len(file.block.data))
+        file.done.add_done_callback(lambda _: self._admission.room.release(claim))
+        return is_granted
 
     async def _expected_policies(self, paths: Sequence[str]) -> list[Policy]:
         """Return the probable policy of each path. Files that follow others into a folder need no query."""

@@ -163,6 +163,14 @@ class RoomAccount:
             return None
         return self._own_balance(self.recent_offers())
 
+    def would_evict(self, claim: Claim, size_bytes: int) -> bool:
+        """Tell whether `limiting_balance` will have a shortage once this write and all other claims are committed."""
+        balance = self.limiting_balance()
+        copies = claim.policy.copies
+        return balance is not None and bool(
+            balance.plus(self.claimed(claim)).plus({copies: size_bytes}).shortage(copies)
+        )
+
     def overfill(self, added: BytesByCopies = NOTHING) -> Shortage:
         """Return by how much `content` and the `added` content exceed the whole offers, without the margin for writes."""
         if not self.has_peers():
@@ -273,9 +281,9 @@ class RoomAccount:
         claim.granted_bytes = claim.spilled_bytes + size_bytes
         self._claims.add(claim)
 
-    def try_grant(self, claim: Claim, size_bytes: int) -> bool:
-        """Grant this size if it is sure to fit, and return whether it was granted."""
-        if self.possible_shortage(claim, size_bytes):
+    def try_grant(self, claim: Claim, size_bytes: int, evictable: BytesByCopies = NOTHING) -> bool:
+        """Grant this size if it is sure to fit once the `evictable` content has gone, and return whether it was granted."""
+        if self.possible_shortage(claim, size_bytes, evictable):
             return False
         self.grant(claim, size_bytes)
         return True

@@ -90,7 +90,7 @@ class WritePath:
         self.sync = SyncCommitter(
             acks, namespace_db, self.copies, self.committer, self.spiller, self.admission, pusher, self.sound_copies
         )
-        self.group_commit = GroupCommit(storage, guard, namespace_db, destinations, pusher, self.room)
+        self.group_commit = GroupCommit(storage, guard, namespace_db, destinations, pusher, self.admission)
         self.open: dict[str, WriteTransaction] = {}
         """The open transactions, by id."""
         self._waiting_since = time.monotonic()

@@ -288,3 +288,27 @@ async def test_a_write_does_not_wait_for_an_offer_that_has_had_its_time_to_recov
         note_pauses(monkeypatch, lambda: pytest.fail("the write has waited"))
         with pytest.raises(StorageFullError):
             await put(solo, "more", size_bytes)
+
+
+@pytest.mark.parametrize("is_trash_old", [True, False])
+async def test_a_small_write_needs_no_transaction_while_old_trash_covers_a_fallen_offer(
+    tmp_path, monkeypatch, is_trash_old
+):
+    monkeypatch.setattr("ralnode.files.write.room_account.DIP_SECONDS", 600)
+    monkeypatch.setattr("ralnode.files.write.room_account._RECOVERY_SECONDS", 0)
+    if is_trash_old:
+        monkeypatch.setattr("ralnode.namespace.retention.eviction.STALE_MS", 0)
+    async with machines(tmp_path, solo=40) as (solo,):
+        await put(solo, "film", 18 * MB)
+        await put(solo, "deleted", 8 * MB)
+        await solo.tree.delete("deleted")
+        offer_bytes = solo.writes.room.recent_offers().own_bytes
+        assert offer_bytes > 27 * MB
+        monkeypatch.setattr(solo.engine, "unrestricted_offer_bytes", lambda _usage: 24 * MB)
+        if is_trash_old:
+            monkeypatch.setattr(solo.writes, "begin", lambda *_: pytest.fail("the write has begun a transaction"))
+            await put(solo, "note", 1000)
+        else:
+            with pytest.raises(StorageFullError):
+                await put(solo, "note", 1000)
+        assert solo.engine.content_set.trash_bytes == 8 * MB
