@@ -27,10 +27,12 @@ from ralnode.engine.cluster.hosts import Machines
 from ralnode.engine.health.replica_reports import DISK_FULL, has_disk_problem
 from ralnode.engine.health.room_remedies import Remedy, RemedyFinder, advise_on_disks, is_limited_by_disk
 from ralnode.engine.placement.pool_offers import Offers, balance_of, lasting_balance, lasting_offers
-from ralnode.engine.placement.space_offer import within_disk
+from ralnode.engine.placement.space_offer import quantised, within_disk
 
 _ADVISED_PERCENT: Final = 80
 """The remedies for an almost full pool aim at this level, at which the warning is sure to end."""
+_CHEAP_BLOCKS_MAX: Final = 4096
+"""In a pool with at most this many blocks, the trash is estimated again after every change."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,7 +127,11 @@ class RoomAssessor:
         return _finding(inputs, Health.NO_ROOM.value, found, remedies or [waiting])
 
     def _trash_size(self) -> BytesByCopies:
+        """Return the estimate of the trash. A run of small writes does not renew it in a large pool, where that is dear."""
+        block_count = len(self._table)
         stamp = (self._content_set.turn, self._table.version)
+        if block_count > _CHEAP_BLOCKS_MAX:
+            stamp = (quantised(self._content_set.trash_bytes), quantised(self._table.demand.wanted_bytes(1)))
         if stamp != self._trash_stamp:
             self._trash = estimate_trash(self._table, self._content_set)
             self._trash_stamp = stamp

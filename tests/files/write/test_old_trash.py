@@ -13,6 +13,7 @@ from ralnode.api import Instant, NodeInfo
 from ralnode.engine.blockmap.block_lists import Leaves
 from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.blockmap.trash_size import measure_contents
+from ralnode.engine.health import room_status
 from ralnode.files.write.trash import Trash
 from ralnode.namespace.model.rows import DAY_MS, Content, Kind
 from ralnode.namespace.retention import eviction
@@ -194,3 +195,22 @@ def test_a_content_with_a_young_intermediate_version_is_not_week_old():
     assert not eviction.Victim(b"root", 1, [old_row, young_row], rank=5).is_week_old
     assert not eviction.Victim(b"root", 1, [young_row]).is_week_old
     assert not eviction.Victim(b"", 1, []).is_week_old
+
+
+async def test_a_large_pool_estimates_its_trash_again_only_after_a_noticeable_change(attic, monkeypatch):
+    monkeypatch.setattr(room_status, "_CHEAP_BLOCKS_MAX", 100)
+    estimates = []
+    monkeypatch.setattr(room_status, "estimate_trash", lambda *_: estimates.append(None) or {})
+    node = LoneNode(attic)
+    await node.add_and_delete("photos", 2000)
+    assessor = room_status.RoomAssessor(node.table, attic.files)
+    member = NodeInfo(attic.id, "attic", 1)
+    inputs = room_status.RoomInputs([member], [member], [], 2, are_files_known=True, node_text=bytes.hex)
+    for number in range(8):
+        await attic.put(f"notes/{number}")
+        assessor.describe_no_room(inputs, 1)
+    assert len(estimates) <= 2
+    estimates.clear()
+    await node.add_and_delete("videos", 100)
+    assessor.describe_no_room(inputs, 1)
+    assert len(estimates) == 1
