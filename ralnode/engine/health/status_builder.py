@@ -192,7 +192,8 @@ class StatusBuilder:
     def _copied_disk_warning(self, info: NodeInfo, now: Instant) -> str:
         """Warn if a second machine runs, or has lately run, on a copy of this node's disk."""
         if info.copied_unix_ms and now.unix_ms - info.copied_unix_ms < _CLONE_WARNING_MS:
-            return f"another machine was started with a copy of its disk in the last day. {clone_remedy(info)}"
+            remedy = f"{clone_remedy(info)}, unless you have done that already"
+            return f"another machine was started with a copy of its disk in the last day. {remedy}"
         if self._cluster.clones.is_cloned(info.id, now.seconds):
             return f"two machines run as this node, one of them on a copy of its disk. {clone_remedy(info)}"
         return ""
