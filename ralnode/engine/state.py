@@ -147,6 +147,14 @@ class EngineState:
             return False
         return self.table.is_planned and not self.table.figures().missing_count
 
+    def may_have_surplus(self) -> bool:
+        """Tell whether this node holds replicas that the plan does not give it. A node without a share, such as a laptop,
+        assumes so until it has indexed its files.
+        """
+        if self.indexer.is_busy and not self.me.takes_copies:
+            return True
+        return self.table.figures().has_surplus
+
     def wake_releaser(self, now: Instant) -> None:
         """Have the releaser try a batch within a second.
 

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from simulator.simulation import cluster
+from simulator.simulation import NodeSpec, cluster
 
 from ralnode.api import Address
 from ralnode.engine import events as ev
@@ -131,3 +131,18 @@ def test_a_node_does_not_stop_for_a_clone_that_has_its_names_without_their_block
     assert clones.later.is_up
     assert clones.later.engine.content_set.version_vector == earlier.engine.content_set.version_vector
     assert REMEDY in status_of(clones.later).clone_warning
+
+
+def test_a_node_does_not_stop_before_it_has_handed_its_blocks_over(parts):
+    pool = cluster(1, [NodeSpec(), NodeSpec(name="laptop", is_laptop=True)], parts)
+    pool.run(10)
+    pool.partition(["laptop"])
+    pool.add_source("laptop", 3)
+    pool.run(10)
+    laptop = pool["laptop"]
+    vector = laptop.engine.content_set.version_vector
+    assert hear_older_clone(laptop, version_vector=vector) == []  # the plan gives a laptop's clone no blocks
+
+    pool.heal()
+    pool.run(120)
+    assert hear_older_clone(laptop, version_vector=laptop.engine.content_set.version_vector)

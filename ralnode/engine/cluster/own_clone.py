@@ -60,7 +60,8 @@ class OwnClone:
         if is_ahead and body.version_vector is not None:
             self._has_been_ahead = True
         has_started_later = body.run_seconds > state.anti_entropy.run_seconds(now) + _TOGETHER_SECONDS
-        if has_started_later and not is_ahead and not self._has_been_ahead:
+        # The clone vouches only for the blocks that the plan gives this node. Any others may exist only here.
+        if has_started_later and not is_ahead and not self._has_been_ahead and not state.may_have_surplus():
             reason = (
                 f"{self._describe()}. This node stops, since it was started later and has no changes of its own. "
                 "Nothing was deleted. If this machine is the original, start its node again afterwards"
