@@ -146,3 +146,9 @@ def test_a_node_does_not_stop_before_it_has_handed_its_blocks_over(parts):
     pool.heal()
     pool.run(120)
     assert hear_older_clone(laptop, version_vector=laptop.engine.content_set.version_vector)
+
+
+def test_a_starting_node_does_not_stop_if_its_last_record_had_blocks_to_hand_over(node):
+    me = node.engine.me
+    node.engine._record.former = replace(me, copy_bytes=me.report.planned_bytes + 1000)
+    assert hear_older_clone(node, version_vector=node.engine.content_set.version_vector) == []

@@ -61,7 +61,7 @@ class OwnClone:
             self._has_been_ahead = True
         has_started_later = body.run_seconds > state.anti_entropy.run_seconds(now) + _TOGETHER_SECONDS
         # The clone vouches only for the blocks that the plan gives this node. Any others may exist only here.
-        if has_started_later and not is_ahead and not self._has_been_ahead and not state.may_have_surplus():
+        if has_started_later and not is_ahead and not self._has_been_ahead and not self._may_have_surplus():
             reason = (
                 f"{self._describe()}. This node stops, since it was started later and has no changes of its own. "
                 "Nothing was deleted. If this machine is the original, start its node again afterwards"
@@ -73,6 +73,13 @@ class OwnClone:
             state.me = replace(state.me, copied_unix_ms=max(0, now.unix_ms))
             self._record.publish(now)
         return []
+
+    def _may_have_surplus(self) -> bool:
+        """Tell whether this node may have blocks to hand over. While it loads its files, its last record counts too."""
+        former = self._record.former
+        if former and former.copy_bytes > former.report.planned_bytes - former.report.missing_bytes:
+            return True
+        return self._state.may_have_surplus()
 
     def warning(self, now: Instant) -> str:
         """Describe the clone that this node is in contact with, and the remedy. Return "" if there is none."""
