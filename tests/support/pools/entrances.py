@@ -65,6 +65,7 @@ class Entrances:
 
     ahead_seconds = 0
     """How far the node's clock is ahead of this process's."""
+    _key = "write"
     _mounted = None
 
     def __init__(self, client, ports, folder, key_prefix=""):
