@@ -12,6 +12,7 @@ import random
 import re
 import shutil
 import subprocess
+import sys
 import time
 from typing import NamedTuple
 
@@ -63,7 +64,7 @@ def test_a_lived_in_pool_is_no_worse_than_with_the_last_release(tmp_path, capsys
 
     def show(text):
         with capsys.disabled():
-            print(text, flush=True)
+            print(text, file=sys.stderr, flush=True)  # a worker of xdist discards its standard output
 
     def show_phase(name):
         show(f"{time.monotonic() - began:4.0f} s  {name}")
