@@ -1,5 +1,6 @@
 # -*- mode: python -*-
 # What goes into the executable, and why. packaging/build passes the form (`onefile`, `onedir` or `both`) and its work folder.
+import glob
 import os
 import sys
 from pathlib import Path
@@ -31,13 +32,14 @@ def submodules(packages, on_error="warn once"):
 # Built-in plugins are found through their entry points, which live in the distribution's metadata.
 datas, hidden = collect_entry_point("ralnode.plugins")
 datas += copy_metadata("ralnode")
-plugins = sorted(name for name in os.listdir(os.path.join(ROOT, "plugins")) if name.startswith("ralnode_"))
+plugin_groups = sorted(glob.glob(os.path.join(glob.escape(ROOT), "plugins", "*", "")))
+plugins = sorted(name for group in plugin_groups for name in os.listdir(group) if name.startswith("ralnode_"))
 hidden += submodules(["ralnode", *plugins])  # commands and plugins are imported by name
 for package in ["ralnode", *plugins]:
     datas += collect_data_files(package)  # the manual with its pictures; templates and styles of the status page
 
 # entry.py runs the thumbnail worker by its path.
-datas += [(os.path.join(ROOT, "plugins", "ralnode_ui_web", "thumbnail_worker.py"), "ralnode_ui_web")]
+datas += [(os.path.join(ROOT, "plugins", "roles", "ralnode_ui_web", "thumbnail_worker.py"), "ralnode_ui_web")]
 
 # multiformats reads its tables of codecs at run time.
 datas += collect_data_files("multiformats_config")
@@ -80,7 +82,7 @@ LANGUAGES = {"_mapping", "configs", "data", "python", "shell", "special"}
 
 analysis = Analysis(
     [os.path.join(SPECPATH, "entry.py")],
-    pathex=[ROOT, os.path.join(ROOT, "plugins"), *RETIRED_PATH],
+    pathex=[ROOT, *plugin_groups, *RETIRED_PATH],
     datas=datas,
     hiddenimports=hidden,
     excludes=EXCLUDED,

@@ -17,7 +17,7 @@ def test_a_process_with_an_empty_environment_finds_neither_package_nor_entry_poi
     removed_plugins.copy_checkout(tmp_path, ["watch", "gateway_s3"])
     python = removed_plugins.copy_environment(tmp_path, ["watch", "gateway_s3"])
     packages, points = subprocess.check_output([python, "-c", PROBE], env={}, cwd="/", text=True).splitlines()
-    assert packages == f"None {tmp_path}/plugins/ralnode_ui_web/__init__.py"
+    assert packages == f"None {tmp_path}/plugins/roles/ralnode_ui_web/__init__.py"
     assert "ralnode_ui_web" in points and "ralnode_watch" not in points and "ralnode_gateway_s3" not in points
 
 

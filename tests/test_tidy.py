@@ -25,7 +25,8 @@ ALLOWED_IO = {"ralnode.dag.drive": {"asyncio"}}
 
 
 def _module(path: Path) -> str:
-    base = ROOT / "plugins" if "plugins" in path.relative_to(ROOT).parts[:1] else ROOT
+    top, group = path.relative_to(ROOT).parts[:2]
+    base = ROOT / top / group if top == "plugins" else ROOT
     return ".".join(path.relative_to(base).with_suffix("").parts).removesuffix(".__init__")
 
 
@@ -71,7 +72,7 @@ def test_every_built_in_plugin_is_registered_like_a_third_partys() -> None:
     registered = {
         re.split("[.:]", each)[0] for group in project["project"]["entry-points"].values() for each in group.values()
     }
-    folders = {p.parent.name for p in ROOT.glob("plugins/ralnode_*/__init__.py")}
+    folders = {p.parent.name for p in ROOT.glob("plugins/*/ralnode_*/__init__.py")}
     assert registered == folders
     shipped = {Path(p).name for p in project["tool"]["hatch"]["build"]["targets"]["wheel"]["packages"]} - {"ralnode"}
     assert shipped == folders
@@ -147,4 +148,4 @@ def test_every_bundled_package_is_under_the_import_contract_for_plugins_or_for_f
     contracts.read(ROOT / ".importlinter")
     plugins = contracts["importlinter:contract:plugins-for-a-role"]["source_modules"].split()
     features = contracts["importlinter:contract:features"]["source_modules"].split()
-    assert sorted(plugins + features) == sorted(path.parent.name for path in ROOT.glob("plugins/*/__init__.py"))
+    assert sorted(plugins + features) == sorted(path.parent.name for path in ROOT.glob("plugins/*/*/__init__.py"))

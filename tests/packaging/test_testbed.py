@@ -53,7 +53,11 @@ def without_root() -> tuple[list[str], str]:
 
 
 def environment(python: str) -> dict[str, str]:
-    paths = [str(ROOT), str(ROOT / "plugins"), *(path for path in sys.path if path.endswith("site-packages"))]
+    paths = [
+        str(ROOT),
+        *map(str, ROOT.glob("plugins/*/")),
+        *(path for path in sys.path if path.endswith("site-packages")),
+    ]
     kept = {key: value for key, value in os.environ.items() if not key.startswith("RALNODE_")}
     return {
         **kept, "HOME": "/nonexistent", "PYTHONPATH": os.pathsep.join(paths), "PYTHONDONTWRITEBYTECODE": "1",

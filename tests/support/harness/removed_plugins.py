@@ -19,7 +19,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[3]
 REMOVABLE = ("watch", "install", "import", "backup", "doctor", "offsite")
-ABSENT = frozenset(name for name in REMOVABLE if not (ROOT / f"plugins/ralnode_{name}/__init__.py").exists())
+ABSENT = frozenset(name for name in REMOVABLE if not any(ROOT.glob(f"plugins/*/ralnode_{name}/__init__.py")))
 """The removable plugins whose package is not in this checkout."""
 
 
@@ -78,7 +78,7 @@ def copy_checkout(copy, names):
                 for entry in entries
                 if entry in ("build", "dist") or re.match(r"\.(?!ci$|gitignore$|github$|importlinter$)", entry)
             ]
-        if Path(folder) == ROOT / "plugins":
+        if Path(folder).parent == ROOT / "plugins":
             return [f"ralnode_{name}" for name in names]
         # The bytecode that pytest keeps for tests holds the paths of the original files.
         return ["__pycache__"] if Path(folder).is_relative_to(ROOT / "tests") else []
@@ -101,7 +101,7 @@ def copy_environment(copy, names):
             points = shutil.copytree(source, target) / "entry_points.txt"
             points.write_text(_drop_lines(points.read_text(), names))
         elif source.match("*ralnode*.pth"):
-            target.write_text(f"{copy}\n{copy / 'plugins'}\n")
+            target.write_text("".join(f"{folder}\n" for folder in (copy, *copy.glob("plugins/*/"))))
         else:
             target.symlink_to(source)
     python, command = new / "bin/python", new / "bin/ralnode"
@@ -113,4 +113,4 @@ def copy_environment(copy, names):
 def _drop_lines(text, names):
     """Remove the lines that declare these plugins' entry points or list their packages."""
     package = rf"ralnode_({'|'.join(names)})\b"
-    return re.sub(rf'(?m)^(\S+ = "?{package}.*| *("(plugins/)?{package}",? *)+)\n', "", text)
+    return re.sub(rf'(?m)^(\S+ = "?{package}.*| *("(plugins/\w+/)?{package}",? *)+)\n', "", text)
