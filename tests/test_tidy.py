@@ -149,3 +149,17 @@ def test_every_bundled_package_is_under_the_import_contract_for_plugins_or_for_f
     plugins = contracts["importlinter:contract:plugins-for-a-role"]["source_modules"].split()
     features = contracts["importlinter:contract:features"]["source_modules"].split()
     assert sorted(plugins + features) == sorted(path.parent.name for path in ROOT.glob("plugins/*/*/__init__.py"))
+
+
+@pytest.mark.needs_plugin("watch", "install", "import", "backup", "doctor", "offsite")
+def test_the_list_of_plugins_says_truly_which_of_them_keep_to_the_released_interfaces() -> None:
+    contracts = configparser.ConfigParser()
+    contracts.read(ROOT / ".importlinter")
+    features = contracts["importlinter:contract:features"]["source_modules"].split()
+    expected = {}
+    for package in ROOT.glob("plugins/*/ralnode_*/"):
+        imported = {name for path in package.rglob("*.py") for name in _imports(path) if name.startswith("ralnode.")}
+        is_released = all(re.match(r"ralnode\.(api|cliapi|dag|__version__)\b(?!.*\._)", name) for name in imported)
+        expected[package.name] = "no" if package.name in features else "yes" if is_released else "nearly"
+    rows = re.findall(r"^\| `(ralnode_\w+)` \|.*\| (\w+) \|$", (ROOT / "plugins/README.md").read_text(), re.MULTILINE)
+    assert dict(rows) == expected
