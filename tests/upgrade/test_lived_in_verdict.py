@@ -75,7 +75,13 @@ def test_elapsed_time_is_not_judged():
 
 @pytest.mark.parametrize(
     ("percent", "announcements", "kinds"),
-    [(99.1, [], []), (99, [], [REFUSED]), (94.1, [EARLIER], []), (94, [EARLIER], [REFUSED]), (98, [DEARER], [REFUSED])],
+    [
+        (98.5, [], []),
+        (98.3, [], [REFUSED]),
+        (93.5, [EARLIER], []),
+        (93.3, [EARLIER], [REFUSED]),
+        (98, [DEARER], [REFUSED]),
+    ],
 )
 def test_a_refusal_is_excused_only_within_the_noise_and_the_announced_bound(percent, announcements, kinds):
     assert kinds_found(phase_of(write_at(percent, SAFE, NO_ROOM)), announcements=announcements) == kinds

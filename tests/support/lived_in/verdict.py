@@ -9,8 +9,10 @@ from lived_in.announcements import Announcement
 CPU_RATIO_MAX = 2.0
 CPU_NOISE_SECONDS = 1.0
 """A smaller difference in a phase proves nothing, since one periodic task or one eviction can cost as much."""
-ROOM_NOISE_PERCENT = 1.0
-"""Two pools of one version can differ by this much in what they hold, because a node's offer moves in steps."""
+ROOM_NOISE_PERCENT = 1.6
+"""Two pools of one version can differ by this much in what they hold. A node keeps its offer while its room is up to two
+steps larger, and a step is a 128th of the offer.
+"""
 
 MORE_CPU = "too much CPU time"
 REFUSED = "refused what the old version stored safely"
