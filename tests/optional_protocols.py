@@ -9,8 +9,6 @@ from typing import Generic, TypeVar
 from ralnode.api import Address
 from ralnode.api._catching_up import CatchesUp
 from ralnode.api._path_rooms import HasPathRooms
-from ralnode.api._planner_flags import NeedsFiles, NeedsGroupBytes, RanksByHost, ReusesPlans
-from ralnode.api._stored_mode import HasMode
 from ralnode.api.roles.doors import Door
 from ralnode.api.roles.gossip import GaugingGossip
 from ralnode.api.roles.planner import ExplainingPlanner, ScalingPlanner
@@ -45,6 +43,8 @@ from ralnode.node.api import Api, Peers
 from ralnode.node.node import Node
 from ralnode.node.waiting_tree import WaitingTree
 from ralnode.testing.memory_storage import MemoryStorage
+from ralnode.util.planner_flags import NeedsFiles, NeedsGroupBytes, RanksByHost, ReusesPlans
+from ralnode.util.stored_mode import HasMode
 from ralnode_gateway_ipfs.server import IpfsGateway
 from ralnode_gateway_libp2p.gateway import Libp2pGateway
 from ralnode_gateway_s3.server import S3Gateway

@@ -9,9 +9,9 @@ from typing import Protocol
 
 import pytest
 
-from ralnode.api._optional import offers
 from ralnode.internal.extension import NodeExtension
 from ralnode.node.metrics.meters import TimedStorage
+from ralnode.util.optional import offers
 from ralnode_command_mount import messages
 from ralnode_command_mount.client import process
 from ralnode_command_mount.fuse.abi import OPERATIONS
@@ -76,7 +76,7 @@ def test_every_optional_protocol_has_an_implementer_that_mypy_checks():
 def test_no_optional_member_is_looked_up_by_a_quoted_name():
     names = find_in_source(r'attr(?<=hasattr|getattr)\(\s*[^,]+,\s+"(?!__)(\w+)"')
     unchecked = names - LIBRARY_ATTRIBUTES - RELEASED_NAMES - set(MOUNT_FIELDS)
-    assert not unchecked, "declare a protocol, and look for it with `offers` of ralnode/api/_optional.py"
+    assert not unchecked, "declare a protocol, and look for it with `offers` of ralnode/util/optional.py"
 
 
 def test_every_hook_of_an_extension_is_marked_as_an_override():

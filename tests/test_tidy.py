@@ -52,7 +52,7 @@ def _layer(module: str) -> str:
 )
 def test_the_engine_and_dag_do_no_io_and_read_no_clock(path: Path) -> None:
     used = {name.split(".")[0] for name in _imports(path)} & IO_MODULES - ALLOWED_IO.get(_module(path), set())
-    used |= _imports(path) & {"ralnode.api._wall_clock", "ralnode.api._ticks"}
+    used |= _imports(path) & {"ralnode.util.wall_clock", "ralnode.util.ticks"}
     assert not used, (
         f"{path.name} imports {used}: the engine and dag are pure, so that a whole cluster runs in one thread from one seed. "
         "Return an effect and let the node do it"
@@ -127,10 +127,10 @@ def test_only_the_namespace_writes_sql_for_its_database() -> None:
 
 
 SHARED_HELPERS = {
-    "ralnode/api/_folders.py": r'startswith\((f"\{[^"]*\}/"|[^"\n]* \+ b?"/")\)',
-    "ralnode/api/_wall_clock.py": r"time_ns\(\) // 1_000_000\b|time\.time\(\) \* 1000\b",
-    "ralnode/api/_bounded.py": r"len\(([\w.]+)\) >.*\n +(del \1\[next\(iter|\1\.popitem\(last=False)",
-    "ralnode/api/_phrases.py": r", .\.join\(\w+\[:-1\]\)",
+    "ralnode/util/folders.py": r'startswith\((f"\{[^"]*\}/"|[^"\n]* \+ b?"/")\)',
+    "ralnode/util/wall_clock.py": r"time_ns\(\) // 1_000_000\b|time\.time\(\) \* 1000\b",
+    "ralnode/util/bounded.py": r"len\(([\w.]+)\) >.*\n +(del \1\[next\(iter|\1\.popitem\(last=False)",
+    "ralnode/util/phrases.py": r", .\.join\(\w+\[:-1\]\)",
 }
 """For each module of small helpers, a pattern that matches the usual ways to write them again."""
 

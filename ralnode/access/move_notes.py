@@ -7,11 +7,11 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from ralnode.access.moves import Grantee, Level, MoveEffect
-from ralnode.api._folders import is_within
-from ralnode.api._phrases import join_words
 from ralnode.api.access import User
 from ralnode.namespace.model.rows import folders_above
 from ralnode.namespace.model.shared_links import SharedLink
+from ralnode.util.folders import is_within
+from ralnode.util.phrases import join_words
 
 _PATHS_SHOWN: Final = 3
 _CHANGES: Final = {

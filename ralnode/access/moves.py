@@ -16,7 +16,6 @@ from unicodedata import normalize
 from ralnode.access.shares import shares_in, write_share
 from ralnode.access.users import check_unambiguous
 from ralnode.api import UsageError
-from ralnode.api._folders import is_within
 from ralnode.api.access import Grant, Right
 from ralnode.namespace.model import spelling
 from ralnode.namespace.model.access_keys import delete_disallowed_keys, is_allowed, keys_in
@@ -28,6 +27,7 @@ from ralnode.namespace.model.table import Table
 from ralnode.namespace.model.users import right_row_name, users_in
 from ralnode.namespace.query import by_path
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.util.folders import is_within
 
 
 class Grantee(NamedTuple):

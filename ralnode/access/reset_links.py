@@ -21,7 +21,6 @@ from typing import Any, Final
 
 from ralnode.access.sign_ins import RESET_LINKS_OWNER, SHARED_PASSWORDS_OWNER
 from ralnode.api import Identity, NotFoundError
-from ralnode.api._folders import joined
 from ralnode.api.access import Right, User
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.namespace.model.encodings import USERS
@@ -30,6 +29,7 @@ from ralnode.namespace.model.rows import node_of
 from ralnode.namespace.model.users import right_row_name, users_in
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.util.folders import joined
 
 RESET_HOURS: Final = 24
 

@@ -11,13 +11,13 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from ralnode.api import Facts
-from ralnode.api._folders import joined
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.namespace.model.encodings import SHARES
 from ralnode.namespace.model.rows import Content, Kind, decode_facts, encode_facts
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.util.folders import joined
 
 
 class Share(NamedTuple):

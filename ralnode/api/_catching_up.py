@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from ralnode.api._optional import offers
 from ralnode.api.roles import NodeApi
+from ralnode.util.optional import offers
 
 
 class CatchUpGate(Protocol):

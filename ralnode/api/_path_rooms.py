@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from typing import Protocol
 
 from ralnode.api import NotFoundError, Room
-from ralnode.api._optional import offers
 from ralnode.api.roles.pool_tree import PoolTree
+from ralnode.util.optional import offers
 
 
 class PathRooms(Protocol):

@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import TYPE_CHECKING, Final, Protocol
 
-from ralnode.api._folders import is_within
 from ralnode.api.errors import (
     LocalError,
     NotFoundError,
@@ -23,6 +22,7 @@ from ralnode.api.errors import (
 )
 from ralnode.api.filenames import is_equivalent
 from ralnode.api.policy import QuotaError
+from ralnode.util.folders import is_within
 
 if TYPE_CHECKING:
     from ralnode.api.roles.surface import Reading

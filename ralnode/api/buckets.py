@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from dataclasses import dataclass, field
 
-from ralnode.api._bounded import drop_oldest
+from ralnode.util.bounded import drop_oldest
 
 
 @dataclass(slots=True)

@@ -14,8 +14,8 @@ from typing import Any, Final
 
 from cryptography import x509
 
-from ralnode.api._ticks import next_tick
 from ralnode.api.serve import load_tls
+from ralnode.util.ticks import next_tick
 
 LOOK_SECONDS: Final = 1.0
 """The interval between checks for changed certificate files."""

@@ -14,12 +14,12 @@ from typing import Final, Protocol
 
 from ralnode.api import _acceptor
 from ralnode.api._acceptor import Acceptor
-from ralnode.api._ticks import next_tick
 from ralnode.api.certificate import Certificate
 from ralnode.api.errors import ConfigError, LocalError
 from ralnode.api.lan import ANY
 from ralnode.api.serve import AsgiServer, bind_port
 from ralnode.api.status import GatewayStatus
+from ralnode.util.ticks import next_tick
 
 HANDSHAKE_SECONDS: Final = _acceptor.HANDSHAKE_SECONDS
 LOOK_SECONDS: Final = 0.5

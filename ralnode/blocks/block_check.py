@@ -11,10 +11,10 @@ from collections.abc import Sequence
 from typing import Final, Protocol
 
 from ralnode.api import BlockKey, Storage
-from ralnode.api._optional import offers
 from ralnode.blocks.block_listing import states_of
 from ralnode.dag import cid as cids
 from ralnode.engine.blockmap.block_rows import ABSENT, States
+from ralnode.util.optional import offers
 
 _TRUSTED_SECONDS_MAX: Final = 3600.0
 """The longest time for which a newly written block is trusted without a check. The limit matters for an upload that

@@ -12,8 +12,8 @@ from itertools import islice
 from typing import Final, Protocol, SupportsIndex, TypeAlias
 
 from ralnode.api import Block, BlockKey, Keys, Storage
-from ralnode.api._optional import offers
 from ralnode.api.limits import BLOCK_BYTES_MAX, PUT_BATCH_BYTES
+from ralnode.util.optional import offers
 
 GROUP_BYTES: Final = PUT_BATCH_BYTES // 2
 """The size of a group. The group in use and the group that is read ahead add up to PUT_BATCH_BYTES."""

@@ -11,7 +11,6 @@ from typing import Final
 
 from ralnode.api import NodeId, RalnodeError, UnavailableError
 from ralnode.api._missed_changes import missed_changes_problem
-from ralnode.api._ticks import next_tick
 from ralnode.api.problems import NAMES_BEHIND, Problem
 from ralnode.catch_up import states
 from ralnode.catch_up.attempt import RETRY_SECONDS, Attempt, NodeParts
@@ -20,6 +19,7 @@ from ralnode.catch_up.members import is_on_this_machine, storing_members
 from ralnode.catch_up.states import Reason, State
 from ralnode.catch_up.summary import Summary
 from ralnode.core.clock import clock, seconds_since_boot
+from ralnode.util.ticks import next_tick
 
 HTTP_WAIT_SECONDS: Final = 10.0
 """The longest wait of one HTTP request, without the node's own pauses. Its client is then told to try again."""

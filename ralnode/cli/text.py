@@ -5,9 +5,9 @@ from __future__ import annotations
 import shlex
 from datetime import datetime
 
-from ralnode.api._phrases import counted
 from ralnode.api.limits import FORBIDDEN_IN_NAMES
 from ralnode.api.paths import path_argument
+from ralnode.util.phrases import counted
 
 
 def clean(text: str) -> str:

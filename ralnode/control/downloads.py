@@ -9,7 +9,6 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from ralnode.api import Listed, Reading, UnavailableError, UsageError
-from ralnode.api._folders import joined
 from ralnode.api.finding import FolderSize
 from ralnode.api.tree_answers import ListingLine
 from ralnode.blocks.circuit_breaker import bulk_read
@@ -23,6 +22,7 @@ from ralnode.core.config.parsing import parse_query
 from ralnode.dag import cid
 from ralnode.files.tree.name_finder import line_of
 from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.util.folders import joined
 
 _SENT_AT_ONCE = 500
 """The lines of a listing in one write. A write for each line would wake the client for each."""

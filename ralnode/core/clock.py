@@ -8,7 +8,7 @@ from __future__ import annotations
 import time
 
 from ralnode.api import Instant
-from ralnode.api._wall_clock import wall_ms
+from ralnode.util.wall_clock import wall_ms
 
 
 def clock() -> Instant:

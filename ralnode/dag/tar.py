@@ -13,10 +13,10 @@ from contextlib import aclosing
 from typing import Final, NamedTuple
 
 from ralnode.api import Listed, Reading
-from ralnode.api._folders import is_below
-from ralnode.api._stored_mode import stored_mode_of
 from ralnode.api.limits import READ_DEPTH_MAX
 from ralnode.dag.errors import DagError
+from ralnode.util.folders import is_below
+from ralnode.util.stored_mode import stored_mode_of
 
 ENTRIES_MAX: Final = 1_000_000
 """The most entries of one folder, whose names are held in memory while it is written."""

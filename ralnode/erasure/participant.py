@@ -9,7 +9,6 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from ralnode.api import Keys, NodeId, RalnodeError, Root, UnavailableError
-from ralnode.api._bounded import drop_oldest
 from ralnode.blocks.expired_blocks import ExpiredBlocks, JournalMark, OutdatedError
 from ralnode.blocks.staging_grace import StagingGrace
 from ralnode.core.loop.tasks import Tasks
@@ -19,6 +18,7 @@ from ralnode.engine.pool_view import PoolView
 from ralnode.erasure.protocol import Outcome, Request, Step, other_members
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.service.peer_sync import NamespaceSync
+from ralnode.util.bounded import drop_oldest
 
 _ANSWER_SECONDS: Final = 1.0
 """The time after which a request is answered with `WORKING`. The step goes on, and the coordinator asks again."""

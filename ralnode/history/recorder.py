@@ -14,12 +14,12 @@ from datetime import UTC, date, datetime, timedelta
 from typing import Final, TypeVar
 
 from ralnode.api import EventLine, Health, Instant, RalnodeError, Storage
-from ralnode.api._bounded import drop_oldest
 from ralnode.engine.placement.space_offer import has_failed
 from ralnode.engine.pool_view import PoolView
 from ralnode.history import documents
 from ralnode.history.forecast import Forecast, Outlook, forecast
 from ralnode.history.usage import DAYS_MAX, UsageDay, measure
+from ralnode.util.bounded import drop_oldest
 
 T = TypeVar("T")
 TICK_SECONDS: Final = 10.0

@@ -22,7 +22,6 @@ from pathlib import Path
 from typing import Any, Final
 
 from ralnode.api import Address, ConfigError, LocalError, NodeId, UnavailableError
-from ralnode.api._wall_clock import wall_ms
 from ralnode.api.ballast import Ballast
 from ralnode.api.database import check_sqlite_version
 from ralnode.api.disk_errors import ErrorClass, classify, is_full
@@ -37,6 +36,7 @@ from ralnode.identity.identity import KEY_FILE
 from ralnode.identity.move_marker import refuse_if_moved
 from ralnode.identity.suitability import find_flaw
 from ralnode.namespace.model import table
+from ralnode.util.wall_clock import wall_ms
 
 FORMAT: Final = 2
 """The data format of the folder as a whole. A release that changes anything in it raises `format` in node.json first."""

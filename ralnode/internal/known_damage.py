@@ -10,7 +10,7 @@ from collections.abc import Container
 from typing import Protocol
 
 from ralnode.api import Root
-from ralnode.api._optional import offers
+from ralnode.util.optional import offers
 
 
 class KnownDamage(Protocol):

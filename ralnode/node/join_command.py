@@ -17,7 +17,6 @@ import typer
 from rich.text import Text
 
 from ralnode.api import RefusedError, UnavailableError
-from ralnode.api._phrases import join_words
 from ralnode.api.quantities import format_size
 from ralnode.cli.commands.capacity import parse_capacity
 from ralnode.cli.commands.storage import FULL_ACCESS
@@ -29,6 +28,7 @@ from ralnode.cli.text import clean
 from ralnode.control.protocol.socket_path import SYSTEM_SOCKET
 from ralnode.internal.layout import Layout
 from ralnode.internal.node_room import NodeRoom, ask_room, describe_room, describe_shortage, measure_room
+from ralnode.util.phrases import join_words
 
 if TYPE_CHECKING:
     from ralnode.identity.join_code import JoinCode

@@ -6,13 +6,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ralnode.api import NotFoundError, Planner, PluginError, _planner_flags
+from ralnode.api import NotFoundError, Planner, PluginError
 from ralnode.core.loop.planner_thread import PlannerThread
 from ralnode.core.plugins.host import Offer
 from ralnode.core.plugins.planners import planner_label
 from ralnode.core.plugins.selection import Chosen
 from ralnode.engine.cluster.planner_records import MISSING, PINNED
 from ralnode.engine.events import ComputePlan, LoadPlanner, PlannerLoaded
+from ralnode.util import planner_flags
 
 if TYPE_CHECKING:
     from ralnode.node.node import Node
@@ -44,7 +45,7 @@ class PlannerSwitch:
         self._thread = PlannerThread(planner, node.inbox, node.tasks, node.log_event)  # the former thread may hang
         options_digest = node.planners.options_digest(offer.provider.name)
         code_digest = node.planners.code_digest(offer.provider.name)
-        needs_files = _planner_flags.needs_files(planner)
+        needs_files = planner_flags.needs_files(planner)
         node.core_loop.turn([PlannerLoaded(planner_label(planner), options_digest, needs_files, obstacle, code_digest)])
 
     async def _planner_for(self, chosen: str) -> tuple[Offer, Planner, str]:

@@ -9,13 +9,13 @@ import asyncio
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from ralnode.api._ticks import next_tick
 from ralnode.api.problems import Problem
 from ralnode.core.clock import clock
 from ralnode.core.loop.inbox import Inbox
 from ralnode.engine.cluster.problem_records import Problems, Throttle, merge
 from ralnode.engine.engine import Engine
 from ralnode.engine.events import ProblemsChanged
+from ralnode.util.ticks import next_tick
 
 _POLL_SECONDS: Final = 1.0
 

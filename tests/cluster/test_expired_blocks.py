@@ -12,7 +12,6 @@ from pools.home_nodes import Home, add, know_each_other, whole
 from waits import NEVER_SECONDS, until
 
 from ralnode.api import Block, Held, PeerError, UnavailableError
-from ralnode.api._wall_clock import wall_ms
 from ralnode.blocks import expired_blocks, staging_grace
 from ralnode.control.commands.mutations import join_code
 from ralnode.core.clock import clock
@@ -24,6 +23,7 @@ from ralnode.internal.extension import NodeExtension
 from ralnode.namespace.model.rows import DAY_MS
 from ralnode.node.join_command import store
 from ralnode.testing.store_under_test import make_block
+from ralnode.util.wall_clock import wall_ms
 
 pytestmark = pytest.mark.slow
 

@@ -10,12 +10,12 @@ from names.name_search import find_names
 from names.name_tables import Tables, content
 
 from ralnode.api import RalnodeError
-from ralnode.api._folders import is_within
 from ralnode.namespace.model.rows import Kind, folders_above
 from ralnode.namespace.query import paged_walk
 from ralnode.namespace.query.paged_walk import Walk, count_step, find_step
 from ralnode.namespace.query.patterns import Pattern
 from ralnode.namespace.query.views import PastView, View, view_of
+from ralnode.util.folders import is_within
 
 PATHS = ("a", "a/x", "a/y", "a/b", "a/b/y", "a/b c/z", "a/b/c/z", "a-b/x", "a b/c/x", "a0/x", "d", "d/e/f", "é/x")
 STEPS = st.lists(

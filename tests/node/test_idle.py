@@ -8,7 +8,7 @@ import pytest
 from pools.home_nodes import Home
 from waits import until
 
-from ralnode.api._ticks import seconds_to_tick
+from ralnode.util.ticks import seconds_to_tick
 
 
 @pytest.mark.slow

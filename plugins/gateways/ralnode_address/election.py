@@ -21,8 +21,8 @@ from itertools import count
 from typing import Final, NamedTuple
 
 from ralnode.api import LocalError
-from ralnode.api._ticks import next_tick
 from ralnode.control.access import ControlAccess
+from ralnode.util.ticks import next_tick
 from ralnode_address.peers import catch_up
 from ralnode_address.responder import Responder
 

@@ -13,7 +13,7 @@ from enum import Enum, auto
 from typing import Final
 
 from ralnode.api import UnavailableError
-from ralnode.api._bounded import drop_oldest
+from ralnode.util.bounded import drop_oldest
 from ralnode_gateway_libp2p import kad, limits, multistream
 from ralnode_gateway_libp2p.connection import Connection
 from ralnode_gateway_libp2p.fields import WireError, with_length

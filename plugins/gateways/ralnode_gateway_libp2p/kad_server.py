@@ -11,8 +11,8 @@ from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
 from ralnode.api import NodeApi
-from ralnode.api._bounded import drop_oldest
 from ralnode.dag import cid as cids
+from ralnode.util.bounded import drop_oldest
 from ralnode_gateway_libp2p import kad, limits
 from ralnode_gateway_libp2p.connection import Connection
 from ralnode_gateway_libp2p.fields import with_length

@@ -8,7 +8,7 @@ https://ipfs.github.io/pinning-services-api-spec/ (version 1.0.0, frozen).
 from __future__ import annotations
 
 from ralnode.api import Context, Gateway, Provider, hookimpl
-from ralnode.api._late_imports import check_installed
+from ralnode.util.late_imports import check_installed
 from ralnode_gateway_pinning.options import PinningOptions
 
 check_installed("aiosqlite")

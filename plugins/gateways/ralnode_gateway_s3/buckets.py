@@ -14,7 +14,7 @@ from urllib.parse import quote, unquote
 from starlette.responses import Response
 
 from ralnode.api import NO_FACTS, BadNameError, Facts, Item, NotEmptyError, NotFoundError, VersionedTree
-from ralnode.api._folders import is_below
+from ralnode.util.folders import is_below
 from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.call import Call, answer
 from ralnode_gateway_s3.errors import S3Error

@@ -13,8 +13,8 @@ from dataclasses import replace
 from typing import Final
 
 from ralnode.api import Facts, Item
-from ralnode.api._wall_clock import wall_ms
 from ralnode.api.httpconditions import http_date
+from ralnode.util.wall_clock import wall_ms
 from ralnode_gateway_s3.checksums import PREFIX as CHECKSUM
 from ralnode_gateway_s3.checksums import with_type
 from ralnode_gateway_s3.errors import S3Error

@@ -12,7 +12,7 @@ from urllib.parse import quote, unquote
 from starlette.responses import Response
 
 from ralnode.api import Item, VersionedTree
-from ralnode.api._folders import is_below
+from ralnode.util.folders import is_below
 from ralnode_gateway_s3.buckets import OWNER, Buckets
 from ralnode_gateway_s3.call import Call, answer
 from ralnode_gateway_s3.errors import S3Error

@@ -9,9 +9,9 @@ from __future__ import annotations
 from typing import Final
 
 from ralnode.api import Context, GatewayStatus, ProgramKey, SignIn
-from ralnode.api._late_imports import check_installed
 from ralnode.api.lanserver import LanServer
 from ralnode.api.serve import AsgiServer, Limits
+from ralnode.util.late_imports import check_installed
 from ralnode_gateway_s3.options import S3Options
 
 check_installed("anycrc")

@@ -20,8 +20,8 @@ from xml.etree.ElementTree import Element
 from starlette.responses import Response
 
 from ralnode.api import Facts, Item, NotFoundError, Tree, joined_etag
-from ralnode.api._wall_clock import wall_ms
 from ralnode.api.httprange import Span
+from ralnode.util.wall_clock import wall_ms
 from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.call import Call, answer
 from ralnode_gateway_s3.checksums import PREFIX, Checksums, as_xml, with_type

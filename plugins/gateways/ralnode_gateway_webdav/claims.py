@@ -15,7 +15,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from ralnode.api import ANY, Condition, Facts, Item, NotFoundError, OccupiedError, Tree
-from ralnode.api._folders import is_below
+from ralnode.util.folders import is_below
 from ralnode_gateway_webdav.call import Call
 from ralnode_gateway_webdav.lock_tokens import MARKS, content_digest, is_written_with, mark_for, terms_of
 from ralnode_gateway_webdav.locks import Lock, Locks

@@ -18,8 +18,8 @@ from ralnode.access.attempt_limit import ATTEMPTS_PER_MINUTE, AttemptLimit
 from ralnode.access.smb_passwords import KEYS_OWNER
 from ralnode.access.user_names import find_name
 from ralnode.api import NodeApi, ProgramKey
-from ralnode.api._bounded import drop_oldest
 from ralnode.api.access import User
+from ralnode.util.bounded import drop_oldest
 from ralnode_gateway_webdav.documents import DavError
 
 _REMEMBERED_MAX: Final = 1024

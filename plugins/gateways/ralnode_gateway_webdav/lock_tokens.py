@@ -16,7 +16,7 @@ from typing import Final
 from uuid import UUID
 
 from ralnode.api import Item
-from ralnode.api._folders import is_below
+from ralnode.util.folders import is_below
 
 MARKS: Final = "dav lock"
 """The name under which `Facts.meta` holds the marks of the tokens with which the content was written."""

@@ -13,8 +13,8 @@ from typing import Final
 from uuid import uuid4
 from xml.sax.saxutils import escape
 
-from ralnode.api._bounded import drop_oldest
-from ralnode.api._folders import is_below
+from ralnode.util.bounded import drop_oldest
+from ralnode.util.folders import is_below
 from ralnode_gateway_webdav.documents import DavError, element
 from ralnode_gateway_webdav.lock_tokens import Terms, token_for
 

@@ -16,8 +16,8 @@ from typing import Final
 from starlette.responses import Response
 
 from ralnode.api import NO_FACTS, Condition, Facts, Item, NodeApi, Staged, UsageError
-from ralnode.api._folders import is_within
 from ralnode.api._http_refusals import log_refusal
+from ralnode.util.folders import is_within
 from ralnode_gateway_webdav import documents
 from ralnode_gateway_webdav.call import Call
 from ralnode_gateway_webdav.checksums import Checksums

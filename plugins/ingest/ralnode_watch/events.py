@@ -18,9 +18,9 @@ from typing import Final
 
 from inotify_simple import INotify, flags
 
-from ralnode.api._folders import is_within
-from ralnode.api._ticks import seconds_to_tick
 from ralnode.files.ingest.file_index import join_local, split_local
+from ralnode.util.folders import is_within
+from ralnode.util.ticks import seconds_to_tick
 
 MOMENT_SECONDS: Final = 1.0
 """The longest time for which a name may be free before its file counts as deleted. An editor that saves by renaming

@@ -14,7 +14,6 @@ from functools import partial
 from typing import Final
 
 from ralnode.api import RalnodeError
-from ralnode.api._ticks import seconds_to_tick
 from ralnode.api.filenames import escape_path
 from ralnode.api.workers import Workers
 from ralnode.core.process.logs import logger
@@ -23,6 +22,7 @@ from ralnode.internal.folder_list import WatchedFolder
 from ralnode.internal.format1_seeds import Untouched, load_seeds, renamed_tops
 from ralnode.internal.grants import ReaderGrant, read_grants
 from ralnode.localfs.model import FILE
+from ralnode.util.ticks import seconds_to_tick
 from ralnode_watch.backlog import RETRY_SECONDS
 from ralnode_watch.files import DirectFiles, DiskIdentity, FolderFiles, MissingError
 from ralnode_watch.model import FolderState, LeftOut, Reason, SavedState

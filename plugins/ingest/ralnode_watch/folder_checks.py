@@ -10,10 +10,10 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from ralnode.api import RefusedError, UsageError
-from ralnode.api._folders import is_within
 from ralnode.api.filenames import escape_typed, unescape_path
 from ralnode.api.paths import check_path
 from ralnode.internal.folder_list import WatchedFolder
+from ralnode.util.folders import is_within
 
 
 def parse_target(text: str) -> str:

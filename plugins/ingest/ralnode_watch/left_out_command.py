@@ -11,7 +11,6 @@ from typing import Annotated, Final
 import typer
 
 from ralnode.api import Liveness, NodeStatus, PeerError, RalnodeError, UnavailableError
-from ralnode.api._folders import is_within
 from ralnode.api.left_out import FolderSummary, LeftOutFile, LeftOutPage, explain_failure
 from ralnode.api.problems import WATCH_KINDS
 from ralnode.cli.client import NodeClient
@@ -19,6 +18,7 @@ from ralnode.cli.context import global_options, node_client
 from ralnode.cli.output import show_json
 from ralnode.cli.text import clean
 from ralnode.control.protocol.answers import NodesAnswer
+from ralnode.util.folders import is_within
 
 _PAGES_MAX: Final = 2000
 

@@ -9,10 +9,10 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
 
-from ralnode.api._folders import is_within, joined
 from ralnode.api.filenames import escape_path, unescape_path
 from ralnode.internal.folder_list import WatchedFolder
 from ralnode.localfs.model import Item
+from ralnode.util.folders import is_within, joined
 
 DISPLACED: Final = b"\0"
 """A separator that no real name contains. When a file's name is reused before its replicas are confirmed, its index

@@ -14,7 +14,6 @@ from functools import partial
 from typing import Final
 
 from ralnode.api import LocalError, RalnodeError, Root, StorageFullError, with_remark
-from ralnode.api._folders import is_below
 from ralnode.api.filenames import escape_name
 from ralnode.api.limits import KIB, MIB
 from ralnode.api.workers import Workers
@@ -39,6 +38,7 @@ from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.add_rules import is_other_machine, origin_prefix
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.keep_both import has_content
+from ralnode.util.folders import is_below
 from ralnode_watch.files import FolderFiles
 from ralnode_watch.model import DISPLACED, Candidate, LeftOut, Reason, SavedState
 from ralnode_watch.privacy import WithheldError

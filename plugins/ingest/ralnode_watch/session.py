@@ -12,10 +12,10 @@ from functools import partial
 from typing import Final
 
 from ralnode.api import LocalError
-from ralnode.api._ticks import seconds_to_tick
 from ralnode.api.filenames import escape_path
 from ralnode.files.ingest.file_index import split_local
 from ralnode.localfs.excludes import IGNORE_FILE, Excludes
+from ralnode.util.ticks import seconds_to_tick
 from ralnode_watch.backlog import BATCH_FILES, RETRY_SECONDS, SETTLE_SECONDS, Backlog
 from ralnode_watch.events import InotifyMonitor
 from ralnode_watch.files import DiskIdentity

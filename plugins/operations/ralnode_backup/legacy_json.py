@@ -6,11 +6,11 @@ from __future__ import annotations
 
 import typer
 
-from ralnode.api._wall_clock import wall_ms
 from ralnode.cli.context import global_options
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.namespace.model.rows import NEVER, Kind, entry_of
 from ralnode.namespace.sync.delta import read_delta
+from ralnode.util.wall_clock import wall_ms
 from ralnode_backup.archive import Contents
 
 

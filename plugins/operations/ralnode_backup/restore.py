@@ -19,7 +19,6 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from ralnode.access.sign_ins import end_reset_links, end_sign_ins
 from ralnode.api import ConfigError, LocalError, NodeId, RefusedError, UsageError
-from ralnode.api._wall_clock import wall_ms
 from ralnode.api.ballast import BALLAST_FILES
 from ralnode.api.files import atomic_write
 from ralnode.core.config.effective import Config
@@ -31,6 +30,7 @@ from ralnode.identity.identity import KEY_FILE, SECRET_BYTES, SECRET_FILE
 from ralnode.identity.join_source import find_join_code
 from ralnode.internal.offline_store import forget_replaced_node, open_offline_store
 from ralnode.namespace.store import NamespaceStore
+from ralnode.util.wall_clock import wall_ms
 from ralnode_backup.archive import Contents
 
 CONFIG_COPY: Final = "restored-ralnode.toml"

@@ -12,8 +12,8 @@ from dataclasses import dataclass, replace
 import numpy as np
 
 from ralnode.api import Planner, PluginError
-from ralnode.api._planner_flags import reuses_plans
 from ralnode.api.measures import Movement, Shares, copies_of, kept_bytes, planned
+from ralnode.util.planner_flags import reuses_plans
 from ralnode_command_simulate.scene import Machine, Scene
 
 

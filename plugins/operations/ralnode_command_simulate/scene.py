@@ -15,10 +15,10 @@ import numpy as np
 import numpy.typing as npt
 
 from ralnode.api import Blocks, NodeId, PlanNode, View
-from ralnode.api._phrases import join_words
 from ralnode.api.limits import MIB
 from ralnode.api.mixing import hash64, mixed
 from ralnode.cliapi.planners import file_groups
+from ralnode.util.phrases import join_words
 
 
 @dataclass(frozen=True, slots=True)

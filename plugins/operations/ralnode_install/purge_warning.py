@@ -10,10 +10,10 @@ from dataclasses import dataclass
 from typing import Final
 
 from ralnode.api import NotFoundError, RalnodeError
-from ralnode.api._phrases import counted, join_words
 from ralnode.control.protocol.last_copies import LastCopiesAnswer
 from ralnode.identity.move_marker import is_occupied
 from ralnode.internal.layout import Layout
+from ralnode.util.phrases import counted, join_words
 from ralnode_install.purge_guard import LocalNode
 
 _CANNOT_TELL: Final = "ralnode cannot tell how many files only this machine has"

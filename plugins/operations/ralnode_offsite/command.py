@@ -16,13 +16,13 @@ import typer
 from rich.text import Text
 
 from ralnode.api import UsageError
-from ralnode.api._wall_clock import wall_ms
 from ralnode.api.offsite import OffsiteStatus
 from ralnode.api.quantities import format_duration, format_size, parse_duration
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.output import show
 from ralnode.cli.system import program
 from ralnode.cli.text import clean, count
+from ralnode.util.wall_clock import wall_ms
 from ralnode_offsite.restic import Snapshot, check_installed, environment
 from ralnode_offsite.restore.command import restore
 from ralnode_offsite.run import copy_pool

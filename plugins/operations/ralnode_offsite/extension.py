@@ -15,11 +15,11 @@ from weakref import WeakKeyDictionary
 from starlette.routing import Route as StarletteRoute
 
 from ralnode.api import ClusterStatus, NodeCommand, RalnodeError, UsageError
-from ralnode.api._ticks import next_tick
 from ralnode.api.offsite import OffsiteStatus
 from ralnode.control.streams import Route
 from ralnode.core.clock import clock
 from ralnode.internal.extension import NodeAccess, NodeExtension, override
+from ralnode.util.ticks import next_tick
 from ralnode_offsite import household_commands, known_snapshots, pool_ids
 from ralnode_offsite.record import OWNER, REPORT_SECONDS, cached_record, load_record, recorded_run, with_offsite
 from ralnode_offsite.restore.marker import check_may_copy, offsite_restore

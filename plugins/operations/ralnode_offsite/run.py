@@ -28,10 +28,10 @@ from ralnode.api import (
     RefusedError,
     UnavailableError,
 )
-from ralnode.api._phrases import join_words
-from ralnode.api._wall_clock import wall_ms
 from ralnode.cli import system
 from ralnode.cli.client import NodeClient
+from ralnode.util.phrases import join_words
+from ralnode.util.wall_clock import wall_ms
 from ralnode_offsite import known_snapshots, restic
 from ralnode_offsite.caveats import describe_doubt, is_catching_up, reason_not_to_count, reason_not_to_start
 from ralnode_offsite.configuration import HOUSEHOLD_NAME, Household, encode_household

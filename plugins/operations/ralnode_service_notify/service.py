@@ -14,7 +14,7 @@ from functools import partial
 from typing import Final
 
 from ralnode.api import Context, NoOptions, NotFoundError, RalnodeError, RefusedError
-from ralnode.api._ticks import next_tick
+from ralnode.util.ticks import next_tick
 from ralnode_service_notify.courier import Courier
 from ralnode_service_notify.incidents import Due, Incidents, one_line, status_lines
 from ralnode_service_notify.ledger import Ledger

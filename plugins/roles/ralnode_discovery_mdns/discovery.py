@@ -16,8 +16,8 @@ from zeroconf import ServiceStateChange
 from zeroconf.asyncio import AsyncServiceBrowser, AsyncServiceInfo, AsyncZeroconf
 
 from ralnode.api import Context, Hint, LocalError
-from ralnode.api._bounded import drop_oldest
 from ralnode.api.lan import usable
+from ralnode.util.bounded import drop_oldest
 from ralnode_discovery_mdns import service
 from ralnode_discovery_mdns.service import LOOKUPS_MAX, SERVICES_MAX, MdnsOptions
 

@@ -19,9 +19,9 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from ralnode.api import Identity, NodeId
-from ralnode.api._bounded import drop_oldest
 from ralnode.api.buckets import Buckets
 from ralnode.api.limits import DATAGRAM_BYTES_MAX
+from ralnode.util.bounded import drop_oldest
 from ralnode_gossip_swim.options import COUNT_PER_SESSION_MAX, SESSIONS_MAX, SwimOptions
 
 _VERSION: Final = 1

@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import Final, TypeAlias, TypeVar
 
 from ralnode.api import StorageError
-from ralnode.api._ticks import next_tick
+from ralnode.util.ticks import next_tick
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.faults import CHECK_DISK, DiskHealth, UnreadableError
 from ralnode_storage_sqlite.probe import probe_reads, probe_segment, probe_writes

@@ -13,7 +13,7 @@ from logging import Logger
 from typing import Final, TypeAlias
 
 from ralnode.api import StorageError
-from ralnode.api._ticks import seconds_to_tick
+from ralnode.util.ticks import seconds_to_tick
 from ralnode_storage_sqlite.faults import DiskHealth
 
 Reopen: TypeAlias = Callable[[Callable[[str], None]], Awaitable[bool]]

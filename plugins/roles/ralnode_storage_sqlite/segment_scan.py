@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Final, TypeAlias
 
 from ralnode.api import StorageError
-from ralnode.api._wall_clock import wall_ms
 from ralnode.api.disk_errors import is_damage, is_full
 from ralnode.api.limits import MIB
+from ralnode.util.wall_clock import wall_ms
 from ralnode_storage_sqlite import carfile
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.segments import segment_path

@@ -28,8 +28,8 @@ from ralnode.access.passwords import (
 from ralnode.access.reset_links import PageCredentials, rows_to_delete
 from ralnode.access.sign_ins import RESET_LINKS_OWNER, SHARED_PASSWORDS_OWNER
 from ralnode.api import ConfigError, Identity, LocalError, NodeApi, NotFoundError, RefusedError, UsageError
-from ralnode.api._wall_clock import wall_ms
 from ralnode.api.files import atomic_write, read_private
+from ralnode.util.wall_clock import wall_ms
 from ralnode_ui_web import bounds, hashing
 
 ROLES: Final = ("admin", "viewer")

@@ -27,10 +27,10 @@ from ralnode.api import (
     RalnodeError,
     UsageError,
 )
-from ralnode.api._folders import joined
 from ralnode.api.policy import PolicyChange
 from ralnode.api.policy_text import SETTINGS, format_change, format_loss, parse_setting
 from ralnode.api.quantities import format_size, parse_size
+from ralnode.util.folders import joined
 from ralnode_ui_web import compat, hashing
 from ralnode_ui_web.guard import Form
 from ralnode_ui_web.replies import ErrorReply, Views, as_json, go_to, node_of, safe_path, wants_json

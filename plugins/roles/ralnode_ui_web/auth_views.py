@@ -18,9 +18,9 @@ from ralnode.access.attempt_limit import AttemptLimit
 from ralnode.access.passwords import PASSWORD_CHARS_MIN
 from ralnode.access.user_names import find_name, normalize_name
 from ralnode.api import NodeApi, NotFoundError, RalnodeError, UsageError
-from ralnode.api._wall_clock import wall_ms
 from ralnode.api.access import User
 from ralnode.api.tree_answers import QuotaUse
+from ralnode.util.wall_clock import wall_ms
 from ralnode_ui_web import bounds
 from ralnode_ui_web.accounts import ROLES
 from ralnode_ui_web.guard import Form

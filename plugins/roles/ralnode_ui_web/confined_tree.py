@@ -12,7 +12,6 @@ from dataclasses import replace
 from typing import Any, Concatenate, Final, ParamSpec, TypeVar, cast
 
 from ralnode.api import FileVersion, Item, NotFoundError, PoolTree, RalnodeError, Root, Staged
-from ralnode.api._folders import is_within
 from ralnode.api.access import Grant
 from ralnode.api.damaged import PAGE_FILES_MAX, DamagedPage
 from ralnode.api.finding import FolderSize, FoundPage, Search
@@ -30,6 +29,7 @@ from ralnode.api.tree_answers import (
     TrashAnswer,
 )
 from ralnode.internal.repeated_uploads import ReadsLatestVersions
+from ralnode.util.folders import is_within
 from ralnode_ui_web.replies import ForbiddenError
 
 _NOT_FOUND: Final = "there is no such file or folder"

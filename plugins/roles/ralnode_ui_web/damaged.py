@@ -14,8 +14,8 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from ralnode.api import Listed, Reading, RefusedError
-from ralnode.api._stored_mode import stored_mode_of
 from ralnode.api.damaged import PAGE_FILES_MAX, DamagedFile, format_need
+from ralnode.util.stored_mode import stored_mode_of
 from ralnode_ui_web.guard import parse_number
 from ralnode_ui_web.replies import Replies, as_json, node_of
 

@@ -13,11 +13,11 @@ from typing import Any, ClassVar, Final
 from urllib.parse import urlencode
 
 from ralnode.api import ClusterStatus, EntryStatus, Health
-from ralnode.api._folders import joined
-from ralnode.api._phrases import counted
 from ralnode.api.damaged import format_unreadable
 from ralnode.api.ordering import STEP_ENTRIES, SortedListing, natural_sort_key
 from ralnode.api.tree_answers import ListingLine
+from ralnode.util.folders import joined
+from ralnode.util.phrases import counted
 from ralnode_ui_web.bounds import QUERY_CHARS_MAX
 from ralnode_ui_web.media import type_of
 from ralnode_ui_web.selection import name_hash

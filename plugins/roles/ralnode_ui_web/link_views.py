@@ -19,8 +19,8 @@ from starlette.routing import Route
 
 from ralnode.access.attempt_limit import AddressLimit
 from ralnode.api import NotFoundError, RalnodeError, Reading, UsageError
-from ralnode.api._folders import joined
 from ralnode.api.access import LockedLinkError
+from ralnode.util.folders import joined
 from ralnode_ui_web import hashing
 from ralnode_ui_web.bounds import LINK_MISSES_PER_MINUTE
 from ralnode_ui_web.content import Contents, read_text, send_folder, send_zip

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from ralnode.api import NodeApi, RalnodeError
-from ralnode.api._phrases import counted
+from ralnode.util.phrases import counted
 from ralnode_ui_web.text_format import percent
 
 _ANSWER_SECONDS: Final = 3.0

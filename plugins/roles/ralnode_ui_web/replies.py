@@ -24,9 +24,9 @@ from ralnode.api import (
     UsageError,
 )
 from ralnode.api._http_refusals import log_refusal
-from ralnode.api._wall_clock import wall_ms
 from ralnode.api.access import Grant
 from ralnode.internal.reverse_proxy import prefix_of
+from ralnode.util.wall_clock import wall_ms
 from ralnode_ui_web.templating import Templates
 from ralnode_ui_web.text_format import sentence
 

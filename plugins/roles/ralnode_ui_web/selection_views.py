@@ -17,9 +17,9 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from ralnode.api import NotFoundError, RefusedError, UnavailableError, UsageError
-from ralnode.api._folders import joined
 from ralnode.api.ordering import STEP_ENTRIES
 from ralnode.api.tree_answers import ListingLine
+from ralnode.util.folders import joined
 from ralnode_ui_web.actions import is_ticked
 from ralnode_ui_web.bounds import CHANGED_ENTRIES_MAX
 from ralnode_ui_web.bulk_changes import Outcome, Transfer, delete_all

@@ -18,13 +18,13 @@ from typing import Any
 
 from ralnode.api import ConfigError, Context, LocalError, RalnodeError, UnavailableError, UsageError
 from ralnode.api._acceptor import Acceptor
-from ralnode.api._ticks import next_tick
 from ralnode.api.certificate import Certificate
 from ralnode.api.lan import is_outside_ipv6
 from ralnode.api.peer_text import is_ip
 from ralnode.api.serve import AsgiServer, BoundedBodyProtocol, Limits, bind_port
 from ralnode.internal.pool_address import PoolAddress
 from ralnode.internal.reverse_proxy import ProxyHeaders
+from ralnode.util.ticks import next_tick
 from ralnode_ui_web.accounts import ROLES, Accounts
 from ralnode_ui_web.app import Site
 from ralnode_ui_web.bounds import CLOSE_SECONDS, CONNECTIONS_MAX, LINK_SECONDS, TOKEN_DAYS

@@ -7,7 +7,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ralnode.api._late_imports import check_installed
+from ralnode.util.late_imports import check_installed
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

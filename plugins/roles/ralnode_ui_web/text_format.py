@@ -13,7 +13,7 @@ from urllib.parse import quote
 
 from markupsafe import Markup, escape
 
-from ralnode.api._phrases import join_words
+from ralnode.util.phrases import join_words
 
 _KEY_CHARS: Final = 12
 

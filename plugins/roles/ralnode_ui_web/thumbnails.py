@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from weakref import WeakValueDictionary
 
 from ralnode.api import NodeApi, Reading, UnavailableError
-from ralnode.api._bounded import drop_oldest
+from ralnode.util.bounded import drop_oldest
 from ralnode_ui_web import bounds
 from ralnode_ui_web.decoders import Decoders, DecoderUnavailableError, PictureError
 

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from typing import Final, cast
 
 from ralnode.api import NodeApi, RalnodeError
-from ralnode.api._bounded import drop_oldest
 from ralnode.internal.repeated_uploads import FollowsUploads
+from ralnode.util.bounded import drop_oldest
 
 _UPLOADS_MAX: Final = 2000
 """The most uploads that are remembered. An entry is needed only until the upload's answer has reached the browser."""

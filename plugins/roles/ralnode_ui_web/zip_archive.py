@@ -21,9 +21,9 @@ from tempfile import SpooledTemporaryFile
 from typing import Final, NamedTuple
 
 from ralnode.api import Reading, RefusedError
-from ralnode.api._stored_mode import stored_mode_of
 from ralnode.api.filenames import escape_name
 from ralnode.api.limits import MIB, READ_DEPTH_MAX
+from ralnode.util.stored_mode import stored_mode_of
 
 _IN_ZIP64: Final = 0xFFFF_FFFF
 """The value of a 32-bit field whose real value is in a ZIP64 field."""

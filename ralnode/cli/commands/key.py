@@ -12,7 +12,6 @@ from rich.table import Table
 from rich.text import Text
 
 from ralnode.api import UsageError
-from ralnode.api._wall_clock import wall_ms
 from ralnode.api.paths import path_argument
 from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.console import plain
@@ -20,6 +19,7 @@ from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.table import grid
 from ralnode.cli.text import clean
 from ralnode.control.protocol.answers import SignInLines, TokenLine, TokensAnswer
+from ralnode.util.wall_clock import wall_ms
 
 _ONE_ADDRESS: Final = "Locks and conditional writes need one address. Give programs that share files the same one."
 _NO_EXPIRY: Final = (

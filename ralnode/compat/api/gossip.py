@@ -7,9 +7,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from ralnode.api._optional import offers
 from ralnode.api.model import Address, Instant, NodeId
 from ralnode.api.roles.gossip import GaugingGossip, GossipOutput, Member, VersionHeard
+from ralnode.util.optional import offers
 
 
 class Versions(NamedTuple):

@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api import Identity, NodeId, NodeInfo, Root, Storage
-from ralnode.api._wall_clock import wall_ms
 from ralnode.api.migrations import require_space
 from ralnode.compat.format1.rows import as_delta, path_for
 from ralnode.dag import cid
@@ -29,6 +28,7 @@ from ralnode.namespace.model.table import FILE
 from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.sync.delta import batched
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.util.wall_clock import wall_ms
 
 _MEMBER: Final = b"node/format1-member/"
 """The key prefix, followed by a node's id, under which a former member's name is kept. Its record cannot be converted,

@@ -20,7 +20,6 @@ from ralnode.api import (
     UnavailableError,
     UsageError,
 )
-from ralnode.api._optional import offers
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.lookup import find_dead_node, find_node
@@ -32,6 +31,7 @@ from ralnode.engine.health.headline import listed
 from ralnode.engine.pool_view import PoolView
 from ralnode.identity.identity import SECRET_BYTES
 from ralnode.identity.join_code import JoinCode
+from ralnode.util.optional import offers
 
 NO_PAGE: Final = "this node has no status page with sign-in; see [use] ui in the configuration"
 _SHARE_POLLS_MAX: Final = 50

@@ -9,7 +9,6 @@ from __future__ import annotations
 from dataclasses import replace
 
 from ralnode.api import RefusedError
-from ralnode.api._planner_flags import needs_files
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.plan_preview import activation_warnings, describe_moves, try_planner
@@ -17,6 +16,7 @@ from ralnode.control.protocol import parameters
 from ralnode.control.protocol.answers import ChangePreview
 from ralnode.control.protocol.groups import GroupsAnswer, RegroupAnswer
 from ralnode.engine.cluster.features import FILE_GROUPS
+from ralnode.util.planner_flags import needs_files
 
 
 @command("plan_groups")

@@ -10,7 +10,6 @@ from pathlib import Path
 
 from ralnode import __version__
 from ralnode.api import Address, NodeId, NodeInfo, Planner, Settings
-from ralnode.api._planner_flags import needs_files
 from ralnode.core.config.addresses import is_dual_stack
 from ralnode.core.config.host import boot_id, default_host, is_chosen_by_owner
 from ralnode.core.config.schema import NodeOptions
@@ -18,6 +17,7 @@ from ralnode.core.plugins.planners import planner_label
 from ralnode.dag import cid
 from ralnode.engine.options import EngineOptions
 from ralnode.engine.placement.plan_scheduler import PlanOptions
+from ralnode.util.planner_flags import needs_files
 
 
 def settings_of(node: NodeOptions, data_dir: Path, capacity_bytes: int, invited_by: Sequence[Address]) -> Settings:

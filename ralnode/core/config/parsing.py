@@ -21,10 +21,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Literal, Protocol, TypeVar, Union, get_args, get_origin, get_type_hints
 
 from ralnode.api import ConfigError, UsageError
-from ralnode.api._optional import offers
 from ralnode.api.quantities import parse_duration, parse_size
 from ralnode.api.typed_text import tidy
 from ralnode.engine.encoding.fields import INT_MAX
+from ralnode.util.optional import offers
 
 if TYPE_CHECKING:
     from ralnode.core.config.toml_file import Line

@@ -19,12 +19,12 @@ from itertools import islice
 from typing import Any, Final, TypeAlias
 
 from ralnode.api import Address, NodeId, Peer, PeerError, Transport
-from ralnode.api._bounded import drop_oldest
 from ralnode.core.limits import SYNC_SECONDS_MAX
 from ralnode.engine.encoding import dagcbor, fields, vectors
 from ralnode.engine.encoding.vectors import VectorField
 from ralnode.engine.replication import have
 from ralnode.engine.version_vector import EMPTY_VECTOR, VersionVector
+from ralnode.util.bounded import drop_oldest
 
 VERSION: Final = 1
 TYPE_PAGE: Final = 5

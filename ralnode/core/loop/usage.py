@@ -11,11 +11,11 @@ import contextlib
 from collections.abc import Awaitable, Callable
 
 from ralnode.api import Storage, Usage
-from ralnode.api._ticks import next_tick
 from ralnode.core.limits import FAULT_SECONDS, USAGE_SECONDS_MAX, USAGE_SECONDS_MIN
 from ralnode.core.loop.inbox import Inbox
 from ralnode.engine.events import UsageMeasured
 from ralnode.engine.placement.space_offer import has_failed
+from ralnode.util.ticks import next_tick
 
 
 class UsageWatch:

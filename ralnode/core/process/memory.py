@@ -17,8 +17,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
 
-from ralnode.api._ticks import next_tick
 from ralnode.api.limits import MIB
+from ralnode.util.ticks import next_tick
 
 _TRIM_THRESHOLD: Final = -1
 _MMAP_THRESHOLD: Final = -3

@@ -15,7 +15,6 @@ import numpy as np
 import numpy.typing as npt
 
 from ralnode.api import Entry, NodeId, Root, Source
-from ralnode.api._bounded import drop_oldest
 from ralnode.api.access import User
 from ralnode.api.limits import RESERVED_PREFIX
 from ralnode.engine.blockmap.block_rows import Indexes, Options, options_of
@@ -24,6 +23,7 @@ from ralnode.engine.blockmap.packed_sources import PackedSources
 from ralnode.engine.blockmap.root_numbers import Numbers, Roots, RootSet
 from ralnode.engine.events import ContentsChanged, GivenKey, NamesChanged
 from ralnode.engine.version_vector import EMPTY_VECTOR, is_short_digest
+from ralnode.util.bounded import drop_oldest
 
 _FORMER_DIGESTS_MAX: Final = 1024
 """The most former digests that are kept. A peer lags by a second or two, or some hundred commits of a fast machine."""

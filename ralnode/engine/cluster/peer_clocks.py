@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from ralnode.api import Instant, NodeId
-from ralnode.api._bounded import drop_oldest
 from ralnode.api.limits import AUTHORS_MAX, CLOCK_AHEAD_MS_MAX
+from ralnode.util.bounded import drop_oldest
 
 WRONG_MS: Final = CLOCK_AHEAD_MS_MAX // 2
 """The difference beyond which a clock counts as wrong. Two clocks that are each within it always accept each other's

@@ -10,12 +10,12 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from ralnode.api import Activity, EntryStatus, Health
-from ralnode.api._phrases import join_words
 from ralnode.api._repair_outlook import RepairOutlook
 from ralnode.api._status_text import fits, shorten, statements_in
 from ralnode.api.quantities import format_duration, format_size
 from ralnode.api.status import PoolFinding
 from ralnode.engine.health.unreadable_contents import Damage
+from ralnode.util.phrases import join_words
 
 CHANGING_OVER: Final = "The machines are working out a new plan. All files keep their copies meanwhile."
 _HOW_TO_ADD: Final = "Run `ralnode invite` here, and then `ralnode join CODE` on that machine."

@@ -13,12 +13,12 @@ from typing import NamedTuple
 import numpy as np
 
 from ralnode.api import NodeId, Plan, Planner, View
-from ralnode.api._planner_flags import ranks_by_host
 from ralnode.api.measures import host_numbers
 from ralnode.engine.blockmap.block_rows import Rows, States
 from ralnode.engine.blockmap.columns import Column, plain
 from ralnode.engine.blockmap.key_sets import Flags
 from ralnode.engine.placement.plan_computation import Call, Task, place
+from ralnode.util.planner_flags import ranks_by_host
 
 
 class Measures(NamedTuple):

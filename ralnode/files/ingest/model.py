@@ -11,11 +11,11 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeAlias
 
 from ralnode.api import LocalError
-from ralnode.api._optional import offers
 from ralnode.api.policy import PolicyChange
 from ralnode.dag.profile import V1_2025, Profile
 from ralnode.localfs.model import DIRECTORY, IngestedFile, Item, PassedFile
 from ralnode.namespace.model.add_target import AddTarget
+from ralnode.util.optional import offers
 
 if TYPE_CHECKING:
     from ralnode.files.ingest.previous_adds import PreviousAdds

@@ -12,7 +12,6 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from ralnode.api import ClusterStatus, Keys, Listed, Root
-from ralnode.api._folders import joined
 from ralnode.api.damaged import format_need
 from ralnode.api.tree_answers import FileAnswer, FolderAnswer, HolderLine, ListingLine
 from ralnode.blocks.finder import BlockFinder
@@ -28,6 +27,7 @@ from ralnode.namespace.query.paged_walk import Walk, find_step
 from ralnode.namespace.query.patterns import Pattern
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.query.views import View
+from ralnode.util.folders import joined
 
 
 @dataclass(eq=False, repr=False)

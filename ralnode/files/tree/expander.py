@@ -13,7 +13,6 @@ from functools import partial
 from typing import Final
 
 from ralnode.api import RefusedError, Root
-from ralnode.api._folders import joined
 from ralnode.blocks.finder import BlockFinder, WantedBlocks
 from ralnode.blocks.reader import imported_folder_above
 from ralnode.dag import cid as cids
@@ -30,6 +29,7 @@ from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.service.path_resolver import dag_path
 from ralnode.namespace.write.add_rules import NewFile
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.util.folders import joined
 
 ENTRIES_MAX: Final = 1_000_000
 """The most entries that a folder may expand to. A few blocks with repeated links could otherwise describe any number of

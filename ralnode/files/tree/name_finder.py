@@ -11,7 +11,6 @@ from dataclasses import replace
 from functools import partial
 
 from ralnode.api import Instant, NotFoundError, RefusedError, UsageError
-from ralnode.api._folders import is_within
 from ralnode.api.finding import FolderSize, FoundPage, Search, UsagePage
 from ralnode.api.limits import FORBIDDEN_IN_NAMES
 from ralnode.api.paths import path_argument
@@ -28,6 +27,7 @@ from ralnode.namespace.query.paged_walk import Totals, Walk
 from ralnode.namespace.query.patterns import Pattern
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.query.views import NameRange, view_of
+from ralnode.util.folders import is_within
 
 
 class NameFinder:

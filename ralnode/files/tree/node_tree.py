@@ -30,7 +30,6 @@ from ralnode.api import (
     UsageError,
     joined_etag,
 )
-from ralnode.api._folders import is_within, joined
 from ralnode.api._path_rooms import PathRooms
 from ralnode.api.limits import MIB
 from ralnode.api.paths import path_argument
@@ -70,6 +69,7 @@ from ralnode.namespace.model.table import Table
 from ralnode.namespace.query import totals
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch, check_movable
+from ralnode.util.folders import is_within, joined
 
 _FOLDER: Final = Content(Kind.FOLDER)
 

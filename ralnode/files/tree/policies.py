@@ -11,7 +11,6 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from ralnode.api import Instant, Liveness, NotFoundError, RefusedError
-from ralnode.api._folders import is_within
 from ralnode.api.policy import Policy, PolicyChange, check_policy_change
 from ralnode.api.tree_answers import PolicyAnswer, PolicyPreview, QuotaUse
 from ralnode.engine.cluster.features import PATH_POLICY
@@ -23,6 +22,7 @@ from ralnode.namespace.model.rows import DAY_MS, Content, Kind, split
 from ralnode.namespace.model.trash import trash_advice, trash_ended_by
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.util.folders import is_within
 
 
 @dataclass(eq=False, repr=False)

@@ -14,7 +14,6 @@ from typing import Final, NamedTuple
 from weakref import WeakValueDictionary
 
 from ralnode.api import OccupiedError, Root
-from ralnode.api._folders import joined
 from ralnode.api.ordering import STEP_ENTRIES, FolderSizes, SortedListing, sort_lines, with_totals
 from ralnode.api.tree_answers import ListingLine
 from ralnode.files.tree.access import NamespaceAccess, check_not_hidden
@@ -25,6 +24,7 @@ from ralnode.namespace.query.paged_walk import Walk, find_step
 from ralnode.namespace.query.patterns import Pattern
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.query.views import BulkView, NameRange, PastView
+from ralnode.util.folders import joined
 
 _CACHED_ENTRIES_MAX: Final = 300_000
 """The most entries in all cached listings, about 36 MB. The latest listing is kept even if it is larger."""

@@ -11,7 +11,6 @@ from contextlib import nullcontext
 from itertools import dropwhile, islice
 
 from ralnode.api import ANY, Condition, FileVersion, Item, Root
-from ralnode.api._folders import joined
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.tree.item_rows import check_condition, item_at, item_of, version_of
 from ralnode.files.write.write_path import WritePath
@@ -19,6 +18,7 @@ from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.query.timeline import Step, deletion, kept_names, newest_steps, timeline
 from ralnode.namespace.write import version_delete
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.util.folders import joined
 
 
 class FileVersions:

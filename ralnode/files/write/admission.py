@@ -27,7 +27,6 @@ import numpy as np
 import numpy.typing as npt
 
 from ralnode.api import Block, Held, Keys, Reservation, Storage, StorageFullError
-from ralnode.api._folders import is_within
 from ralnode.api._room import NO_SHORTAGE, BytesByCopies, Shortage
 from ralnode.api.limits import MIB
 from ralnode.blocks.writer import Put
@@ -50,6 +49,7 @@ from ralnode.files.write.stalls import (
 from ralnode.files.write.trash import Trash, planned_host_count
 from ralnode.files.write.unfinished import IdleUpload, UploadEvictor
 from ralnode.namespace.retention import eviction
+from ralnode.util.folders import is_within
 
 _INDEX_BYTES: Final = 256
 """The space that is reserved for each block's entry in the store's index."""

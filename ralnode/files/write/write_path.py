@@ -12,7 +12,6 @@ from functools import partial
 from typing import Final, TypeVar
 
 from ralnode.api import Block, BlockKey, RalnodeError, Storage, StorageFullError
-from ralnode.api._folders import is_within
 from ralnode.api.finding import UnfinishedUpload
 from ralnode.api.roles.storage import OverdraftStorage
 from ralnode.blocks.dag_index import DagIndex, untrusted_bounds
@@ -41,6 +40,7 @@ from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.add_rules import AddTarget
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.util.folders import is_within
 
 T = TypeVar("T")
 _MAINTENANCE_SECONDS: Final = 10.0

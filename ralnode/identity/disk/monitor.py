@@ -19,13 +19,13 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api import LocalError, RalnodeError
-from ralnode.api._ticks import next_tick
 from ralnode.api.disk_errors import describe, is_failed_file_operation, is_full
 from ralnode.api.problems import DISK_FILLED, DISK_GONE, DISK_KINDS, FILE_FAILING, Problem
 from ralnode.api.workers import Workers
 from ralnode.core import limits
 from ralnode.identity.disk.open_folder import DiskGoneError, OpenFolder
 from ralnode.identity.disk.stalls import StallTimer, activity_of_thread
+from ralnode.util.ticks import next_tick
 
 _SLOW_CALL_SECONDS: Final = 0.5
 """The time for which a call must have run before its progress is measured. This keeps a status request cheap while the

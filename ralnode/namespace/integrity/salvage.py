@@ -18,7 +18,6 @@ from pathlib import Path
 from typing import Any, Final, TypeAlias
 
 from ralnode.api import LocalError
-from ralnode.api._folders import joined
 from ralnode.api.database import database_error, database_uri
 from ralnode.api.disk_errors import is_sqlite_io_failure
 from ralnode.api.files import sync_folder
@@ -46,6 +45,7 @@ from ralnode.namespace.model.table import FILE, Table
 from ralnode.namespace.sync.delta import ChangedRow, Delta, WriterRecord, read_entry, read_row, vector_with
 from ralnode.namespace.sync.merge import is_same_version, merge_salvaged
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.util.folders import joined
 
 UNCHECKED_FILE: Final = f"{FILE}-unchecked"
 """A marker that exists while the check of the table is deferred. If a start finds it, damage may have ended the last

@@ -11,7 +11,6 @@ from itertools import islice
 from typing import Final
 
 from ralnode.api import Facts, NotFoundError, RefusedError
-from ralnode.api._folders import joined
 from ralnode.api.access import FULL_CONTROL, Grant, User
 from ralnode.engine.events import GivenKey
 from ralnode.namespace.model.encodings import KEYS
@@ -20,6 +19,7 @@ from ralnode.namespace.model.table import Table
 from ralnode.namespace.model.users import owner_allows, users_in
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.util.folders import joined
 
 KEYS_MAX: Final = 256
 USER_KEYS_MAX: Final = 16

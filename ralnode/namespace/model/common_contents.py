@@ -27,12 +27,12 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from ralnode.api import Root
-from ralnode.api._folders import joined
 from ralnode.namespace.integrity.checksums import DamagedError
 from ralnode.namespace.model.encodings import HIDDEN, POLICIES
 from ralnode.namespace.model.policy import Policies, path_in
 from ralnode.namespace.model.rows import NEVER, entry_of
 from ralnode.namespace.model.table import Table, within
+from ralnode.util.folders import joined
 
 Options: TypeAlias = tuple[int, int]
 """The copies and the priority of a path."""

@@ -10,11 +10,11 @@ from collections.abc import Iterable
 from typing import Final
 
 from ralnode.api import Root
-from ralnode.api._folders import joined
 from ralnode.namespace.model.encodings import CONFLICT_COPY
 from ralnode.namespace.model.rows import folders_above, shown, split
 from ralnode.namespace.model.state_index import LIVE, in_states
 from ralnode.namespace.model.table import Table
+from ralnode.util.folders import joined
 
 _NOTED_BESIDE: Final = f"r.parent = t.parent AND r.name = t.name AND {in_states(LIVE)}"
 """Joins the noted paths `t` to their live rows that are not shown under their own names."""

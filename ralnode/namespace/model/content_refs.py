@@ -14,7 +14,6 @@ from operator import attrgetter, itemgetter
 from typing import Any, Final, TypeAlias
 
 from ralnode.api import Root, Source
-from ralnode.api._folders import joined
 from ralnode.api.disk_errors import is_full
 from ralnode.namespace.integrity.checksums import DamagedError
 from ralnode.namespace.model.common_contents import RANK, TOP_NAME, CommonContents, Summary
@@ -22,6 +21,7 @@ from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import Kind, entry_of, node_of
 from ralnode.namespace.model.table import Table
+from ralnode.util.folders import joined
 
 Position: TypeAlias = tuple[int, int]
 """The primary key of a row, used as a cursor: the writer's local id and the row's number."""

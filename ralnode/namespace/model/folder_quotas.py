@@ -15,7 +15,6 @@ from itertools import chain, islice
 from typing import NamedTuple
 
 from ralnode.api import Root
-from ralnode.api._folders import is_within
 from ralnode.api.paths import path_argument
 from ralnode.api.policy import QuotaError
 from ralnode.api.quantities import format_size
@@ -35,6 +34,7 @@ from ralnode.namespace.retention.eviction import (
 )
 from ralnode.namespace.retention.holds import held_within
 from ralnode.namespace.retention.mount_versions import kept_only_by_hold
+from ralnode.util.folders import is_within
 
 
 class QuotaUsage(NamedTuple):

@@ -22,7 +22,6 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from ralnode.api import Facts
-from ralnode.api._folders import joined
 from ralnode.namespace.integrity.repair_state import has_gaps
 from ralnode.namespace.model.conflicts import resolve_one
 from ralnode.namespace.model.encodings import KEYS, USERS
@@ -30,6 +29,7 @@ from ralnode.namespace.model.rows import NEVER, Content, Kind, Row, decode_facts
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.util.folders import joined
 
 _MOVED_TO: Final = "moved_to"
 """The field that marks a cover. It holds the name of the row that has the right now, which for a key is its own."""

@@ -14,12 +14,12 @@ from hashlib import blake2b
 from typing import Any, Final
 
 from ralnode.api import Facts
-from ralnode.api._folders import is_within
 from ralnode.api.policy import RANGES, Policy, PolicyChange
 from ralnode.namespace.integrity.checksums import INTACT
 from ralnode.namespace.model.encodings import POLICIES, POLICY_ROW
 from ralnode.namespace.model.rows import decode_facts, encode_facts, entry_of, folders_above
 from ralnode.namespace.model.table import Table
+from ralnode.util.folders import is_within
 
 REVISION: Final = "policy revision"
 """The `meta` key of a local counter that grows whenever a setting changes. It invalidates the cache of settings."""

@@ -12,11 +12,11 @@ from collections.abc import Mapping
 from typing import Final
 
 from ralnode.api import Facts, RefusedError, UsageError
-from ralnode.api._folders import joined
 from ralnode.namespace.model.encodings import SETTINGS
 from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts, encode_facts
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.util.folders import joined
 
 SETTINGS_MAX: Final = 4096
 """The most settings that one owner may have. They are always read together."""

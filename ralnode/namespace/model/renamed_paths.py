@@ -11,7 +11,6 @@ import hashlib
 from typing import Final
 
 from ralnode.api import Facts
-from ralnode.api._folders import joined
 from ralnode.namespace.model.encodings import RENAMES
 from ralnode.namespace.model.rows import (
     NEVER,
@@ -25,6 +24,7 @@ from ralnode.namespace.model.rows import (
 )
 from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.util.folders import joined
 
 _HEARING_MS: Final = 10_000
 """How long a writer without a receipt is assumed not to know of a rename. Earlier releases never write a receipt."""

@@ -18,7 +18,6 @@ from dataclasses import asdict, dataclass, field, replace
 from typing import Final
 
 from ralnode.api import Facts, NotFoundError, RefusedError
-from ralnode.api._folders import joined
 from ralnode.api.access import FULL_CONTROL, Grant
 from ralnode.namespace.model.encodings import LINKS
 from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts, encode_facts, folders_above, split
@@ -26,6 +25,7 @@ from ralnode.namespace.model.table import COLUMNS, SUBTREE
 from ralnode.namespace.model.users import owner_allows, users_in
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.util.folders import joined
 
 LINKS_MAX: Final = 1000
 """The most links that a pool may have. They are always listed together."""

@@ -15,7 +15,6 @@ from pathlib import Path
 from typing import Any, Final
 
 from ralnode.api import LocalError
-from ralnode.api._folders import joined
 from ralnode.api.database import checkpoint_old_wal, database_uri
 from ralnode.api.migrations import migrate
 from ralnode.engine.cluster.trusted_time import Ages
@@ -38,6 +37,7 @@ from ralnode.namespace.model.schema import SCHEMA as SCHEMA
 from ralnode.namespace.model.undo_log import UndoLog
 from ralnode.namespace.model.value_lists import value_list
 from ralnode.namespace.model.vector_cache import VectorCache
+from ralnode.util.folders import joined
 
 FILE: Final = "names.db"
 MEMORY: Final = ":memory:"

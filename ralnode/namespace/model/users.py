@@ -13,13 +13,13 @@ from collections.abc import Mapping
 from typing import Final
 
 from ralnode.api import RefusedError
-from ralnode.api._folders import joined
 from ralnode.api.access import FULL_CONTROL, Grant, Right, User
 from ralnode.namespace.model.encodings import USERS
 from ralnode.namespace.model.moved_rights import delete_row, put_row, rows_in_force
 from ralnode.namespace.model.rows import decode_facts
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.util.folders import joined
 
 USERS_MAX: Final = 64
 """The most users that a pool may have. They are always read together."""

@@ -6,11 +6,11 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from ralnode.api import Root
-from ralnode.api._folders import joined
 from ralnode.namespace.model.encodings import HIDDEN, HIDDEN_ROW
 from ralnode.namespace.model.rows import NEVER, Kind, Row
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.model.value_lists import value_list
+from ralnode.util.folders import joined
 
 
 class ShownFile(NamedTuple):

@@ -11,12 +11,12 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from ralnode.api._folders import joined
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import Kind, folders_above, split
 from ralnode.namespace.query.patterns import Pattern
 from ralnode.namespace.query.queries import DirEntry
 from ralnode.namespace.query.views import NameRange, View
+from ralnode.util.folders import joined
 
 STEP_NAMES_MAX: Final = 10_000
 """The work limit of one step, in names. It takes some tens of milliseconds."""

@@ -10,9 +10,9 @@ import json
 from collections.abc import Iterable, Iterator, Set
 
 from ralnode.api import Root
-from ralnode.api._folders import joined
 from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, Writer, decode_facts, folders_above
 from ralnode.namespace.model.table import Table
+from ralnode.util.folders import joined
 
 
 def live_row_with_content(table: Table, root: Root, born_since: int = 0) -> Row | None:

@@ -16,13 +16,13 @@ from itertools import islice, zip_longest
 from operator import itemgetter
 from typing import TypeVar
 
-from ralnode.api._folders import is_within, joined
 from ralnode.namespace.model.encodings import HIDDEN, HIDDEN_ROW
 from ralnode.namespace.model.folders import IMPLIED, is_implied
 from ralnode.namespace.model.rows import NEVER, Kind, Row, decode_facts, entry_of, folders_above, shown, split
 from ralnode.namespace.model.table import BELOW, COLUMNS, EVERYWHERE, Table, within
 from ralnode.namespace.model.trash import TRASH_ONLY
 from ralnode.namespace.query.trash_summary import SAME_DELETION_MS, Deleted, list_deleted
+from ralnode.util.folders import is_within, joined
 
 T = TypeVar("T")
 

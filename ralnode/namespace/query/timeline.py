@@ -13,12 +13,12 @@ from heapq import merge
 from itertools import islice
 from typing import Final, NamedTuple
 
-from ralnode.api._folders import joined
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.hide_markers import DELETION, END, VERSION, hidden_parts, is_hidden_sql, original_of
 from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.retention.path_versions import last_ended, latest_ended
+from ralnode.util.folders import joined
 
 _KEPT: Final = (
     f"FROM rows r INDEXED BY by_place WHERE kind = {Kind.FILE} AND (root != x'' OR facts = x'{DELETION.hex()}') "

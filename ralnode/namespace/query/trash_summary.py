@@ -12,13 +12,13 @@ from itertools import groupby, islice, pairwise
 from operator import itemgetter
 from typing import Final, TypeAlias
 
-from ralnode.api._folders import joined
 from ralnode.namespace.model.encodings import HIDDEN, HIDDEN_ROW, HOLD_OFFSET
 from ralnode.namespace.model.folders import is_vacant
 from ralnode.namespace.model.rows import NEVER, Kind, folders_above, split
 from ralnode.namespace.model.table import BELOW, EVERYWHERE, Table, within
 from ralnode.namespace.model.trash import ENDED
 from ralnode.namespace.query.patterns import Pattern
+from ralnode.util.folders import joined
 
 SAME_DELETION_MS: Final = 60_000
 """Removals within this time of each other count as one deletion, because file managers delete a folder file by file."""

@@ -10,11 +10,11 @@ from dataclasses import dataclass, replace
 from itertools import groupby
 from typing import Any, ClassVar
 
-from ralnode.api._folders import joined
 from ralnode.namespace.model.encodings import HIDDEN, HIDDEN_NAME
 from ralnode.namespace.model.rows import Kind, decode_mtime, split
 from ralnode.namespace.query.patterns import Pattern
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
+from ralnode.util.folders import joined
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,6 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from ralnode.api import Root
-from ralnode.api._folders import is_within, joined
 from ralnode.namespace.model.change_log import Changes
 from ralnode.namespace.model.mount_marks import mark_of
 from ralnode.namespace.model.policy import Policies
@@ -20,6 +19,7 @@ from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.model.trash import ENDED
 from ralnode.namespace.retention.path_versions import ended_versions, has_version, rows_within
 from ralnode.namespace.retention.thinning import has_user_keep
+from ralnode.util.folders import is_within, joined
 
 EARLY_RANK: Final = 0
 """The rank of a victim whose rows all qualify early; see `EvictionRules.find_early_victims`. Such victims go first."""

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import NamedTuple
 
-from ralnode.api._folders import joined
 from ralnode.namespace.model import encodings
 from ralnode.namespace.model.change_log import Changes
 from ralnode.namespace.model.policy import Policies
@@ -17,6 +16,7 @@ from ralnode.namespace.model.state_index import HELD, INTERMEDIATE, MARKED, in_s
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.retention.holds import Hold, hold_of, last_born_ms, without_waiting_markers
 from ralnode.namespace.retention.path_versions import ended_versions, has_version
+from ralnode.util.folders import joined
 
 
 class HostCounts(NamedTuple):

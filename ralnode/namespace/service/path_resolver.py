@@ -12,7 +12,6 @@ from contextlib import suppress
 from functools import partial
 
 from ralnode.api import Root
-from ralnode.api._folders import joined
 from ralnode.api.filenames import unescape_name
 from ralnode.api.limits import FORBIDDEN_IN_NAMES
 from ralnode.dag.drive import Get, drive
@@ -22,6 +21,7 @@ from ralnode.namespace.model import spelling
 from ralnode.namespace.model.rows import Kind, folders_above
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
+from ralnode.util.folders import joined
 
 
 async def resolve_path(db: NamespaceDb, get: Get, path: str, *, with_trash: bool = False) -> str:

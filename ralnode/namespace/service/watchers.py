@@ -14,10 +14,10 @@ from collections.abc import Awaitable, Callable, Set
 from contextlib import suppress
 from typing import Final, Protocol, TypeVar
 
-from ralnode.api._folders import joined
 from ralnode.namespace.model.rows import Kind
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.store import NamespaceStore
+from ralnode.util.folders import joined
 
 T = TypeVar("T")
 _PATHS_MAX: Final = 256

@@ -9,7 +9,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
-from ralnode.api._folders import joined
 from ralnode.api.limits import AUTHORS_MAX
 from ralnode.engine.encoding import dagcbor
 from ralnode.engine.version_vector import VersionVector
@@ -18,6 +17,7 @@ from ralnode.namespace.integrity.verification import check_small_table, count_ro
 from ralnode.namespace.model.rows import NEVER, Writer
 from ralnode.namespace.model.table import COLUMNS, Table
 from ralnode.namespace.sync.delta import FRAME_ROWS, FULL_FORM, SHORT_FORM, WriterRecord, batched
+from ralnode.util.folders import joined
 
 _WITH_CHANGES: Final = f"SELECT {COLUMNS}, (SELECT group_concat(writer || ' ' || number, ' ') FROM changes WHERE row_writer = r.writer AND row_number = r.number) "
 _BORN: Final = f"{_WITH_CHANGES} FROM rows r WHERE r.writer = ? AND r.number > ?"

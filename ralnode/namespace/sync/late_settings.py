@@ -10,12 +10,12 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from ralnode.api._folders import is_within
 from ralnode.api.policy import RANGES, PolicyChange
 from ralnode.namespace.model.encodings import POLICIES
 from ralnode.namespace.model.policy import path_in, row_facts, row_path
 from ralnode.namespace.model.rows import Row, decode_facts, entry_of
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.util.folders import is_within
 
 _PROTECTIVE: Final = ("copies", "keep_seconds", "sync")
 """The settings of which a higher value protects files better."""

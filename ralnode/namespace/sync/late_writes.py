@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from ralnode.api import RalnodeError
-from ralnode.api._folders import is_within
 from ralnode.namespace.model.conflicts import resolve_one
 from ralnode.namespace.model.encodings import HIDDEN, POLICY_ROW
 from ralnode.namespace.model.policy import path_in
@@ -20,6 +19,7 @@ from ralnode.namespace.model.table import within
 from ralnode.namespace.sync.late_settings import carry_late_settings
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.keep_both import free_path
+from ralnode.util.folders import is_within
 
 
 def move_late_writes(batch: WriteBatch, note: Row, was_known: Callable[[Dot], bool]) -> None:

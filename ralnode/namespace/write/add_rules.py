@@ -15,7 +15,6 @@ from itertools import takewhile
 from typing import Final
 
 from ralnode.api import BadNameError, ChangedError, NodeInfo, OccupiedError, RefusedError, numbered_paths
-from ralnode.api._folders import is_below, is_within, joined
 from ralnode.namespace.model import folders
 from ralnode.namespace.model.add_target import AddOutcome as AddOutcome
 from ralnode.namespace.model.add_target import AddTarget as AddTarget
@@ -30,6 +29,7 @@ from ralnode.namespace.query.timeline import newest_steps, steps_after
 from ralnode.namespace.write.add_wins import note_added
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.keep_both import free_path, has_content, move_aside
+from ralnode.util.folders import is_below, is_within, joined
 
 _NODE_ID_END: Final = " "
 

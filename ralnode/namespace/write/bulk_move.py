@@ -10,12 +10,12 @@ from collections.abc import Iterator
 from typing import Final
 from unicodedata import normalize
 
-from ralnode.api._folders import is_within, joined
 from ralnode.namespace.model.depth import is_too_deep
 from ralnode.namespace.model.name_sizes import NAME_BYTES_SQL, PATH_COPIES
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import PATH_BYTES_MAX, Row, check_path
 from ralnode.namespace.model.table import COLUMNS, SUBTREE, Table
+from ralnode.util.folders import is_within, joined
 
 _LISTED: Final = "FROM moving m CROSS JOIN rows r ON r.writer = m.writer AND r.number = m.number"
 _PAGE: Final = 500

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from ralnode.api._folders import is_within
 from ralnode.namespace.model.encodings import HIDDEN_ROW, HIDE_MARKER_ROW
 from ralnode.namespace.model.hide_markers import MARKED_ROW_EXISTS
 from ralnode.namespace.model.name_sizes import NAME_ALLOWANCE_BYTES, NAME_BYTES_SQL
@@ -18,6 +17,7 @@ from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import NEVER
 from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.util.folders import is_within
 
 _FORMER: Final = f"+r.ended < {NEVER} AND +r.root = x'' AND NOT {HIDDEN_ROW}"
 _ORPHANED_MARKER: Final = f"{HIDE_MARKER_ROW} AND NOT {MARKED_ROW_EXISTS}"

@@ -12,7 +12,6 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from ralnode.api import OccupiedError, RefusedError
-from ralnode.api._folders import is_within
 from ralnode.namespace.model.attributes import Write, facts_after
 from ralnode.namespace.model.folders import IMPLIED
 from ralnode.namespace.model.rows import DAY_MS, NEVER, Content, Kind, Row, folders_above, split
@@ -20,6 +19,7 @@ from ralnode.namespace.model.table import BELOW, Table, within
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.add_wins import note_added
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.util.folders import is_within
 
 
 @dataclass(frozen=True, slots=True)

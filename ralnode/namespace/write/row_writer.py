@@ -12,7 +12,6 @@ from itertools import chain
 from typing import Any
 
 from ralnode.api import Root
-from ralnode.api._folders import is_within
 from ralnode.engine.cluster.trusted_time import Ages
 from ralnode.namespace.integrity.checksums import COMPUTED, ROW_FIELDS, row_checksum
 from ralnode.namespace.model.encodings import HIDDEN, HIDE_MARKER_ROW, HOLD_OFFSET
@@ -20,6 +19,7 @@ from ralnode.namespace.model.hide_markers import MARKED_ROW_EXISTS
 from ralnode.namespace.model.name_sizes import name_bytes
 from ralnode.namespace.model.rows import NEVER, Content, Dot, Row, Writer, entry_of, split
 from ralnode.namespace.model.table import BELOW, Table
+from ralnode.util.folders import is_within
 
 RowKey = tuple[int, int]
 """The primary key of a row: its writer's local id and its number."""

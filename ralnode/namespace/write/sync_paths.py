@@ -10,9 +10,9 @@ from __future__ import annotations
 from contextlib import closing
 from typing import Final
 
-from ralnode.api._folders import joined
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.util.folders import joined
 
 _BORN_OR_ENDED: Final = (
     "SELECT parent, name FROM rows WHERE entry = :entry AND born = :clock UNION ALL "

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Final, TypeAlias
 
 from ralnode.api import NodeId
-from ralnode.api._ticks import seconds_to_tick
+from ralnode.util.ticks import seconds_to_tick
 
 Traffic: TypeAlias = Mapping[NodeId, tuple[int, int]]
 """The total bytes (received from, sent to) each peer since the start."""

@@ -6,7 +6,6 @@
 from itertools import chain, groupby, pairwise, takewhile
 
 from ralnode.api import Liveness
-from ralnode.api._folders import joined
 from ralnode.namespace.model import conflicts, folder_quotas
 from ralnode.namespace.model.encodings import ENDED_PLAINLY, HELD, HELD_UNINDEXED, LIVE_OR_HELD, REWRITTEN
 from ralnode.namespace.model.hide_markers import marked_row
@@ -20,6 +19,7 @@ from ralnode.namespace.retention.holds import Hold, find_needless_holds
 from ralnode.namespace.retention.thinning import Thinning, has_user_keep, thin
 from ralnode.namespace.sync import merge
 from ralnode.namespace.write import batch as write_batch
+from ralnode.util.folders import joined
 
 
 def install(monkeypatch):

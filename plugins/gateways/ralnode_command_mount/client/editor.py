@@ -17,7 +17,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final
 
-from ralnode.api._folders import is_below
+from ralnode.util.folders import is_below
 from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeConnection, NodeRefusal, without_traceback
 from ralnode_command_mount.client.content import EditedContent, Target, leaf_count

@@ -11,7 +11,7 @@ import errno
 from collections import OrderedDict
 from typing import Final
 
-from ralnode.api._bounded import drop_oldest
+from ralnode.util.bounded import drop_oldest
 from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeConnection
 from ralnode_command_mount.client.inodes import refusal

@@ -10,7 +10,7 @@ import stat
 from datetime import UTC, datetime
 from typing import Final
 
-from ralnode.api._wall_clock import wall_ms
+from ralnode.util.wall_clock import wall_ms
 from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeConnection
 from ralnode_command_mount.messages import Attributes, MountEntry

@@ -15,7 +15,6 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
-from ralnode.api._folders import joined
 from ralnode.dag.build import make_leaf
 from ralnode.dag.profile import V1_2025
 from ralnode.files.tree.item_rows import version_of
@@ -28,6 +27,7 @@ from ralnode.namespace.model.rows import Content, Kind, Row, split
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.retention.mount_history import MountHistory, keep_briefly
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.util.folders import joined
 from ralnode_command_mount import messages
 from ralnode_command_mount.messages import XATTR_BYTES_MAX, Attributes, Written
 from ralnode_command_mount.node.attributes import entry_of_row, other_facts

@@ -20,7 +20,6 @@ from functools import partial
 from typing import Any, Final, Literal, TypeVar
 
 from ralnode.api import Block, Facts, NotFoundError, RalnodeError, Root, UnavailableError
-from ralnode.api._folders import joined
 from ralnode.api.policy import QuotaError
 from ralnode.blocks.finder import WantedBlocks
 from ralnode.dag import cid as cids
@@ -37,6 +36,7 @@ from ralnode.namespace.query.published import has_row_with_content
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.retention.mount_history import MountHistory
 from ralnode.namespace.write.add_rules import AddTarget
+from ralnode.util.folders import joined
 from ralnode_command_mount import messages
 from ralnode_command_mount.messages import FILE_BYTES_MAX, LEAF_BYTES, StagedLeaf, Written
 from ralnode_command_mount.node.borrowing import BorrowedLeaves

@@ -6,7 +6,6 @@ import errno
 from functools import partial
 from typing import Any, Final
 
-from ralnode.api._folders import joined
 from ralnode.api.paths import check_path
 from ralnode.files.tree.access import check_not_hidden
 from ralnode.internal.extension import NodeAccess
@@ -14,6 +13,7 @@ from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import Kind, folders_above, split
 from ralnode.namespace.query import by_path, past_folders
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
+from ralnode.util.folders import joined
 from ralnode_command_mount import messages
 from ralnode_command_mount.node.attributes import entry_of_row
 from ralnode_command_mount.node.mounted_folder import MountedFolder

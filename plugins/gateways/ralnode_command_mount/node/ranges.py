@@ -14,7 +14,6 @@ import numpy as np
 import numpy.typing as npt
 
 from ralnode.api import Root
-from ralnode.api._bounded import drop_oldest
 from ralnode.api.limits import DAG_DEPTH_MAX
 from ralnode.blocks.finder import WantedBlocks
 from ralnode.dag import cid as cids
@@ -22,6 +21,7 @@ from ralnode.dag.errors import DagError
 from ralnode.dag.node import FsNode, open_node
 from ralnode.dag.walk import is_leaf_by_size
 from ralnode.internal.extension import NodeAccess
+from ralnode.util.bounded import drop_oldest
 
 _NODES_MAX: Final = 64
 """The most cached nodes. A full one covers 1 GiB of a file."""

@@ -9,10 +9,10 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from ralnode.api._folders import joined
 from ralnode.namespace.model.renamed_paths import current_path
 from ralnode.namespace.model.rows import NEVER, split
 from ralnode.namespace.model.table import Table
+from ralnode.util.folders import joined
 from ralnode_command_mount import messages
 
 

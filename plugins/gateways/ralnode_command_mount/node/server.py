@@ -17,7 +17,6 @@ from pathlib import Path
 from typing import Any, Final
 
 from ralnode.api import BadNameError, OccupiedError, PeerError, RalnodeError, StorageFullError
-from ralnode.api._folders import joined
 from ralnode.api.paths import PATH_BYTES_MAX, check_path
 from ralnode.api.policy import QuotaError
 from ralnode.control.protocol.jsonable import from_jsonable
@@ -27,6 +26,7 @@ from ralnode.internal.extension import NodeAccess
 from ralnode.internal.posix_facts import xattr_room
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.retention.mount_history import MountHistory
+from ralnode.util.folders import joined
 from ralnode_command_mount import messages
 from ralnode_command_mount.frames import Frame, FrameProtocol
 from ralnode_command_mount.log_level import with_log_level

@@ -13,8 +13,6 @@ from functools import partial
 from typing import Final
 
 from ralnode.api import NotFoundError, Reading
-from ralnode.api._bounded import drop_oldest
-from ralnode.api._folders import joined
 from ralnode.api.filenames import escape_name, escape_target
 from ralnode.blocks.reader import DagReading
 from ralnode.files.tree.access import NamespaceAccess
@@ -22,6 +20,8 @@ from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import Kind, Row, folders_above, split
 from ralnode.namespace.query.past_folders import had_content, later_folder_row, rows_born_by, subfolder_names
 from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.util.bounded import drop_oldest
+from ralnode.util.folders import joined
 from ralnode_command_mount.messages import Attributes, MountEntry
 from ralnode_command_mount.node.attributes import entry_of_row
 

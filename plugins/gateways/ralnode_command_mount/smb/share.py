@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from ralnode.api import NotFoundError, UsageError
-from ralnode.api._folders import is_within
 from ralnode.api.limits import FORBIDDEN_IN_NAMES
+from ralnode.util.folders import is_within
 
 _NAME_LENGTH_MAX: Final = 80
 """SMB's limit for the name of a share."""

@@ -27,7 +27,6 @@ from ralnode.api import (
     UnavailableError,
     UsageError,
 )
-from ralnode.api._folders import is_within, joined
 from ralnode.api.policy import QuotaError
 from ralnode.control.protocol.jsonable import from_jsonable, to_jsonable
 from ralnode.control.streams import NDJSON, Answer
@@ -41,6 +40,7 @@ from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts, split
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.add_rules import AddTarget
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.util.folders import is_within, joined
 from ralnode_offsite.restore.marker import current_restore
 from ralnode_offsite.restore.messages import FAILED, KEPT, NEEDED, PRESENT, RESTORED, Offer, Outcome, Restore, SavedItem
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from ralnode.api._optional import offers
+from ralnode.util.optional import offers
 
 
 class HasMode(Protocol):

@@ -1,4 +1,4 @@
-"""Helps the bundled plugins that import part of their code on first use. It is not a promised interface."""
+"""Helps the bundled plugins that import part of their code on first use."""
 
 from __future__ import annotations
 

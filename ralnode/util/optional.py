@@ -1,4 +1,4 @@
-"""Finds out whether an object has the members of an optional protocol. It is not a promised interface.
+"""Finds out whether an object has the members of an optional protocol.
 
 After a rename, a lookup by a quoted name would silently find nothing. So callers name a protocol, and
 tests/optional_protocols.py has mypy check the bundled classes against it.

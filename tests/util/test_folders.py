@@ -4,7 +4,7 @@ from itertools import product
 
 import pytest
 
-from ralnode.api._folders import is_below, is_within
+from ralnode.util.folders import is_below, is_within
 
 NAMES = ("a", "ab", "a b", "A", "\u00e4", "a\u0308")
 PATHS = [names for depth in range(4) for names in product(NAMES, repeat=depth)]

@@ -1,0 +1,4 @@
+"""Small helpers that all packages and the bundled plugins share. They import nothing else of ralnode.
+
+Unlike `ralnode.api`, they may change in any release.
+"""
