@@ -10,14 +10,14 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from ralnode.api import ClusterStatus
-from ralnode.api._repair_outlook import announced_nodes
-from ralnode.api._status_text import causes
 from ralnode.api.tree_answers import FileAnswer
 from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import node_client
 from ralnode.cli.render import files, health, nodes
 from ralnode.cli.text import clean
+from ralnode.status.repair_outlook import announced_nodes
+from ralnode.status.text import causes
 
 __all__ = ["NodeClient", "ask_and_show", "node_client", "render_path", "render_status"]
 

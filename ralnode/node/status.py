@@ -11,10 +11,10 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from ralnode.api import ClusterStatus, GaugingGossip, Health, Metric
-from ralnode.api._status_text import with_remarks
 from ralnode.core.clock import clock
 from ralnode.node.metrics import cluster, process
 from ralnode.node.metrics.table import sample
+from ralnode.status.text import with_remarks
 
 if TYPE_CHECKING:
     from ralnode.node.node import Node

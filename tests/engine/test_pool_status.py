@@ -13,7 +13,6 @@ from ralnode.api import (
     Instant,
     Report,
 )
-from ralnode.api._status_text import divide
 from ralnode.api.status import PoolFinding
 from ralnode.engine.events import NamesChanged
 from ralnode.engine.health.findings import find_shortages
@@ -21,6 +20,7 @@ from ralnode.engine.health.headline import HeadlineInputs, listed, statements
 from ralnode.engine.health.pool_status import DRAINED
 from ralnode.engine.health.replica_reports import ReplicaSummary
 from ralnode.engine.health.unreadable_contents import Damage
+from ralnode.status.text import divide
 
 MISSING = ReplicaSummary(missing_bytes=3_000_000, missing_files=frozenset([b"film"]))
 NOWHERE = replace(MISSING, nowhere_files=frozenset([b"film"]), is_nowhere=True)

@@ -9,7 +9,6 @@ import numpy as np
 import pytest
 
 from ralnode.api import NodeInfo, PlanNode, View
-from ralnode.api._room import RoomBalance, fillable_bytes
 from ralnode.api.limits import MIB
 from ralnode.api.measures import host_rooms
 from ralnode.api.problems import READ_ONLY, Problem
@@ -19,6 +18,7 @@ from ralnode.engine.health.room_remedies import RemedyFinder
 from ralnode.engine.placement.pool_offers import lasting_balance
 from ralnode.engine.placement.space_offer import offer_of_capacity
 from ralnode.namespace.model.table import WAL_BYTES_KEPT
+from ralnode.status.room import RoomBalance, fillable_bytes
 from ralnode.testing.planner_views import grouped, joined, make_blocks
 from ralnode_planner_rendezvous.planner import RendezvousPlanner
 

@@ -3,9 +3,9 @@
 import pytest
 
 from ralnode.api import Demand, Instant, Usage
-from ralnode.api._room import RoomBalance, bytes_by_copies
 from ralnode.api.limits import GIB, MIB
 from ralnode.engine.placement.space_offer import Intake, SpaceOffer, quantised
+from ralnode.status.room import RoomBalance, bytes_by_copies
 
 
 def measured(

@@ -8,7 +8,6 @@ from pools.home_nodes import Home, add, whole
 from waits import free_port, until
 
 from ralnode.api import ConfigError, Health, Peer, RalnodeError
-from ralnode.api._status_text import full_text
 from ralnode.control.commands.mutations import join_code
 from ralnode.control.commands.registry import run
 from ralnode.engine.cluster.features import LARGE_FACTS
@@ -16,6 +15,7 @@ from ralnode.engine.events import PeerHinted
 from ralnode.identity.identity import SECRET_FILE
 from ralnode.identity.join_code import JoinCode
 from ralnode.node.join_command import store
+from ralnode.status.text import full_text
 
 pytestmark = pytest.mark.slow
 

@@ -12,11 +12,11 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from ralnode.api import ClusterStatus, Health, Liveness, RalnodeError
-from ralnode.api._joining import NOT_JOINED, OTHER_POOL
 from ralnode.api.problems import DISK_KINDS
 from ralnode.api.safety import is_safe
 from ralnode.dag import cid
 from ralnode.internal.extension import NodeAccess
+from ralnode.status.joining import NOT_JOINED, OTHER_POOL
 from ralnode_watch.model import FolderState
 
 if TYPE_CHECKING:

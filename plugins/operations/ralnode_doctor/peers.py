@@ -17,7 +17,6 @@ from typing import Final
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from ralnode.api import Address, ClusterStatus, Liveness, RalnodeError
-from ralnode.api._joining import join_fault
 from ralnode.api.checks import Finding
 from ralnode.api.machines import listed, unit_of_copies
 from ralnode.cli.text import clean, count
@@ -27,6 +26,7 @@ from ralnode.identity.data_dir import NODE_FILE
 from ralnode.identity.identity import KEY_FILE, SECRET_BYTES, SECRET_FILE, NodeIdentity
 from ralnode.identity.join_code import JoinCode
 from ralnode.identity.join_source import find_join_code
+from ralnode.status.joining import join_fault
 from ralnode_doctor.finding import Target, bad, ok, warning
 
 DIALLED_MAX: Final = 12

@@ -9,10 +9,10 @@ import socket
 from collections.abc import Iterator
 from typing import Final
 
-from ralnode.api._joining import ON_THE_COPY
 from ralnode.api.checks import Finding
 from ralnode.api.sockets import socket_for
 from ralnode.core.config.addresses import is_dual_stack
+from ralnode.status.joining import ON_THE_COPY
 from ralnode_doctor.finding import Target, bad, ok, warning
 
 _CLOCK_WARNING: Final = re.compile(r"\bits clock[^;]*(; see `ralnode clock`)?(; )?")

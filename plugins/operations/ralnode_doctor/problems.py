@@ -8,13 +8,13 @@ from collections.abc import Iterator
 from typing import Final
 
 from ralnode.api import ClusterStatus, Health, Liveness
-from ralnode.api._joining import NOT_JOINED, OTHER_POOL
 from ralnode.api._missed_changes import describe_missed_changes
-from ralnode.api._repair_outlook import announced_health
-from ralnode.api._room import ALMOST_FULL
-from ralnode.api._status_text import problem_remedy, without_findings
 from ralnode.api.checks import Finding
 from ralnode.api.problems import CLOCK_WRONG, DISK_KINDS, NAMES_BEHIND
+from ralnode.status.joining import NOT_JOINED, OTHER_POOL
+from ralnode.status.repair_outlook import announced_health
+from ralnode.status.room import ALMOST_FULL
+from ralnode.status.text import problem_remedy, without_findings
 from ralnode_doctor.finding import Target, bad, ok, warning
 
 _SUBJECTS: Final = {"planners differ": "planner", ALMOST_FULL: "room", NOT_JOINED: "peers", OTHER_POOL: "peers"}

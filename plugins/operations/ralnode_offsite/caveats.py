@@ -7,7 +7,6 @@ from __future__ import annotations
 from typing import Final
 
 from ralnode.api import ClusterStatus, Health, NodeStatus
-from ralnode.api._joining import join_fault
 from ralnode.api.problems import (
     NAMES_BEHIND,
     NAMES_DAMAGED,
@@ -18,6 +17,7 @@ from ralnode.api.problems import (
     UNREACHABLE,
 )
 from ralnode.cli.text import count
+from ralnode.status.joining import join_fault
 
 _LACKS_NAMES: Final = (NAMES_BEHIND, NAMES_DAMAGED, NAMES_MISSING, NAMES_STUCK, NAMES_TOO_LARGE, UNREACHABLE)
 

@@ -26,10 +26,10 @@ from typing import Final
 from weakref import WeakKeyDictionary
 
 from ralnode.api import ClusterStatus, Health
-from ralnode.api._status_text import with_faults
 from ralnode.api.offsite import OffsiteStatus
 from ralnode.api.problems import OFFSITE_OVERDUE, RESTORE_UNFINISHED, Problem
 from ralnode.internal.extension import NodeAccess
+from ralnode.status.text import with_faults
 from ralnode_offsite.restore.messages import Restore
 
 OWNER: Final = "offsite"

@@ -14,8 +14,6 @@ from typing import Final, NamedTuple
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
 from ralnode.api._missed_changes import describe_missed_changes
-from ralnode.api._room import ALMOST_FULL, ROOMY_PERCENT
-from ralnode.api._status_text import causes
 from ralnode.api.problems import (
     DISK_KINDS,
     DISK_PREDICTS_FAILURE,
@@ -27,6 +25,8 @@ from ralnode.api.problems import (
     UNSTORED_CHANGE_KINDS,
 )
 from ralnode.api.safety import is_safe
+from ralnode.status.room import ALMOST_FULL, ROOMY_PERCENT
+from ralnode.status.text import causes
 from ralnode_service_notify.model import ALMOST_FULL_KEY, Message, NotifyOptions
 
 LIVE: Final = (Liveness.ALIVE, Liveness.SUSPECT)

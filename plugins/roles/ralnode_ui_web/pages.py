@@ -9,10 +9,10 @@ from collections.abc import Callable
 from typing import Final
 
 from ralnode.api import READERS_SENTENCES, Activity, ClusterStatus, Health, Liveness, PlanChange
-from ralnode.api._repair_outlook import announced_health
-from ralnode.api._status_text import causes, full_text, without_findings
 from ralnode.api.policy_text import format_change, format_keep, format_quota_use
 from ralnode.api.quantities import format_size
+from ralnode.status.repair_outlook import announced_health
+from ralnode.status.text import causes, full_text, without_findings
 from ralnode.util.phrases import counted
 from ralnode_ui_web.copies import Copies
 from ralnode_ui_web.filelist import short

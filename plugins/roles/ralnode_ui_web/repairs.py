@@ -12,13 +12,13 @@ from typing import Final
 from urllib.parse import quote
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
-from ralnode.api._joining import NOT_JOINED, ON_THE_COPY, OTHER_POOL
 from ralnode.api._missed_changes import describe_missed_changes
-from ralnode.api._repair_outlook import announced_nodes, why_not_replaced
-from ralnode.api._room import ALMOST_FULL
-from ralnode.api._status_text import problem_remedy
 from ralnode.api.problems import DISK_FILLED, WATCH_KINDS
 from ralnode.api.quantities import format_duration, format_size
+from ralnode.status.joining import NOT_JOINED, ON_THE_COPY, OTHER_POOL
+from ralnode.status.repair_outlook import announced_nodes, why_not_replaced
+from ralnode.status.room import ALMOST_FULL
+from ralnode.status.text import problem_remedy
 from ralnode.util.phrases import counted
 from ralnode_ui_web.nodecards import DRAINED, UP, WELL
 from ralnode_ui_web.text_format import listed, sentence

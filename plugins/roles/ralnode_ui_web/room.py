@@ -9,9 +9,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from ralnode.api import ClusterStatus
-from ralnode.api._room import RoomBalance
 from ralnode.api.machines import Machine, by_host, unit_of_copies
 from ralnode.api.quantities import format_size
+from ralnode.status.room import RoomBalance
 from ralnode.util.phrases import counted
 from ralnode_ui_web.nodecards import UP
 

@@ -258,7 +258,7 @@ def await_copies(
             is_unplanned = found.is_complete or (found.is_complete is None and health is api.Health.HEALTHY)
             stuck, left_bytes = stuck + 1 if has_no_place or is_unplanned else 0, status.deficit_bytes
             if stuck > _STUCK_MAX:
-                from ralnode.api._status_text import full_text  # most adds never load the status's classes
+                from ralnode.status.text import full_text  # most adds never load the status's classes
 
                 raise UnavailableError(
                     f"{added.path} was added, but not all of its {wanted} copies can be made now. {full_text(status)}"

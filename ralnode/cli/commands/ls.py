@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from ralnode.api import ClusterStatus, Health, UsageError
-from ralnode.api._status_text import full_text
 from ralnode.api.tree_answers import ListingLine, TrashAnswer
 from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.client import NodeClient
@@ -16,6 +15,7 @@ from ralnode.cli.output import show
 from ralnode.cli.text import clean
 from ralnode.control.protocol.jsonable import from_jsonable
 from ralnode.control.protocol.listings import CidAnswer, EntriesAnswer, ListingAnswer
+from ralnode.status.text import full_text
 from ralnode.util.wall_clock import wall_ms
 
 if TYPE_CHECKING:

@@ -5,11 +5,11 @@ from __future__ import annotations
 import typer
 
 from ralnode.api import ClusterStatus, NodeStatus
-from ralnode.api._repair_outlook import announced_nodes
 from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.context import node_client
 from ralnode.cli.render import nodes as render
 from ralnode.control.protocol.answers import NodesAnswer
+from ralnode.status.repair_outlook import announced_nodes
 
 
 def command(ctx: typer.Context) -> None:

@@ -7,8 +7,8 @@ from typing import Final
 from rich.text import Text
 
 from ralnode.api import ClusterStatus, Health, Liveness
-from ralnode.api._repair_outlook import announced_health
 from ralnode.cli.text import clean
+from ralnode.status.repair_outlook import announced_health
 
 COLOURS: Final = {
     Health.HEALTHY: "green",

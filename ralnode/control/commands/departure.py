@@ -14,7 +14,6 @@ from dataclasses import asdict
 from typing import Final
 
 from ralnode.api import Liveness, NodeId, RefusedError, UnavailableError, Usage
-from ralnode.api._room import RoomBalance, bytes_by_copies
 from ralnode.api.quantities import format_size
 from ralnode.blocks.capacity import refusal
 from ralnode.control.access import ControlAccess
@@ -28,6 +27,7 @@ from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.cluster.hosts import disks_in_use_beside
 from ralnode.engine.placement.space_offer import estimate_offer, within_disk
 from ralnode.engine.pool_view import PoolView
+from ralnode.status.room import RoomBalance, bytes_by_copies
 
 _PLAN_WAIT_SECONDS: Final = 10.0
 """The longest time that `replace` waits for the old machine to plan with a new one that has only just joined."""

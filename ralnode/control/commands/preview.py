@@ -6,7 +6,6 @@ from __future__ import annotations
 
 from ralnode.api import ClusterStatus, RefusedError, Usage, UsageError
 from ralnode.api._missed_changes import absent_machines, describe_missed_changes
-from ralnode.api._repair_outlook import why_not_replaced
 from ralnode.api.laptop import LaptopReport
 from ralnode.api.policy_text import undo_sentence
 from ralnode.api.problems import NAMES_IN_DOUBT
@@ -23,6 +22,7 @@ from ralnode.dag import cid
 from ralnode.engine.cluster.hosts import disks_in_use_beside
 from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.query import totals
+from ralnode.status.repair_outlook import why_not_replaced
 
 
 @command("preview", from_page=True)

@@ -7,12 +7,12 @@ from typing import Final
 
 import numpy as np
 
-from ralnode.api._room import BytesByCopies
 from ralnode.engine.blockmap.block_rows import Rows
 from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.blockmap.content_set import ContentSet
 from ralnode.engine.blockmap.key_sets import distinct
 from ralnode.engine.blockmap.root_numbers import NO_NUMBERS, Numbers
+from ralnode.status.room import BytesByCopies
 
 _SAMPLED_BLOCKS: Final = 32_768
 """A pool with over twice as many blocks is sampled, so that the estimate holds up the event loop only briefly."""

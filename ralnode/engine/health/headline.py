@@ -1,5 +1,5 @@
 """`statements` words the pool's health, for people who do not know what a block is. It states only what is known and
-what the pool is waiting for. `HealthAssessor` (pool_status.py) supplies the inputs, and api/_status_text.py divides
+what the pool is waiting for. `HealthAssessor` (pool_status.py) supplies the inputs, and status/text.py divides
 the statements into the headline and its details.
 """
 
@@ -10,11 +10,11 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from ralnode.api import Activity, EntryStatus, Health
-from ralnode.api._repair_outlook import RepairOutlook
-from ralnode.api._status_text import fits, shorten, statements_in
 from ralnode.api.quantities import format_duration, format_size
 from ralnode.api.status import PoolFinding
 from ralnode.engine.health.unreadable_contents import Damage
+from ralnode.status.repair_outlook import RepairOutlook
+from ralnode.status.text import fits, shorten, statements_in
 from ralnode.util.phrases import join_words
 
 CHANGING_OVER: Final = "The machines are working out a new plan. All files keep their copies meanwhile."

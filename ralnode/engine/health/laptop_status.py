@@ -11,7 +11,6 @@ from dataclasses import replace
 from typing import Final
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
-from ralnode.api._status_text import statements_in, with_text
 from ralnode.api.laptop import LaptopReport
 from ralnode.api.problems import (
     LONG_AWAY,
@@ -23,6 +22,7 @@ from ralnode.api.problems import (
     WATCH_KINDS,
     Problem,
 )
+from ralnode.status.text import statements_in, with_text
 
 AWAY_DAYS_MAX: Final = 14
 _DAY_MS: Final = 86_400_000

@@ -30,8 +30,6 @@ from ralnode.api import (
     Root,
     Usage,
 )
-from ralnode.api._repair_outlook import assess_repair
-from ralnode.api._status_text import divide, statements_in
 from ralnode.api.problems import RUNNING_KINDS, Problem
 from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.blockmap.content_set import ContentSet
@@ -44,6 +42,8 @@ from ralnode.engine.health.health_caveats import compared_nodes, find_caveat
 from ralnode.engine.health.replica_reports import ReplicaSummary
 from ralnode.engine.health.room_status import RoomAssessor, RoomInputs
 from ralnode.engine.health.unreadable_contents import TRACED_BLOCKS_MAX, Damaged
+from ralnode.status.repair_outlook import assess_repair
+from ralnode.status.text import divide, statements_in
 
 _COPYING_BYTES_PER_SECOND: Final = 10_000
 """The least traffic from which the remaining time is estimated. Less than this is gossip, not copying."""

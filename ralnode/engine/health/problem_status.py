@@ -9,9 +9,9 @@ from typing import Final
 
 from ralnode.api import ClusterStatus, Health, NodeStatus
 from ralnode.api._missed_changes import absent_machines, describe_remedy
-from ralnode.api._status_text import problem_statement, with_faults, with_text
 from ralnode.api.problems import WATCH_KINDS, Problem
 from ralnode.engine.cluster.membership import LIVE
+from ralnode.status.text import problem_statement, with_faults, with_text
 
 _HEADLINES_MAX: Final = 2
 

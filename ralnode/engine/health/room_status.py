@@ -10,14 +10,6 @@ from dataclasses import dataclass
 from typing import Final
 
 from ralnode.api import Health, NodeId, NodeInfo
-from ralnode.api._room import (
-    ALMOST_FULL,
-    ALMOST_FULL_PERCENT,
-    ROOMY_PERCENT,
-    BytesByCopies,
-    bytes_by_copies,
-    fillable_bytes,
-)
 from ralnode.api.quantities import format_size
 from ralnode.api.status import PoolFinding
 from ralnode.engine.blockmap.block_table import BlockTable
@@ -28,6 +20,14 @@ from ralnode.engine.health.replica_reports import DISK_FULL, has_disk_problem
 from ralnode.engine.health.room_remedies import Remedy, RemedyFinder, advise_on_disks, is_limited_by_disk
 from ralnode.engine.placement.pool_offers import Offers, balance_of, lasting_balance, lasting_offers
 from ralnode.engine.placement.space_offer import quantised, within_disk
+from ralnode.status.room import (
+    ALMOST_FULL,
+    ALMOST_FULL_PERCENT,
+    ROOMY_PERCENT,
+    BytesByCopies,
+    bytes_by_copies,
+    fillable_bytes,
+)
 
 _ADVISED_PERCENT: Final = 80
 """The remedies for an almost full pool aim at this level, at which the warning is sure to end."""

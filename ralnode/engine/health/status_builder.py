@@ -9,8 +9,6 @@ from dataclasses import replace
 from typing import Final
 
 from ralnode.api import ClusterStatus, Health, Instant, NodeId, NodeInfo
-from ralnode.api._room import ALMOST_FULL
-from ralnode.api._status_text import with_remarks
 from ralnode.api.problems import Problem
 from ralnode.engine.blockmap.content_index import ContentIndex
 from ralnode.engine.cluster.cluster import CUT_OFF_WARNING, Cluster
@@ -26,6 +24,8 @@ from ralnode.engine.health.pool_status import HealthAssessor, HealthInputs, Node
 from ralnode.engine.health.problem_status import with_problems
 from ralnode.engine.replication.replicator import Replicator
 from ralnode.engine.state import EngineState
+from ralnode.status.room import ALMOST_FULL
+from ralnode.status.text import with_remarks
 
 _CLONE_WARNING_MS: Final = 86_400_000
 """The time for which the status of every node warns about a clone."""

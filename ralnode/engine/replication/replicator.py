@@ -11,7 +11,6 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from ralnode.api import Instant, NodeId, Peer, PeerError
-from ralnode.api._room import RoomBalance, bytes_by_copies
 from ralnode.engine import events as ev
 from ralnode.engine.blockmap.block_rows import ABSENT, CACHED, COPY
 from ralnode.engine.blockmap.key_sets import distinct
@@ -24,6 +23,7 @@ from ralnode.engine.replication.eviction_poll import EvictionPoll
 from ralnode.engine.replication.fetch_scheduler import FetchScheduler
 from ralnode.engine.replication.release import ReplicaReleaser
 from ralnode.engine.state import Change, EngineState
+from ralnode.status.room import RoomBalance, bytes_by_copies
 
 _RECENT_AUTHOR_MS: Final = 600_000
 """Nodes that added a file within this time are asked for blocks first, since others may not have the blocks yet."""

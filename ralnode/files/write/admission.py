@@ -27,7 +27,6 @@ import numpy as np
 import numpy.typing as npt
 
 from ralnode.api import Block, Held, Keys, Reservation, Storage, StorageFullError
-from ralnode.api._room import NO_SHORTAGE, BytesByCopies, Shortage
 from ralnode.api.limits import MIB
 from ralnode.blocks.writer import Put
 from ralnode.core.clock import clock
@@ -49,6 +48,7 @@ from ralnode.files.write.stalls import (
 from ralnode.files.write.trash import Trash, planned_host_count
 from ralnode.files.write.unfinished import IdleUpload, UploadEvictor
 from ralnode.namespace.retention import eviction
+from ralnode.status.room import NO_SHORTAGE, BytesByCopies, Shortage
 from ralnode.util.folders import is_within
 
 _INDEX_BYTES: Final = 256

@@ -9,7 +9,6 @@ from __future__ import annotations
 from functools import partial
 
 from ralnode.api import Room
-from ralnode.api._room import RoomBalance, writable_bytes
 from ralnode.core.clock import clock
 from ralnode.engine.placement.pool_offers import balance_of, lasting_balance
 from ralnode.engine.placement.space_offer import within_disk
@@ -17,6 +16,7 @@ from ralnode.files.write.write_path import WritePath
 from ralnode.namespace.model import folder_quotas
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.status.room import RoomBalance, writable_bytes
 
 
 class FreeRoom:

@@ -18,7 +18,6 @@ import numpy as np
 import numpy.typing as npt
 
 from ralnode.api import Instant, Root
-from ralnode.api._room import BytesByCopies
 from ralnode.engine.blockmap.root_numbers import NO_NUMBERS, UNKNOWN, Numbers
 from ralnode.engine.blockmap.trash_size import measure_contents
 from ralnode.engine.pool_view import PoolView
@@ -27,6 +26,7 @@ from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.retention import eviction
 from ralnode.namespace.retention.eviction import TRASH_START, EvictionRules, TrashPosition, Victim
 from ralnode.namespace.service.database import NamespaceDb
+from ralnode.status.room import BytesByCopies
 
 
 @dataclass(frozen=True, slots=True)

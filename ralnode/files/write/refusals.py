@@ -6,7 +6,6 @@ from collections import Counter
 from dataclasses import dataclass
 
 from ralnode.api import StorageFullError
-from ralnode.api._room import BytesByCopies
 from ralnode.api.policy import QuotaError
 from ralnode.api.quantities import format_size
 from ralnode.engine.blockmap.trash_size import estimate_trash
@@ -16,6 +15,7 @@ from ralnode.files.write.destination import Destination
 from ralnode.files.write.room_account import RoomAccount
 from ralnode.files.write.stalls import describe_stall, offline_advice
 from ralnode.files.write.unfinished import UploadEvictor
+from ralnode.status.room import BytesByCopies
 
 
 @dataclass(frozen=True, slots=True)

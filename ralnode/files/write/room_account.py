@@ -7,7 +7,7 @@ also rely on this machine alone, and the status then reports the missing copies.
 - The pool lacks a machine or a disk. The write must then fit this node's own offer. If a repair has filled that offer,
   the store's reserve still takes a write whose copies will fit once all members are back.
 
-Equal machines therefore end full, with every file on both. The formulas are in api/_room.py.
+Equal machines therefore end full, with every file on both. The formulas are in status/room.py.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from ralnode.api import NodeId, NodeInfo, Storage
-from ralnode.api._room import NO_SHORTAGE, BytesByCopies, RoomBalance, Shortage, bytes_by_copies, writable_bytes
 from ralnode.api.policy import Policy
 from ralnode.engine.cluster.hosts import Machines
 from ralnode.engine.placement.pool_offers import Offers, balance_of, is_restricted, lasting_balance
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.spill import Spill
 from ralnode.files.write.stalls import peers_backlog_bytes
+from ralnode.status.room import NO_SHORTAGE, BytesByCopies, RoomBalance, Shortage, bytes_by_copies, writable_bytes
 
 NOTHING: Final[BytesByCopies] = {}
 DIP_SECONDS: Final = 30.0

@@ -17,7 +17,6 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from ralnode.api import Instant, Liveness, RalnodeError, Root
-from ralnode.api._room import NO_SHORTAGE, BytesByCopies, Shortage
 from ralnode.api.measures import host_rooms
 from ralnode.core.limits import ROOM_SECONDS
 from ralnode.engine.health.replica_reports import has_disk_problem
@@ -34,6 +33,7 @@ from ralnode.namespace.retention.hold_review import HostCounts, ReviewCursor, re
 from ralnode.namespace.retention.holds import Hold, find_holds, find_needless_holds, has_held_version
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.status.room import NO_SHORTAGE, BytesByCopies, Shortage
 
 _CHECK_SECONDS: Final = 15.0
 """The interval of the periodic task."""

@@ -16,12 +16,12 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from ralnode.api import NotFoundError
-from ralnode.api._room import Shortage
 from ralnode.api.quantities import format_size
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.push.group_guess import GroupGuess
 from ralnode.files.write.destination import Destinations
 from ralnode.files.write.spill import Spill, Spiller
+from ralnode.status.room import Shortage
 from ralnode.util.folders import is_within
 
 IDLE_SECONDS: Final = 3600.0

@@ -6,9 +6,9 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from ralnode.api import Address, NodeInfo
-from ralnode.api._joining import NOT_JOINED, OTHER_POOL
 from ralnode.api.status import PoolFinding
 from ralnode.identity.handshake import Handshake
+from ralnode.status.joining import NOT_JOINED, OTHER_POOL
 from ralnode.util.phrases import join_words
 
 _NEW_CODE: Final = "`ralnode invite` on a machine of the pool, and `ralnode join CODE` here"

@@ -15,11 +15,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ralnode.api import ClusterStatus, RefusedError
-from ralnode.api._joining import NOT_JOINED
 from ralnode.api.machines import by_host, unit_of_copies
 from ralnode.cli.text import count, files
 from ralnode.identity.data_dir_record import DataDirRecord
 from ralnode.internal.layout import Layout
+from ralnode.status.joining import NOT_JOINED
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api import ClusterStatus, Liveness, RefusedError, UnavailableError
-from ralnode.api._joining import ON_THE_COPY, OTHER_POOL, join_fault
 from ralnode.cli.client import NodeClient
 from ralnode.cli.commands.stop import wait_until_gone
 from ralnode.identity.data_dir import LOCK_FILE, Standing, read_standing
@@ -16,6 +15,7 @@ from ralnode.identity.move_marker import node_id
 from ralnode.node.joining import leaving_steps
 from ralnode.node.joining.leaving_steps import Invocation
 from ralnode.node.joining.saved_secret import STORES_ALREADY, save_code
+from ralnode.status.joining import ON_THE_COPY, OTHER_POOL, join_fault
 
 OWN_CODE: Final = "This is the code of this machine, which is alone in its pool. Use it on another machine."
 _WAIT_SECONDS_MAX: Final = 10.0

@@ -7,9 +7,9 @@ from page.status import node, status
 from stand_ins.judged_pool import ANN, BOB, ME, NODES, Pool
 
 from ralnode.api import Instant, Liveness
-from ralnode.api._status_text import with_remarks
 from ralnode.api.problems import DISK_GONE, LEFT_OUT, Problem
 from ralnode.engine.health.replica_reports import ReplicaSummary
+from ralnode.status.text import with_remarks
 from ralnode_doctor import problems
 from ralnode_doctor.finding import Target
 from ralnode_ui_web.repairs import repairs

@@ -14,7 +14,6 @@ import pytest
 from page.status import node
 
 from ralnode.api import Liveness, NotFoundError, RefusedError, UnavailableError, UsageError
-from ralnode.api._joining import NOT_JOINED
 from ralnode.api._missed_changes import missed_changes_problem
 from ralnode.core.config.disk_host import DISK_HEAD
 from ralnode.core.config.effective import load
@@ -24,6 +23,7 @@ from ralnode.identity.identity import open_identity, store_secret
 from ralnode.internal.config_file import read_settings
 from ralnode.internal.devices import disks_below, mount_of
 from ralnode.internal.layout import Layout
+from ralnode.status.joining import NOT_JOINED
 from ralnode_install import disk_add_steps, disk_command, disk_settings, node_units
 from ralnode_install.disk_add_steps import _ask_main, check_folder, data_folder
 from ralnode_install.disks import Disk, all_disks, describe, find_disk

@@ -24,10 +24,10 @@ from releases.installed import FORMAT_2, ROOT, release
 from waits import wait_for
 
 from ralnode.api import Health, LocalError
-from ralnode.api._joining import NOT_JOINED, OTHER_POOL
 from ralnode.api.offsite import OffsiteStatus
 from ralnode.api.problems import NAMES_BEHIND, NAMES_MISSING, Problem
 from ralnode.api.status import PoolFinding
+from ralnode.status.joining import NOT_JOINED, OTHER_POOL
 from ralnode_offsite import restic, run
 from ralnode_offsite.caveats import reason_not_to_count, reason_not_to_start
 from ralnode_offsite.configuration import RECORD_NAMES

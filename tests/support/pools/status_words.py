@@ -1,8 +1,8 @@
 """All the words of a status, for tests that do not care which of them are in the headline."""
 
 from ralnode.api import ClusterStatus
-from ralnode.api._status_text import full_text
 from ralnode.control.protocol.jsonable import from_jsonable
+from ralnode.status.text import full_text
 
 
 def words_of(status):
