@@ -7,8 +7,6 @@ test_optional_protocols.py fails for a protocol that is missing here.
 from typing import Generic, TypeVar
 
 from ralnode.api import Address
-from ralnode.api._catching_up import CatchesUp
-from ralnode.api._path_rooms import HasPathRooms
 from ralnode.api.roles.doors import Door
 from ralnode.api.roles.gossip import GaugingGossip
 from ralnode.api.roles.planner import ExplainingPlanner, ScalingPlanner
@@ -33,12 +31,14 @@ from ralnode.files.ingest.model import HasSums
 from ralnode.files.ingest.spooled_files import SpooledFiles
 from ralnode.files.tree.item_rows import ChangeGuard
 from ralnode.files.tree.node_tree import NodeTree
+from ralnode.internal.entrances.catching_up import CatchesUp
+from ralnode.internal.entrances.known_damage import HasKnownDamage
+from ralnode.internal.entrances.path_rooms import HasPathRooms
+from ralnode.internal.entrances.pool_address import AddressUser, PlainPage
+from ralnode.internal.entrances.repeated_uploads import FollowsUploads, ReadsLatestVersions
+from ralnode.internal.entrances.reverse_proxy import ProxyHeaders
+from ralnode.internal.entrances.small_reads import ReadsSmallBlocks, ReadsSmallFiles
 from ralnode.internal.extension import Importer
-from ralnode.internal.known_damage import HasKnownDamage
-from ralnode.internal.pool_address import AddressUser, PlainPage
-from ralnode.internal.repeated_uploads import FollowsUploads, ReadsLatestVersions
-from ralnode.internal.reverse_proxy import ProxyHeaders
-from ralnode.internal.small_reads import ReadsSmallBlocks, ReadsSmallFiles
 from ralnode.node.api import Api, Peers
 from ralnode.node.node import Node
 from ralnode.node.waiting_tree import WaitingTree

@@ -22,7 +22,7 @@ ReadSmall: TypeAlias = Callable[[Sequence[BlockKey], int], StoredBlocks]
 
 
 class SmallBlocks:
-    """Reads and verifies small blocks. `read_small` is that method of the store (`ralnode.internal.small_reads`), and
+    """Reads and verifies small blocks. `read_small` is that method of the store (`ralnode.internal.entrances.small_reads`), and
     `count_served` is called with each block that is sent to a peer.
     """
 

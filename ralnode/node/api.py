@@ -83,7 +83,7 @@ _NUMBER_DIGITS_MAX: Final = 19
 
 class Api:
     """The `NodeApi` of a node. Plugins receive it before the node is open, and calls raise UnavailableError
-    until then. For the page it is also a `ralnode.internal.repeated_uploads.FollowsUploads`.
+    until then. For the page it is also a `ralnode.internal.entrances.repeated_uploads.FollowsUploads`.
 
     The calls that take a path wait while the node is behind, and raise UnavailableError if that takes too long.
     """
@@ -111,7 +111,7 @@ class Api:
 
     @property
     def catch_up(self) -> CatchUp:
-        """The gate that `ralnode.api._catching_up` uses."""
+        """The gate that `ralnode.internal.entrances.catching_up` uses."""
         return self._node.catch_up
 
     @cached_property

@@ -98,7 +98,7 @@ from ralnode.identity.data_dir_record import DataDirRecord
 from ralnode.identity.join_source import find_join_code
 from ralnode.identity.last_start import check_data_dir, is_service_start, record_start
 from ralnode.identity.rotation import Rotation
-from ralnode.internal.small_reads import ReadsSmallBlocks
+from ralnode.internal.entrances.small_reads import ReadsSmallBlocks
 from ralnode.namespace.integrity.salvage import open_table
 from ralnode.namespace.model.content_refs import START
 from ralnode.namespace.model.policy import Policies

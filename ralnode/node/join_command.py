@@ -26,8 +26,8 @@ from ralnode.cli.output import show
 from ralnode.cli.secret_arguments import read_secret
 from ralnode.cli.text import clean
 from ralnode.control.protocol.socket_path import SYSTEM_SOCKET
-from ralnode.internal.layout import Layout
-from ralnode.internal.node_room import NodeRoom, ask_room, describe_room, describe_shortage, measure_room
+from ralnode.internal.system.layout import Layout
+from ralnode.internal.system.node_room import NodeRoom, ask_room, describe_room, describe_shortage, measure_room
 from ralnode.util.phrases import join_words
 
 if TYPE_CHECKING:

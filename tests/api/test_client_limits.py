@@ -9,7 +9,7 @@ from uvicorn.server import ServerState
 
 from ralnode.access.attempt_limit import ATTEMPTS_PER_MINUTE, AttemptLimit
 from ralnode.api.serve import CONNECTIONS_PER_CLIENT_MAX, BoundedProtocol, client_of, group_of
-from ralnode.internal.reverse_proxy import ProxyHeaders
+from ralnode.internal.entrances.reverse_proxy import ProxyHeaders
 
 FAMILIES = ["192.168.1.{}", "::ffff:192.168.1.{}", "2001:db8::{}", "fe80::{}%eth0"]
 

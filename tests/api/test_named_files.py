@@ -9,7 +9,7 @@ from ralnode.api import ConfigError, LocalError, _named_files
 from ralnode.api.serve import load_tls
 from ralnode.core.config.effective import load
 from ralnode.identity import join_source
-from ralnode.internal.config_file import read_settings
+from ralnode.internal.system.config_file import read_settings
 from ralnode.localfs.excludes import Excludes
 from ralnode_gateway_pinning.app import load_token
 

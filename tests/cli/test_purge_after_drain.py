@@ -5,7 +5,7 @@ import platform
 
 import pytest
 
-from ralnode.internal.layout import Layout
+from ralnode.internal.system.layout import Layout
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="uninstall needs root")]
 

@@ -27,7 +27,7 @@ from waits import wait_for
 
 from ralnode.cli.client import NodeClient
 from ralnode.cli.main import main
-from ralnode.internal.layout import Layout
+from ralnode.internal.system.layout import Layout
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.share import Share
 from ralnode_command_mount.smb.units import installed_shares

@@ -14,7 +14,7 @@ from ralnode.api import RalnodeError
 from ralnode.api.problems import DISK_GONE, READ_ONLY, UNREADABLE
 from ralnode.control.access import ControlAccess
 from ralnode.core.clock import clock
-from ralnode.internal.pool_address import AddressUser, PlainPage, PoolAddress
+from ralnode.internal.entrances.pool_address import AddressUser, PlainPage, PoolAddress
 from ralnode.util.ticks import next_tick
 from ralnode_address.authority import pem_of
 from ralnode_address.election import Election, Offer

@@ -13,11 +13,11 @@ from typing import Final
 from starlette.types import Receive, Scope, Send
 
 from ralnode.api import Context, GatewayStatus, NotFoundError, RalnodeError, UnavailableError
-from ralnode.api._catching_up import wait_until_caught_up
 from ralnode.api.httprange import UnsatisfiableError
 from ralnode.api.serve import client_of
 from ralnode.dag.errors import DagError
 from ralnode.dag.trustless import GatewayError
+from ralnode.internal.entrances.catching_up import wait_until_caught_up
 from ralnode_gateway_ipfs.answer import Answer, CutShortError, not_modified, refusal, send_answer
 from ralnode_gateway_ipfs.options import IpfsOptions
 from ralnode_gateway_ipfs.path_gateway import answer_path

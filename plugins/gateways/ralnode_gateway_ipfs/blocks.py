@@ -18,7 +18,7 @@ from ralnode.dag.drive import drive, read_file
 from ralnode.dag.errors import DagError, PathError
 from ralnode.dag.path import Crossing, Resolved, next_link
 from ralnode.dag.trustless import GatewayError
-from ralnode.internal.known_damage import known_damage_of
+from ralnode.internal.entrances.known_damage import known_damage_of
 
 _WINDOW_BYTES: Final = 4 * MIB
 """The bytes of a file that one request fetches at a time. It is small, because many requests run at once."""

@@ -16,7 +16,7 @@ from starlette.types import Receive, Scope, Send
 from ralnode.api import ProgramKey, RefusedError
 from ralnode.api._http_refusals import log_refusal
 from ralnode.api._pauses import allow_pause, rechecking
-from ralnode.internal.http_caching import NO_CACHE
+from ralnode.internal.entrances.http_caching import NO_CACHE
 from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.body import SignedBody
 from ralnode_gateway_s3.errors import S3Error

@@ -9,10 +9,10 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from ralnode.api import Item
-from ralnode.api._range_response import range_response
 from ralnode.api.httpconditions import status_of
 from ralnode.api.httprange import Span, UnsatisfiableError, wanted_spans
-from ralnode.internal.http_caching import NO_CACHE
+from ralnode.internal.entrances.http_caching import NO_CACHE
+from ralnode.internal.entrances.range_response import range_response
 from ralnode_gateway_s3.checksums import PREFIX, with_type
 from ralnode_gateway_s3.errors import S3Error
 from ralnode_gateway_s3.facts import checksums_of, headers_of, modified_ms, to_latin1

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ralnode.internal.reverse_proxy import parse_trusted_proxies
+from ralnode.internal.entrances.reverse_proxy import parse_trusted_proxies
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ from typing import Final
 
 from ralnode.api import ANY, Condition, Item, Tree
 from ralnode.api.httpconditions import status_of
-from ralnode.internal.http_caching import status_of_file
+from ralnode.internal.entrances.http_caching import status_of_file
 from ralnode_gateway_webdav.call import Call, StateList
 from ralnode_gateway_webdav.claims import Claims, claims_of
 from ralnode_gateway_webdav.documents import DavError

@@ -12,8 +12,8 @@ from typing import Final
 from ralnode.api import ConfigError, Context, ProgramKey, SignIn
 from ralnode.api.lanserver import LanServer
 from ralnode.api.serve import AsgiServer, BoundedBodyProtocol, Limits
-from ralnode.internal.pool_address import PoolAddress
-from ralnode.internal.reverse_proxy import ProxyHeaders
+from ralnode.internal.entrances.pool_address import PoolAddress
+from ralnode.internal.entrances.reverse_proxy import ProxyHeaders
 from ralnode_gateway_webdav.hrefs import href_of
 from ralnode_gateway_webdav.options import WebdavOptions
 

@@ -16,9 +16,9 @@ from pathlib import Path
 from ralnode.api import RalnodeError, UnavailableError
 from ralnode.cli.client import NodeClient
 from ralnode.control.protocol.jsonable import from_jsonable
-from ralnode.internal import access, acl, data_folder_dropin, units
-from ralnode.internal.layout import USER
-from ralnode.internal.service_grants import Service
+from ralnode.internal.system import access, acl, data_folder_dropin, units
+from ralnode.internal.system.layout import USER
+from ralnode.internal.system.service_grants import Service
 from ralnode_watch.granting import granting
 from ralnode_watch.messages import FolderLine, FoldersAnswer, LinkedAnswer
 

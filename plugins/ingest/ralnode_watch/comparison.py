@@ -10,7 +10,7 @@ from typing import TypeAlias
 
 from ralnode.api.filenames import escape_target, unescape_name
 from ralnode.files.ingest.file_index import NO_VERSION, IndexEntry, Presence
-from ralnode.internal.folder_list import WatchedFolder
+from ralnode.internal.system.folder_list import WatchedFolder
 from ralnode.localfs.model import DIRECTORY, SYMLINK
 from ralnode.namespace.model.rows import NEVER, Kind, Row, decode_facts, folders_above
 from ralnode.namespace.model.table import Table

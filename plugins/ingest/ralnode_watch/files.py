@@ -16,7 +16,7 @@ from ralnode.api import LocalError, RefusedError
 from ralnode.api._named_files import read_small
 from ralnode.api.filesystem import file_system_type, mounts
 from ralnode.files.ingest.file_index import join_local, split_local
-from ralnode.internal.folder_list import WatchedFolder
+from ralnode.internal.system.folder_list import WatchedFolder
 from ralnode.localfs.birth_time import birth_ns
 from ralnode.localfs.excludes import IGNORE_FILE
 from ralnode.localfs.model import FILE, SYMLINK, Item

@@ -12,7 +12,7 @@ from pathlib import Path
 from ralnode.api import RefusedError, UsageError
 from ralnode.api.filenames import escape_typed, unescape_path
 from ralnode.api.paths import check_path
-from ralnode.internal.folder_list import WatchedFolder
+from ralnode.internal.system.folder_list import WatchedFolder
 from ralnode.util.folders import is_within
 
 

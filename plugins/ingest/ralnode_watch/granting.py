@@ -9,9 +9,9 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
-from ralnode.internal import account, units
-from ralnode.internal.grants import ReaderGrant
-from ralnode.internal.service_grants import Service
+from ralnode.internal.system import account, units
+from ralnode.internal.system.grants import ReaderGrant
+from ralnode.internal.system.service_grants import Service
 from ralnode_watch.files import MissingError
 from ralnode_watch.reader.client import ReaderAddress, ReaderConnection
 

@@ -10,7 +10,7 @@ from enum import StrEnum
 from typing import Final
 
 from ralnode.api.filenames import escape_path, unescape_path
-from ralnode.internal.folder_list import WatchedFolder
+from ralnode.internal.system.folder_list import WatchedFolder
 from ralnode.localfs.model import Item
 from ralnode.util.folders import is_within, joined
 

@@ -24,8 +24,8 @@ from ralnode.files.ingest.model import AddOptions
 from ralnode.files.ingest.publish import new_file
 from ralnode.files.write.commit import content_of
 from ralnode.internal.extension import NodeAccess
-from ralnode.internal.folder_list import WatchedFolder
 from ralnode.internal.format1_seeds import Untouched
+from ralnode.internal.system.folder_list import WatchedFolder
 from ralnode.localfs.dag_assembly import DagAssembler
 from ralnode.localfs.file_identity import is_coarse
 from ralnode.localfs.hashing import JOB_BYTES, FileChangedError, Hasher, Span

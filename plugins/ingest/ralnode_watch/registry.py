@@ -1,4 +1,4 @@
-"""This module adds, changes and removes a node's watched folders. It keeps the saved list (internal/folder_list.py) and the
+"""This module adds, changes and removes a node's watched folders. It keeps the saved list (internal/system/folder_list.py) and the
 running watchers in step. The node starts it, and the control routes call it after they have checked the caller's
 rights.
 """
@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, Final
 from ralnode.api import LocalError, NotFoundError, RefusedError, UsageError
 from ralnode.files.tree.access import check_not_hidden
 from ralnode.internal.extension import NodeAccess
-from ralnode.internal.folder_list import WatchedFolder, read_folders, write_folders
 from ralnode.internal.format1_seeds import load_seeds
+from ralnode.internal.system.folder_list import WatchedFolder, read_folders, write_folders
 from ralnode.localfs.excludes import check_syntax
 from ralnode.namespace.model.rows import Kind, folders_above
 from ralnode_watch.files import DirectFiles

@@ -24,7 +24,7 @@ from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.blockmap.key_sets import distinct
 from ralnode.files.ingest.file_index import IndexEntry, Presence
 from ralnode.internal.extension import NodeAccess
-from ralnode.internal.folder_list import WatchedFolder
+from ralnode.internal.system.folder_list import WatchedFolder
 from ralnode.localfs.model import FILE
 from ralnode_watch.model import DISPLACED, LeftOut, Reason
 from ralnode_watch.publisher import live_paths

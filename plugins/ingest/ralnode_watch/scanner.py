@@ -16,7 +16,7 @@ from ralnode.api.paths import check_path
 from ralnode.dag.tree import DEPTH_MAX
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.files.ingest.file_index import FileIndex, IndexEntry, Presence, join_local, split_local
-from ralnode.internal.folder_list import WatchedFolder
+from ralnode.internal.system.folder_list import WatchedFolder
 from ralnode.localfs.excludes import IGNORE_FILE, Excludes
 from ralnode.localfs.file_identity import is_coarse
 from ralnode.localfs.model import DIRECTORY, FILE, Item

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from ralnode.api.checks import Finding
-from ralnode.internal.mount_units import enabled_mounts
+from ralnode.internal.system.mount_units import enabled_mounts
 from ralnode_doctor.finding import Target, warning
 
 

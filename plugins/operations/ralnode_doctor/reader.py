@@ -11,9 +11,9 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api.checks import Finding
-from ralnode.internal import reader_protocol as protocol
-from ralnode.internal import units
-from ralnode.internal.layout import Layout
+from ralnode.internal.system import reader_protocol as protocol
+from ralnode.internal.system import units
+from ralnode.internal.system.layout import Layout
 from ralnode_doctor.finding import Target, bad, ok, warning
 
 _TOPIC: Final = "reader"

@@ -10,8 +10,8 @@ from ipaddress import ip_network
 from ralnode.api.checks import Finding
 from ralnode.api.lan import Ip, own_addresses, published_hosts
 from ralnode.core.process.address_filter import lift_command
-from ralnode.internal import units
-from ralnode.internal.layout import Layout
+from ralnode.internal.system import units
+from ralnode.internal.system.layout import Layout
 from ralnode_doctor.finding import Target, ok, warning
 
 

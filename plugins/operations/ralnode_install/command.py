@@ -21,9 +21,9 @@ from ralnode.cli.output import show_json
 from ralnode.cli.path_arguments import file_path
 from ralnode.cli.text import clean
 from ralnode.identity.move_marker import is_occupied
-from ralnode.internal import account
-from ralnode.internal.layout import Layout
-from ralnode.internal.node_room import NodeRoom, describe_room, describe_shortage
+from ralnode.internal.system import account
+from ralnode.internal.system.layout import Layout
+from ralnode.internal.system.node_room import NodeRoom, describe_room, describe_shortage
 from ralnode_install.findings import describe_disk, describe_services_off, find_rooms, next_step, was_uninstalled
 from ralnode_install.install_steps import RELOAD, check, install_steps, packaged_install_steps
 from ralnode_install.node_migration import Choice, hold_service, plan_nodes

@@ -17,9 +17,9 @@ from ralnode.api import ConfigError
 from ralnode.api._named_files import read_small
 from ralnode.api.files import atomic_write, sync_folder
 from ralnode.api.typed_text import decode_text
-from ralnode.internal import account
-from ralnode.internal.config_file import Key, flatten
-from ralnode.internal.layout import Layout
+from ralnode.internal.system import account
+from ralnode.internal.system.config_file import Key, flatten
+from ralnode.internal.system.layout import Layout
 
 
 def write_config(layout: Layout, file: Path, content: bytes) -> None:

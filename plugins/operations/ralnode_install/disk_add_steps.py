@@ -22,11 +22,11 @@ from ralnode.identity.join_code import JoinCode
 from ralnode.identity.last_start import all_starts
 from ralnode.identity.move_marker import is_occupied, node_id, refuse_if_moved
 from ralnode.identity.secret_file import read_secret
-from ralnode.internal import account, data_folder_dropin, units
-from ralnode.internal.config_file import Key, read_settings
-from ralnode.internal.devices import mount_of
-from ralnode.internal.held_folder import hold_folder
-from ralnode.internal.step import Step
+from ralnode.internal.system import account, data_folder_dropin, units
+from ralnode.internal.system.config_file import Key, read_settings
+from ralnode.internal.system.devices import mount_of
+from ralnode.internal.system.held_folder import hold_folder
+from ralnode.internal.system.step import Step
 from ralnode.status.joining import join_fault
 from ralnode_install import disk_settings, node_migration, node_units
 from ralnode_install.config_editor import share_with_service, write_config

@@ -9,9 +9,9 @@ from ralnode.api import LocalError, RefusedError, UsageError
 from ralnode.api.filesystem import file_system_type
 from ralnode.identity.move_marker import is_occupied
 from ralnode.identity.suitability import find_flaw, flaw_of_type
-from ralnode.internal import account, units
-from ralnode.internal.devices import is_in_fstab, mount_of
-from ralnode.internal.layout import Layout
+from ralnode.internal.system import account, units
+from ralnode.internal.system.devices import is_in_fstab, mount_of
+from ralnode.internal.system.layout import Layout
 from ralnode_install import node_units, service_rights
 from ralnode_install.disks import MAIN
 

@@ -28,7 +28,7 @@ from ralnode.cli.path_arguments import file_path
 from ralnode.cli.render.nodes import usage
 from ralnode.cli.table import grid
 from ralnode.cli.text import clean
-from ralnode.internal.layout import Layout
+from ralnode.internal.system.layout import Layout
 from ralnode_install.disk_add_steps import Request, plan_adding
 from ralnode_install.disk_remove_steps import plan_removing
 from ralnode_install.disks import Disk, DiskLine, all_disks, describe, find_disk

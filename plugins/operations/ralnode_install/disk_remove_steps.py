@@ -22,8 +22,8 @@ from ralnode.cli.text import clean
 from ralnode.control.protocol.answers import ChangePreview, DrainAnswer
 from ralnode.identity.data_dir_record import FOLDER
 from ralnode.identity.move_marker import is_occupied
-from ralnode.internal import access, data_folder_dropin, units
-from ralnode.internal.step import Step
+from ralnode.internal.system import access, data_folder_dropin, units
+from ralnode.internal.system.step import Step
 from ralnode_install import node_units
 from ralnode_install.disks import POLL_SECONDS, UP, Disk, wait_until
 from ralnode_install.plan import Plan

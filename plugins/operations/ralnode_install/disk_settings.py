@@ -18,8 +18,8 @@ from ralnode.api.limits import CAPACITY_BYTES_MIN
 from ralnode.api.peer_text import GOSSIP_PORT, TRANSPORT_PORT
 from ralnode.api.quantities import format_size
 from ralnode.core.config.disk_host import DISK_HEAD, mark_host_as_set
-from ralnode.internal.config_file import Key, read_settings
-from ralnode.internal.layout import Layout
+from ralnode.internal.system.config_file import Key, read_settings
+from ralnode.internal.system.layout import Layout
 from ralnode_install.config_editor import canonical, with_settings
 
 _NAME_LENGTH_MAX: Final = 24

@@ -19,8 +19,8 @@ from ralnode.cli.systemd_service import restart_command
 from ralnode.control.protocol.answers import NodesAnswer
 from ralnode.core.config.effective import load as load_config
 from ralnode.core.config.schema import NodeOptions
-from ralnode.internal import units
-from ralnode.internal.layout import Layout
+from ralnode.internal.system import units
+from ralnode.internal.system.layout import Layout
 from ralnode_install import node_units
 
 MAIN: Final = "ralnode"

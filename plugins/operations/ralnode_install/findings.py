@@ -9,9 +9,9 @@ from typing import Final
 
 from ralnode.api import ClusterStatus, ConfigError, LocalError, RalnodeError
 from ralnode.cli.client import NodeClient
-from ralnode.internal.devices import mount_of
-from ralnode.internal.layout import Layout
-from ralnode.internal.node_room import NodeRoom, ask_room, measure_room
+from ralnode.internal.system.devices import mount_of
+from ralnode.internal.system.layout import Layout
+from ralnode.internal.system.node_room import NodeRoom, ask_room, measure_room
 from ralnode.status.joining import join_fault
 from ralnode_install import node_units
 from ralnode_install.disk_checks import fstab_notes

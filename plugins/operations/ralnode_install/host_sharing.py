@@ -15,7 +15,7 @@ from typing import Final
 from ralnode.api import RalnodeError
 from ralnode.api.files import atomic_write
 from ralnode.core.config import host
-from ralnode.internal.layout import Layout
+from ralnode.internal.system.layout import Layout
 
 _ASK_SECONDS_MAX: Final = 10.0
 """The longest wait for the running nodes. A node that hangs must not keep another from starting."""

@@ -12,9 +12,9 @@ from pathlib import Path
 
 from ralnode.api import LocalError, RefusedError
 from ralnode.cli import system
-from ralnode.internal import account, data_folder_dropin, units
-from ralnode.internal.layout import USER, Layout
-from ralnode.internal.step import Step, write_step
+from ralnode.internal.system import account, data_folder_dropin, units
+from ralnode.internal.system.layout import USER, Layout
+from ralnode.internal.system.step import Step, write_step
 from ralnode_install import node_units
 from ralnode_install.config_editor import write_config
 from ralnode_install.plan import Plan

@@ -28,10 +28,10 @@ from ralnode.identity.last_start import (
     service_folders,
 )
 from ralnode.identity.move_marker import is_occupied, locate, node_id, read_marker
-from ralnode.internal import access, account, data_folder_dropin, units
-from ralnode.internal.held_folder import hold_folder
-from ralnode.internal.layout import USER, Layout
-from ralnode.internal.step import Step
+from ralnode.internal.system import access, account, data_folder_dropin, units
+from ralnode.internal.system.held_folder import hold_folder
+from ralnode.internal.system.layout import USER, Layout
+from ralnode.internal.system.step import Step
 from ralnode_install import node_units, service_rights, user_nodes
 from ralnode_install.config_editor import chosen_disk_comment, write_settings
 from ralnode_install.disk_checks import check_disk, check_no_other_files, data_folder

@@ -26,11 +26,11 @@ from ralnode.core.config.host import COPY_PREFIX, is_chosen_by_owner
 from ralnode.identity.data_dir_record import FOLDER
 from ralnode.identity.identity import KEY_FILE
 from ralnode.identity.move_marker import is_occupied, read_marker
-from ralnode.internal import account
-from ralnode.internal.devices import mount_of
-from ralnode.internal.held_folder import hold_folder
-from ralnode.internal.layout import Layout
-from ralnode.internal.step import Step
+from ralnode.internal.system import account
+from ralnode.internal.system.devices import mount_of
+from ralnode.internal.system.held_folder import hold_folder
+from ralnode.internal.system.layout import Layout
+from ralnode.internal.system.step import Step
 from ralnode_install import node_migration, node_units
 from ralnode_install.config_editor import chosen_disk_comment, write_settings
 from ralnode_install.disk_checks import check_disk, check_no_other_files, data_folder

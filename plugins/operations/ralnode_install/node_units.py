@@ -10,8 +10,8 @@ from typing import Final
 import typer
 
 from ralnode.cli import system
-from ralnode.internal.devices import is_in_fstab
-from ralnode.internal.units import WATCH_UPGRADE, show, systemctl
+from ralnode.internal.system.devices import is_in_fstab
+from ralnode.internal.system.units import WATCH_UPGRADE, show, systemctl
 
 NODES: Final = ("ralnode.service", "ralnode@*.service")
 READER: Final = "ralnode-reader.service"

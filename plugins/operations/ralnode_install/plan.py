@@ -12,7 +12,7 @@ import typer
 
 from ralnode.api import RalnodeError
 from ralnode.cli.text import clean
-from ralnode.internal.step import Step
+from ralnode.internal.system.step import Step
 
 _STATE_PREFIXES: Final = {"done": "done: ", "kept": "already done: ", "would": "would "}
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api import LocalError, RefusedError
-from ralnode.internal.layout import Layout
+from ralnode.internal.system.layout import Layout
 from ralnode_install.program import Program, build_of
 from ralnode_install.sandbox import run_confined, service_settings
 

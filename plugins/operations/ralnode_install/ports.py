@@ -9,9 +9,9 @@ from functools import partial
 from typing import Final
 
 from ralnode.core.config.effective import load as load_config
-from ralnode.internal.config_file import read_settings
-from ralnode.internal.layout import Layout
-from ralnode.internal.step import Step
+from ralnode.internal.system.config_file import read_settings
+from ralnode.internal.system.layout import Layout
+from ralnode.internal.system.step import Step
 from ralnode_install.config_editor import write_settings
 from ralnode_install.disk_settings import is_port_free
 

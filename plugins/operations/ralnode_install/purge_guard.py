@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from ralnode.api import RalnodeError, RefusedError
 from ralnode.cli.client import NodeClient
 from ralnode.control.protocol.answers import DrainAnswer, NodesAnswer
-from ralnode.internal.layout import Layout
+from ralnode.internal.system.layout import Layout
 
 
 @dataclass(frozen=True, slots=True)

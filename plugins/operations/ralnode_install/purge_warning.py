@@ -12,7 +12,7 @@ from typing import Final
 from ralnode.api import NotFoundError, RalnodeError
 from ralnode.control.protocol.last_copies import LastCopiesAnswer
 from ralnode.identity.move_marker import is_occupied
-from ralnode.internal.layout import Layout
+from ralnode.internal.system.layout import Layout
 from ralnode.util.phrases import counted, join_words
 from ralnode_install.purge_guard import LocalNode
 

@@ -32,8 +32,8 @@ from ralnode.identity.data_dir import LOCK_FILE, RESERVE_FILE
 from ralnode.identity.identity import KEY_FILE, open_identity, stored_id
 from ralnode.identity.move_marker import PENDING_KEY_FILE, MoveMarker, has_moved_to, locate, node_id, read_marker
 from ralnode.identity.suitability import find_flaw
-from ralnode.internal.account import Owner
-from ralnode.internal.held_folder import hold_folder
+from ralnode.internal.system.account import Owner
+from ralnode.internal.system.held_folder import hold_folder
 from ralnode_install.sparse_copy import copy_sparse, data_bytes, open_no_follow
 
 _SPARE_FILES: Final = (RESERVE_FILE, *BALLAST_FILES)

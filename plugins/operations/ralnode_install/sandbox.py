@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from ralnode.cli import system
-from ralnode.internal import account, units
-from ralnode.internal.layout import USER, Layout
+from ralnode.internal.system import account, units
+from ralnode.internal.system.layout import USER, Layout
 
 TIMEOUT_SECONDS: Final = 90
 """The time that systemd gives a node to start."""

@@ -12,8 +12,8 @@ from pathlib import Path
 
 from ralnode.cli import system
 from ralnode.identity.data_dir import NODE_FILE
-from ralnode.internal import account
-from ralnode.internal.access import (
+from ralnode.internal.system import account
+from ralnode.internal.system.access import (
     configured_path,
     has_links,
     links_in,
@@ -22,8 +22,8 @@ from ralnode.internal.access import (
     plain_path,
     watched_paths,
 )
-from ralnode.internal.grants import read_grants
-from ralnode.internal.layout import USER, Layout
+from ralnode.internal.system.grants import read_grants
+from ralnode.internal.system.layout import USER, Layout
 
 
 def remembered_folder(data_dir: Path) -> Path | None:

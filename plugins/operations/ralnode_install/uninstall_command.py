@@ -19,7 +19,7 @@ from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import show_json
 from ralnode.cli.path_arguments import file_path
 from ralnode.cli.text import clean
-from ralnode.internal.layout import Layout
+from ralnode.internal.system.layout import Layout
 from ralnode_install.command import refuse_without_root
 from ralnode_install.plan import carry_out_and_print
 from ralnode_install.purge_guard import find_local_nodes, refuse_incomplete_drain

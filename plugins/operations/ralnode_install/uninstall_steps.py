@@ -12,12 +12,12 @@ import typer
 from ralnode.api import LocalError, RefusedError
 from ralnode.cli import system
 from ralnode.identity.move_marker import is_occupied
-from ralnode.internal import data_folder_dropin, units
-from ralnode.internal.access import configured_path, read_acl_grants
-from ralnode.internal.acl import remove_acls
-from ralnode.internal.layout import USER, Layout
-from ralnode.internal.service_grants import Service
-from ralnode.internal.step import Step
+from ralnode.internal.system import data_folder_dropin, units
+from ralnode.internal.system.access import configured_path, read_acl_grants
+from ralnode.internal.system.acl import remove_acls
+from ralnode.internal.system.layout import USER, Layout
+from ralnode.internal.system.service_grants import Service
+from ralnode.internal.system.step import Step
 from ralnode_install import node_units
 from ralnode_install.config_editor import chosen_disk_comment
 

@@ -13,9 +13,9 @@ from pathlib import Path
 from ralnode.api import NotFoundError, RalnodeError, RefusedError
 from ralnode.identity.last_start import DEFAULT_SLOT, LastStart, all_starts, find_node, read_start, record_path
 from ralnode.identity.move_marker import locate
-from ralnode.internal import account
-from ralnode.internal.config_file import read_settings
-from ralnode.internal.layout import USER, Layout
+from ralnode.internal.system import account
+from ralnode.internal.system.config_file import read_settings
+from ralnode.internal.system.layout import USER, Layout
 
 
 @dataclass(frozen=True, slots=True)

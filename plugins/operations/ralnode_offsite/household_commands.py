@@ -35,7 +35,7 @@ from ralnode.control.commands.users import refresh_page
 from ralnode.control.protocol.jsonable import from_jsonable
 from ralnode.control.protocol.links import ListLinksParams
 from ralnode.control.protocol.socket_path import node_socket
-from ralnode.internal.mount_units import enabled_mounts
+from ralnode.internal.system.mount_units import enabled_mounts
 from ralnode.localfs.walk import text_of
 from ralnode.namespace.model.users import user_grant
 from ralnode_offsite.configuration import (

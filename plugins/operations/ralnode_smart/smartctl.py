@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from ralnode.api import UnavailableError
 from ralnode.cli import system
-from ralnode.internal import devices
+from ralnode.internal.system import devices
 from ralnode_smart.report import Reading
 
 ANSWER_SECONDS = 120.0

@@ -15,9 +15,9 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api import LocalError, UnavailableError
-from ralnode.internal.access import configured_path
-from ralnode.internal.devices import entry_of, mount_of
-from ralnode.internal.layout import Layout
+from ralnode.internal.system.access import configured_path
+from ralnode.internal.system.devices import entry_of, mount_of
+from ralnode.internal.system.layout import Layout
 from ralnode.util.wall_clock import wall_ms
 from ralnode_smart.report import DiskHistory, NodeReport, Reading, read_report, write_report
 from ralnode_smart.smartctl import hardware_id, read_disk

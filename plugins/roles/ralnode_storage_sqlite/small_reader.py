@@ -19,7 +19,7 @@ from ralnode_storage_sqlite.segments import segment_name
 
 
 class SmallReader:
-    """The implementation of `ralnode.internal.small_reads.ReadsSmallBlocks`, which documents `read`."""
+    """The implementation of `ralnode.internal.entrances.small_reads.ReadsSmallBlocks`, which documents `read`."""
 
     def __init__(self, parts: Parts, losses: Losses) -> None:
         self._parts = parts

@@ -9,7 +9,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from ralnode.api import NotFoundError
-from ralnode.internal.pool_address import PoolAddress
+from ralnode.internal.entrances.pool_address import PoolAddress
 from ralnode_ui_web.hosts import Hosts
 from ralnode_ui_web.replies import NO_STORE, Replies
 

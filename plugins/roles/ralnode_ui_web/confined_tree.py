@@ -28,7 +28,7 @@ from ralnode.api.tree_answers import (
     RemovedAnswer,
     TrashAnswer,
 )
-from ralnode.internal.repeated_uploads import ReadsLatestVersions
+from ralnode.internal.entrances.repeated_uploads import ReadsLatestVersions
 from ralnode.util.folders import is_within
 from ralnode_ui_web.replies import ForbiddenError
 

@@ -18,7 +18,7 @@ from ralnode.access.passwords import PASSWORD_CHARS_MIN
 from ralnode.api import NodeApi, RalnodeError
 from ralnode.api.peer_text import is_ip
 from ralnode.api.quantities import parse_duration
-from ralnode.internal.reverse_proxy import prefix_of
+from ralnode.internal.entrances.reverse_proxy import prefix_of
 from ralnode_ui_web.replies import Replies, Views, go_to, node_of, redacted, status_of
 from ralnode_ui_web.text_format import sentence
 from ralnode_ui_web.visitors import Visitor

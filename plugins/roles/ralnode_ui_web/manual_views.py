@@ -17,7 +17,7 @@ from starlette.routing import Route
 from ralnode.access.smb_passwords import SmbPasswords
 from ralnode.api import NodeApi, NodeInfo
 from ralnode.api.access import User
-from ralnode.internal.reverse_proxy import is_proxied
+from ralnode.internal.entrances.reverse_proxy import is_proxied
 from ralnode.manual.search import QUERY_CHARS_MAX, search
 from ralnode.manual.topics import INDEX, page_files, picture_files
 from ralnode_ui_web.manual_html import render_page

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final, Literal
 from urllib.parse import urlsplit
 
-from ralnode.internal.reverse_proxy import PREFIX_RULE, is_prefix, parse_trusted_proxies
+from ralnode.internal.entrances.reverse_proxy import PREFIX_RULE, is_prefix, parse_trusted_proxies
 from ralnode_ui_web.hosts import host_of_url
 
 _DEFAULT_LIMITS: Final = (2 * 3600.0, 24 * 3600.0)

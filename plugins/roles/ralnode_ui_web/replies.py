@@ -25,7 +25,7 @@ from ralnode.api import (
 )
 from ralnode.api._http_refusals import log_refusal
 from ralnode.api.access import Grant
-from ralnode.internal.reverse_proxy import prefix_of
+from ralnode.internal.entrances.reverse_proxy import prefix_of
 from ralnode.util.wall_clock import wall_ms
 from ralnode_ui_web.templating import Templates
 from ralnode_ui_web.text_format import sentence

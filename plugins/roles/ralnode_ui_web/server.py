@@ -22,8 +22,8 @@ from ralnode.api.certificate import Certificate
 from ralnode.api.lan import is_outside_ipv6
 from ralnode.api.peer_text import is_ip
 from ralnode.api.serve import AsgiServer, BoundedBodyProtocol, Limits, bind_port
-from ralnode.internal.pool_address import PoolAddress
-from ralnode.internal.reverse_proxy import ProxyHeaders
+from ralnode.internal.entrances.pool_address import PoolAddress
+from ralnode.internal.entrances.reverse_proxy import ProxyHeaders
 from ralnode.util.ticks import next_tick
 from ralnode_ui_web.accounts import ROLES, Accounts
 from ralnode_ui_web.app import Site

@@ -21,7 +21,7 @@ from starlette.routing import Route
 
 from ralnode.api import NodeApi, NotFoundError, qr
 from ralnode.api._http_refusals import log_refusal
-from ralnode.internal.reverse_proxy import prefix_of
+from ralnode.internal.entrances.reverse_proxy import prefix_of
 from ralnode.status.repair_outlook import why_not_replaced
 from ralnode.util.bounded import drop_oldest
 from ralnode_ui_web.bounds import STREAMS_PER_VISITOR_MAX

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Final, cast
 
 from ralnode.api import NodeApi, RalnodeError
-from ralnode.internal.repeated_uploads import FollowsUploads
+from ralnode.internal.entrances.repeated_uploads import FollowsUploads
 from ralnode.util.bounded import drop_oldest
 
 _UPLOADS_MAX: Final = 2000

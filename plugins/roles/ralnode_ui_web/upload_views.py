@@ -52,7 +52,7 @@ from ralnode.api.filenames import escape_typed, is_equivalent
 from ralnode.api.limits import FORBIDDEN_IN_NAMES
 from ralnode.api.quantities import format_size
 from ralnode.dag import cid
-from ralnode.internal.repeated_uploads import ReadsLatestVersions
+from ralnode.internal.entrances.repeated_uploads import ReadsLatestVersions
 from ralnode.util.wall_clock import wall_ms
 from ralnode_ui_web.bounds import DRAIN_BYTES_MAX, DRAIN_SECONDS_MAX, UPLOAD_QUEUE_SECONDS, UPLOAD_STALL_SECONDS
 from ralnode_ui_web.hashing import digest

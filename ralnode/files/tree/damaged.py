@@ -2,7 +2,7 @@
 
 The engine reports damage by content root. `DamageIndex` maps those roots to paths in the namespace, for the list of
 damaged files and for the counts in folder listings. It also tells the gateways whether one content can be read
-(`ralnode.internal.known_damage`). It changes nothing.
+(`ralnode.internal.entrances.known_damage`). It changes nothing.
 """
 
 from __future__ import annotations

@@ -30,7 +30,6 @@ from ralnode.api import (
     UsageError,
     joined_etag,
 )
-from ralnode.api._path_rooms import PathRooms
 from ralnode.api.limits import MIB
 from ralnode.api.paths import path_argument
 from ralnode.api.tree_answers import MovedAnswer
@@ -152,7 +151,7 @@ class NodeTree:
         return found
 
     def read_small(self, path: str, then: OnFile) -> None:
-        """Read a small file on the short path (`ralnode.internal.small_reads.ReadsSmallFiles`)."""
+        """Read a small file on the short path (`ralnode.internal.entrances.small_reads.ReadsSmallFiles`)."""
         if self.small_files is None:
             asyncio.get_running_loop().call_soon(then, None)
         else:
@@ -204,7 +203,7 @@ class NodeTree:
         return Room(used_bytes, (await self.path_rooms.in_pool("")).free_bytes)
 
     @property
-    def path_rooms(self) -> PathRooms:
+    def path_rooms(self) -> FreeRoom:
         return FreeRoom(self._writes)
 
     async def put(self, path: str, parts: Sequence[Staged], facts: Facts = NO_FACTS, only_if: Condition = ANY) -> Item:

@@ -1,7 +1,7 @@
 """`SmallFiles` reads a small file by its path, with the row, the store's index, the block and its hash in one trip to a
 thread.
 
-`NodeTree` offers it to the bundled gateways as `read_small` (`ralnode.internal.small_reads`).
+`NodeTree` offers it to the bundled gateways as `read_small` (`ralnode.internal.entrances.small_reads`).
 """
 
 from __future__ import annotations

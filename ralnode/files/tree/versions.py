@@ -40,7 +40,7 @@ class FileVersions:
         return await self._namespace.read(lambda txn: [_version(path, step) for step in timeline(txn.table, path)])
 
     async def latest_two(self, path: str, root: Root = b"") -> Sequence[FileVersion]:
-        """Return a part of a timeline, as `ralnode.internal.repeated_uploads.ReadsLatestVersions` describes."""
+        """Return a part of a timeline, as `ralnode.internal.entrances.repeated_uploads.ReadsLatestVersions` describes."""
 
         def read(txn: ReadTransaction) -> list[FileVersion]:
             versions = (_version(path, step) for step in newest_steps(txn.table, path))

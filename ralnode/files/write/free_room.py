@@ -20,7 +20,7 @@ from ralnode.status.room import RoomBalance, writable_bytes
 
 
 class FreeRoom:
-    """The `PathRooms` of a node (api/_path_rooms.py)."""
+    """The `PathRooms` of a node (internal/entrances/path_rooms.py)."""
 
     def __init__(self, writes: WritePath) -> None:
         self._writes = writes

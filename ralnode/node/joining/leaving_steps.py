@@ -18,7 +18,7 @@ from ralnode.api import ClusterStatus, RefusedError
 from ralnode.api.machines import by_host, unit_of_copies
 from ralnode.cli.text import count, files
 from ralnode.identity.data_dir_record import DataDirRecord
-from ralnode.internal.layout import Layout
+from ralnode.internal.system.layout import Layout
 from ralnode.status.joining import NOT_JOINED
 
 

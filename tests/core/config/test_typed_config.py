@@ -9,7 +9,7 @@ from ralnode.api import ConfigError
 from ralnode.core.config.effective import Config, load
 from ralnode.core.config.parsing import parse
 from ralnode.identity.identity import KEY_FILE
-from ralnode.internal.config_file import read_settings
+from ralnode.internal.system.config_file import read_settings
 from ralnode_ui_web.options import WebOptions
 
 

@@ -9,7 +9,7 @@ from samples.typed_names import TWINS
 from ralnode.access import nt_hashes
 from ralnode.access.user_names import normalize_name
 from ralnode.api import ConfigError, LocalError, OccupiedError, PeerError
-from ralnode.internal.mount_units import MountUnit
+from ralnode.internal.system.mount_units import MountUnit
 from ralnode_command_mount.node.unit_monitor import UnitMonitor, find_smb_fault
 from ralnode_command_mount.smb import accounts, enabling, samba, user_shares
 from ralnode_command_mount.smb.places import Places

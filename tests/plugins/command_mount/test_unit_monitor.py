@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from ralnode.api.problems import MOUNT_DOWN, STRAY_FILES, Problem
-from ralnode.internal.mount_units import MountUnit, parse_unit
+from ralnode.internal.system.mount_units import MountUnit, parse_unit
 from ralnode_command_mount.node.unit_monitor import GRACE_SECONDS, UnitMonitor
 
 SHOWN = """\

@@ -10,7 +10,7 @@ import pytest
 from services.reader_process import ANNA, NODE, ReaderProcess
 
 from ralnode.api.checks import Level
-from ralnode.internal import reader_protocol as protocol
+from ralnode.internal.system import reader_protocol as protocol
 from ralnode_doctor.reader import try_reader
 from ralnode_watch.reader.client import ReaderConnection, ReaderError
 

@@ -21,8 +21,8 @@ from waits import NEVER_SECONDS, free_port
 from ralnode.api import Item, ProgramKey
 from ralnode.blocks.small_blocks import SMALL_BYTES_MAX
 from ralnode.core import shuttle
-from ralnode.internal.http_caching import DATE_CONDITIONS
-from ralnode.internal.small_reads import ReadsSmallFiles
+from ralnode.internal.entrances.http_caching import DATE_CONDITIONS
+from ralnode.internal.entrances.small_reads import ReadsSmallFiles
 from ralnode.testing.memory_tree import MemoryTree
 from ralnode_gateway_s3.call import Call
 from ralnode_gateway_s3.objects import Objects

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from ralnode.internal.layout import Layout
+from ralnode.internal.system.layout import Layout
 from ralnode_install.program import Program
 
 ROOT = Path(__file__).parents[3]

@@ -4,9 +4,9 @@ import os
 
 import pytest
 
-from ralnode.internal import access
-from ralnode.internal.access import has_links
-from ralnode.internal.layout import Layout
+from ralnode.internal.system import access
+from ralnode.internal.system.access import has_links
+from ralnode.internal.system.layout import Layout
 from ralnode_install import service_rights
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]

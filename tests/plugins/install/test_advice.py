@@ -7,10 +7,10 @@ from unittest.mock import Mock
 import pytest
 
 from ralnode.api import LocalError
-from ralnode.internal import units
-from ralnode.internal.devices import Mount
-from ralnode.internal.layout import Layout
-from ralnode.internal.step import Step
+from ralnode.internal.system import units
+from ralnode.internal.system.devices import Mount
+from ralnode.internal.system.layout import Layout
+from ralnode.internal.system.step import Step
 from ralnode_install import command, disk_add_steps, disk_checks, findings, node_units
 from ralnode_install.plan import Plan
 
@@ -19,7 +19,7 @@ from ralnode_install.plan import Plan
 def fstab(tmp_path, monkeypatch):
     """Return an fstab that systemd has not read yet."""
     monkeypatch.setattr(units, "systemctl", lambda *_arguments, **_options: "")
-    monkeypatch.setattr("ralnode.internal.devices._FSTAB", tmp_path / "fstab")
+    monkeypatch.setattr("ralnode.internal.system.devices._FSTAB", tmp_path / "fstab")
     (tmp_path / "disk 2").mkdir()
     return tmp_path / "fstab"
 

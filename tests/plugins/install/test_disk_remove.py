@@ -9,8 +9,8 @@ from page.status import node
 from ralnode.api import Liveness, RefusedError, UnavailableError
 from ralnode.identity.data_dir_record import FOLDER
 from ralnode.identity.move_marker import KEY_FILE
-from ralnode.internal import access, units
-from ralnode.internal.data_folder_dropin import DROP_IN
+from ralnode.internal.system import access, units
+from ralnode.internal.system.data_folder_dropin import DROP_IN
 from ralnode_install import disk_remove_steps, disks, node_units
 from ralnode_install.disks import Disk
 from ralnode_install.plan import carry_out

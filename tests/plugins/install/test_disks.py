@@ -20,9 +20,9 @@ from ralnode.core.config.effective import load
 from ralnode.dag import cid
 from ralnode.identity.data_dir import DataDir
 from ralnode.identity.identity import open_identity, store_secret
-from ralnode.internal.config_file import read_settings
-from ralnode.internal.devices import disks_below, mount_of
-from ralnode.internal.layout import Layout
+from ralnode.internal.system.config_file import read_settings
+from ralnode.internal.system.devices import disks_below, mount_of
+from ralnode.internal.system.layout import Layout
 from ralnode.status.joining import NOT_JOINED
 from ralnode_install import disk_add_steps, disk_command, disk_settings, node_units
 from ralnode_install.disk_add_steps import _ask_main, check_folder, data_folder

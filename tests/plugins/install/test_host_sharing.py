@@ -13,7 +13,7 @@ from ralnode.core.config.derived import info_of, settings_of
 from ralnode.core.config.disk_host import DISK_HEAD
 from ralnode.core.config.effective import load
 from ralnode.identity.last_start import record_start
-from ralnode.internal.config_file import read_settings
+from ralnode.internal.system.config_file import read_settings
 from ralnode_install import disk_add_steps, disk_settings, host_sharing
 from ralnode_install.disks import Disk
 

@@ -14,7 +14,7 @@ from unittest.mock import Mock
 import pytest
 
 from ralnode.api import RefusedError
-from ralnode.internal.layout import Layout
+from ralnode.internal.system.layout import Layout
 from ralnode_install import uninstall_steps
 from ralnode_install.install_steps import check, create_user, install_steps, packaged_install_steps
 from ralnode_install.plan import Plan, StepReport, carry_out
@@ -214,7 +214,7 @@ def test_a_dry_run_that_may_not_read_the_settings_announces_no_change_of_folders
     install(layout, program)
     layout.config.write_text('[node]\ndata_dir = "/mnt/disk1/ralnode"\n')
     install(layout, program)
-    monkeypatch.setattr("ralnode.internal.access.read_settings", Mock(side_effect=PermissionError))
+    monkeypatch.setattr("ralnode.internal.system.access.read_settings", Mock(side_effect=PermissionError))
     steps = install_steps(layout, program, Plan(can_see_nodes=False), start=False)
     assert states(list(carry_out(steps, dry_run=True))) == {"kept"}
 

@@ -16,10 +16,10 @@ from ralnode.identity.data_dir import DataDir
 from ralnode.identity.data_dir_record import DataDirRecord
 from ralnode.identity.identity import open_identity, stored_id
 from ralnode.identity.last_start import check_data_dir, record_start
-from ralnode.internal import access, data_folder_dropin
-from ralnode.internal.folder_list import WatchedFolder, read_folders, write_folders
-from ralnode.internal.layout import Layout
-from ralnode.internal.service_grants import Service
+from ralnode.internal.system import access, data_folder_dropin
+from ralnode.internal.system.folder_list import WatchedFolder, read_folders, write_folders
+from ralnode.internal.system.layout import Layout
+from ralnode.internal.system.service_grants import Service
 from ralnode.node import assembly
 from ralnode_install import service_rights, uninstall_steps
 from ralnode_install.install_steps import install_steps

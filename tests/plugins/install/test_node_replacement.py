@@ -17,7 +17,7 @@ from ralnode.core.config.disk_host import DISK_HEAD
 from ralnode.core.config.effective import load
 from ralnode.identity.data_dir import DataDir
 from ralnode.identity.identity import stored_id
-from ralnode.internal import account
+from ralnode.internal.system import account
 from ralnode.node import assembly
 from ralnode_install import command, node_replacement, service_rights
 from ralnode_install.disk_checks import check_no_other_files

@@ -20,7 +20,7 @@ from ralnode.api.limits import MIB
 from ralnode.identity.data_dir import DataDir
 from ralnode.identity.identity import open_identity, store_secret, stored_id
 from ralnode.identity.move_marker import refuse_if_moved
-from ralnode.internal.account import Owner
+from ralnode.internal.system.account import Owner
 from ralnode_install import relocation
 from ralnode_install.relocation import move_node
 

@@ -4,7 +4,7 @@ import pytest
 from disks.smart_machine import PROGRAM, ata, attribute, nvme
 
 from ralnode.core.config.disk_host import DISK_HEAD
-from ralnode.internal.devices import entry_of
+from ralnode.internal.system.devices import entry_of
 from ralnode_smart import smartctl
 from ralnode_smart.report import DiskHistory, Reading
 

@@ -7,7 +7,7 @@ import pytest
 from markupsafe import escape
 from page.client import Web
 
-from ralnode.internal.reverse_proxy import ProxyHeaders, is_proxied, prefix_of
+from ralnode.internal.entrances.reverse_proxy import ProxyHeaders, is_proxied, prefix_of
 from ralnode_gateway_webdav.options import WebdavOptions
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.replies import prefix_urls, safe_path

@@ -12,9 +12,9 @@ from services.reader_process import ANNA, NODE, OTTO, ReaderProcess, write_as
 
 from ralnode.api import LocalError, UnavailableError
 from ralnode.control.protocol.jsonable import to_jsonable
-from ralnode.internal import access, acl, data_folder_dropin, units
-from ralnode.internal.layout import Layout
-from ralnode.internal.service_grants import Service
+from ralnode.internal.system import access, acl, data_folder_dropin, units
+from ralnode.internal.system.layout import Layout
+from ralnode.internal.system.service_grants import Service
 from ralnode.localfs.posix_acl import ACCESS, DEFAULT, GROUP, MASK, NAMED_USER, OTHER, OWNER, read_acl, write_acl
 from ralnode.localfs.walk import scan
 from ralnode_watch import acl_upgrade, command

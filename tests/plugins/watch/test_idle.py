@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from ralnode.internal.folder_list import WatchedFolder
+from ralnode.internal.system.folder_list import WatchedFolder
 from ralnode_watch.events import InotifyMonitor
 from ralnode_watch.folder import FolderWatcher
 from ralnode_watch.session import GATHER_SECONDS, MOUNT_SECONDS

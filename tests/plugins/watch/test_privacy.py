@@ -8,7 +8,7 @@ from pools.watch_lab import watch_lab
 from waits import until
 
 from ralnode.engine.blockmap.block_rows import LINKED
-from ralnode.internal.folder_list import FILE, WatchedFolder, read_folders, write_folders
+from ralnode.internal.system.folder_list import FILE, WatchedFolder, read_folders, write_folders
 from ralnode_watch.left_out_handler import LeftOutParams, left_out
 from ralnode_watch.problems import problems_of
 from ralnode_watch.replication import count_linked_only

@@ -20,7 +20,7 @@ from ralnode.api import RefusedError
 from ralnode.api.problems import WATCH_FAILED
 from ralnode.engine.blockmap.block_rows import LINKED
 from ralnode.files.ingest.file_index import Presence
-from ralnode.internal import reader_protocol as protocol
+from ralnode.internal.system import reader_protocol as protocol
 from ralnode.namespace.model.rows import decode_facts
 from ralnode_watch.files import MissingError
 from ralnode_watch.messages import WatchParams

@@ -6,8 +6,8 @@ The ATA and NVMe answers have the fields and exit codes that smartctl 7.3 gives 
 import json
 import shlex
 
-from ralnode.internal import devices
-from ralnode.internal.layout import Layout
+from ralnode.internal.system import devices
+from ralnode.internal.system.layout import Layout
 from ralnode_smart import survey
 from ralnode_smart.report import read_report
 

@@ -23,7 +23,7 @@ from ralnode.api import Block, Context, Settings
 from ralnode.dag import cid
 from ralnode.files.ingest.file_index import FileIndex, IndexEntry, Presence
 from ralnode.identity.identity import stored_id
-from ralnode.internal.folder_list import read_folders
+from ralnode.internal.system.folder_list import read_folders
 from ralnode.localfs.model import FILE, Stamp
 from ralnode.namespace.integrity import high_water_mark
 from ralnode.namespace.model import table

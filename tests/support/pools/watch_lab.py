@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from pools.home_nodes import Home, whole
 from ralnode.files.ingest import AddOptions
-from ralnode.internal.folder_list import WatchedFolder
+from ralnode.internal.system.folder_list import WatchedFolder
 from ralnode.namespace.model.rows import Kind
 from ralnode_watch.folder import FolderWatcher
 from ralnode_watch.session import Clock

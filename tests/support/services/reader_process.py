@@ -8,7 +8,7 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
-from ralnode.internal.grants import ReaderGrant, read_grants, write_grants
+from ralnode.internal.system.grants import ReaderGrant, read_grants, write_grants
 from ralnode_watch.reader.client import ReaderAddress
 
 ANNA, OTTO, NODE = 61001, 61002, 61003

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ralnode.api._path_rooms import path_rooms_of
+from ralnode.internal.entrances.path_rooms import path_rooms_of
 from ralnode.internal.extension import NodeAccess
 from ralnode_command_mount import messages
 

@@ -17,7 +17,7 @@ from ralnode.api import ConfigError, LocalError
 from ralnode.api.problems import MOUNT_DOWN, SMB_CLOSED, STRAY_FILES, Problem
 from ralnode.control.protocol.socket_path import node_socket
 from ralnode.internal.extension import NodeAccess
-from ralnode.internal.mount_units import MountUnit, enabled_mounts
+from ralnode.internal.system.mount_units import MountUnit, enabled_mounts
 from ralnode.localfs.walk import text_of
 from ralnode_command_mount.guard import stray_folders
 from ralnode_command_mount.smb.places import Places

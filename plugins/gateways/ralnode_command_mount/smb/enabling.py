@@ -15,7 +15,7 @@ from typing import Final
 from ralnode.access import nt_hashes
 from ralnode.api import LocalError, OccupiedError, RalnodeError, UnavailableError
 from ralnode.cliapi.node import NodeClient
-from ralnode.internal.units import systemctl
+from ralnode.internal.system.units import systemctl
 from ralnode_command_mount.smb import accounts, configuration, helper, machine, samba, state, units, user_shares
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.user_plan import OWNER

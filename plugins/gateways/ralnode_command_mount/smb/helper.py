@@ -16,7 +16,7 @@ from ralnode.access.nt_hashes import public_key_of
 from ralnode.api import LocalError, RalnodeError
 from ralnode.cliapi.terminal import clean
 from ralnode.core.process.sd_notify import Notifier
-from ralnode.internal.units import systemctl
+from ralnode.internal.system.units import systemctl
 from ralnode_command_mount.smb import node_requests, renames, samba, sharing, state, user_shares
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.units import socket_of

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from ralnode.api import LocalError, OccupiedError, RefusedError, UnavailableError
 from ralnode.api.files import atomic_write
-from ralnode.internal.units import start_now_and_at_boot, systemctl
+from ralnode.internal.system.units import start_now_and_at_boot, systemctl
 from ralnode_command_mount import guard
 from ralnode_command_mount.fuse import device
 from ralnode_command_mount.smb import configuration, samba

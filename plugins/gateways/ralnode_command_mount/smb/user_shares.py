@@ -15,7 +15,7 @@ from itertools import starmap
 from typing import Final
 
 from ralnode.api import ConfigError, RalnodeError
-from ralnode.internal.units import systemctl
+from ralnode.internal.system.units import systemctl
 from ralnode_command_mount.smb import accounts, configuration, samba, state
 from ralnode_command_mount.smb.machine import read_text, replace_text, try_out
 from ralnode_command_mount.smb.places import Places

@@ -6,7 +6,7 @@ permissions.
                                      confinement.py  makes the folder the process's root, and becomes its owner
                <-- descriptors ---   folder.py       lists directories and opens files, never through a link
 
-ralnode/internal/reader_protocol.py defines the messages. The grants (ralnode/internal/grants.py) say which folders root
+ralnode/internal/system/reader_protocol.py defines the messages. The grants (ralnode/internal/system/grants.py) say which folders root
 has opened, and as which user.
 
 The node is not trusted: every rule is enforced on the right-hand side. The node gets read-only descriptors of regular

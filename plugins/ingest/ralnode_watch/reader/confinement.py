@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api import RefusedError
-from ralnode.internal.grants import ReaderGrant
+from ralnode.internal.system.grants import ReaderGrant
 
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 _PR_SET_DUMPABLE: Final = 4

@@ -14,8 +14,8 @@ from collections.abc import Collection
 from contextlib import ExitStack
 
 from ralnode.files.ingest.file_index import join_local, split_local
-from ralnode.internal.grants import ReaderGrant
-from ralnode.internal.reader_protocol import NAMES_MAX, EntryStat, Message, to_bytes, to_text
+from ralnode.internal.system.grants import ReaderGrant
+from ralnode.internal.system.reader_protocol import NAMES_MAX, EntryStat, Message, to_bytes, to_text
 from ralnode.localfs.birth_time import extended_status
 from ralnode.localfs.excludes import IGNORE_FILE
 from ralnode.localfs.posix_acl import plain_mode

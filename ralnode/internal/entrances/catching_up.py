@@ -1,4 +1,4 @@
-"""Lets the bundled HTTP entrances hold a request while their node is behind. It is not a promised interface.
+"""Lets the bundled HTTP entrances hold a request while their node is behind.
 
 An entrance calls `wait_until_caught_up` before it authenticates a request for files, because the keys and users may be out
 of date too. The rules are in `ralnode/catch_up/`.

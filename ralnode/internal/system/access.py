@@ -12,7 +12,7 @@ from typing import Final
 
 from ralnode.api import ConfigError
 from ralnode.api.files import atomic_write
-from ralnode.internal.config_file import read_settings
+from ralnode.internal.system.config_file import read_settings
 
 _HIDDEN: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108
 """The folders that the units' ProtectHome= and PrivateTmp= hide from the service."""

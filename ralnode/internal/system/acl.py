@@ -19,10 +19,10 @@ from typing import Final
 
 from ralnode.api import LocalError
 from ralnode.identity.identity import KEY_FILE
-from ralnode.internal import access, account
-from ralnode.internal.held_folder import hold_folder
-from ralnode.internal.layout import USER
-from ralnode.internal.service_grants import Service
+from ralnode.internal.system import access, account
+from ralnode.internal.system.held_folder import hold_folder
+from ralnode.internal.system.layout import USER
+from ralnode.internal.system.service_grants import Service
 from ralnode.localfs.posix_acl import ACCESS, DEFAULT, GROUP, MASK, NAMED_USER, OTHER, OWNER, Acl, read_acl, write_acl
 
 _BASE: Final = frozenset({OWNER, GROUP, OTHER})

@@ -13,10 +13,10 @@ from typing import Final
 
 from ralnode.api import LocalError
 from ralnode.api.filesystem import mounts
-from ralnode.internal import access, account, units
-from ralnode.internal.grants import ReaderGrant, read_grants, write_grants
-from ralnode.internal.held_folder import hold_folder
-from ralnode.internal.layout import Layout
+from ralnode.internal.system import access, account, units
+from ralnode.internal.system.grants import ReaderGrant, read_grants, write_grants
+from ralnode.internal.system.held_folder import hold_folder
+from ralnode.internal.system.layout import Layout
 
 _NO_GROUP: Final = 65534
 

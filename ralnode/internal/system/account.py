@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
-from ralnode.internal.layout import USER, Layout
+from ralnode.internal.system.layout import USER, Layout
 
 
 class Owner(NamedTuple):

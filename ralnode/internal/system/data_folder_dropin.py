@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
-from ralnode.internal.access import configured_path, needs_bind_mount, read_acl_grants, watched_paths
-from ralnode.internal.layout import Layout
-from ralnode.internal.step import Step, write_step
+from ralnode.internal.system.access import configured_path, needs_bind_mount, read_acl_grants, watched_paths
+from ralnode.internal.system.layout import Layout
+from ralnode.internal.system.step import Step, write_step
 
 DROP_IN: Final = "50-data-folder.conf"
 _GRANTS_DROP_IN: Final = "51-watched-folders.conf"

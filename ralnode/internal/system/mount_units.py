@@ -15,7 +15,7 @@ from typing import Final
 from ralnode.api import LocalError
 from ralnode.cli import system
 from ralnode.control.protocol.socket_path import SYSTEM_SOCKET
-from ralnode.internal.layout import Layout
+from ralnode.internal.system.layout import Layout
 
 _ANSWER_SECONDS_MAX: Final = 5.0
 """The longest wait for systemd. A node that stops waits for this call, and must exit within 8 seconds."""
