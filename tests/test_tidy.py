@@ -61,6 +61,17 @@ def test_the_engine_and_dag_do_no_io_and_read_no_clock(path: Path) -> None:
     assert not dice, f"{path.name} rolls {dice}: dice are handed in, seeded"
 
 
+def test_the_api_holds_no_private_module_that_its_public_modules_do_not_need() -> None:
+    paths = {_module(path): path for path in ROOT.glob("ralnode/api/**/*.py")}
+    unneeded = {module for module in paths if "._" in module}
+    importers = list(paths.keys() - unneeded)
+    while importers:
+        needed = _imports(paths[importers.pop()]) & unneeded
+        unneeded -= needed
+        importers.extend(needed)
+    assert not unneeded, "a shared helper belongs in util/, status/ or internal/"
+
+
 def test_packaging_is_no_package() -> None:
     assert not (ROOT / "packaging" / "__init__.py").exists(), (
         "packaging/__init__.py shadows the real `packaging`, and `python -m PyInstaller` dies in the repository root"

@@ -14,9 +14,9 @@ from typing import Final
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from ralnode.api import ConfigError, Context, GatewayStatus, LocalError
-from ralnode.api._deferred_restart import DeferredRestartError
 from ralnode.api.lanserver import LOOK_SECONDS, LanServer
 from ralnode.api.serve import AsgiServer, BoundedBodyProtocol, BoundedProtocol, Limits
+from ralnode.core.supervision.deferred_restart import DeferredRestartError
 from ralnode.util.ticks import next_tick
 from ralnode_gateway_ipfs.options import DEFAULT_PORT, DefaultPort, IpfsOptions
 

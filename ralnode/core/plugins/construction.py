@@ -15,8 +15,8 @@ from typing import Any, Generic, TypeVar
 
 from ralnode import api
 from ralnode.api import ConfigError, Context, PluginError, RalnodeError, UnavailableError
-from ralnode.api._old_plugins import adapt, adapt_context, check_supported
 from ralnode.api.serve import load_tls
+from ralnode.compat.api.plugins import adapt, adapt_context, check_supported
 from ralnode.core.config.effective import Config
 from ralnode.core.plugins.host import Offer, PluginSet
 

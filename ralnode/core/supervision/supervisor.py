@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from ralnode.api import LocalError, RalnodeError
-from ralnode.api._deferred_restart import DeferredRestartError
 from ralnode.core.limits import RESTART_DELAYS_SECONDS, STEADY_SECONDS
+from ralnode.core.supervision.deferred_restart import DeferredRestartError
 
 
 class Service(Protocol):

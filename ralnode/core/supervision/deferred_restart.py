@@ -1,4 +1,4 @@
-"""Lets a bundled service that has failed choose the moment of its restart. core/supervision/supervisor.py obeys it."""
+"""Lets a bundled service that has failed choose the moment of its restart. supervisor.py obeys it."""
 
 from __future__ import annotations
 
