@@ -571,7 +571,7 @@ class FindEvicted:
 
 
 class ReleaseReason(Enum):
-    """Why replicas become cache. It decides whether they are deleted later (blocks/expired_blocks.py)."""
+    """Why replicas become cache. It decides whether they are deleted later (blocks/expiry/expired_blocks.py)."""
 
     SURPLUS = auto()
     """Enough other nodes have replicas."""

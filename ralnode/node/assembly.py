@@ -25,8 +25,10 @@ from ralnode.api.roles.storage import OverdraftStorage, RecoveringStorage
 from ralnode.api.roles.transport import CopyingTransport
 from ralnode.blocks.capacity import LAPTOP_CAPACITY_BYTES, fitting_capacity, room_bytes
 from ralnode.blocks.dag_index import DagIndex
-from ralnode.blocks.expired_blocks import ExpiredBlocks
-from ralnode.blocks.expiry_journal import ExpiryJournal
+from ralnode.blocks.expiry.coordinator import Coordinator
+from ralnode.blocks.expiry.expired_blocks import ExpiredBlocks
+from ralnode.blocks.expiry.journal import ExpiryJournal
+from ralnode.blocks.expiry.participant import Participant
 from ralnode.blocks.fetch import Fetches
 from ralnode.blocks.finder import BlockFinder
 from ralnode.blocks.guarded_transport import GuardedTransport
@@ -71,8 +73,6 @@ from ralnode.engine.encoding.fields import INT_MAX
 from ralnode.engine.engine import Engine
 from ralnode.engine.events import Event
 from ralnode.engine.version_vector import EMPTY_VECTOR
-from ralnode.erasure.coordinator import Coordinator
-from ralnode.erasure.participant import Participant
 from ralnode.files.ingest.departed_adds import DepartedAdds
 from ralnode.files.ingest.file_index import FileIndex
 from ralnode.files.ingest.ingest import Ingest

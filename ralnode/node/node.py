@@ -38,7 +38,7 @@ from ralnode.api import (
 )
 from ralnode.blocks.bandwidth import BandwidthLimit
 from ralnode.blocks.dag_index import DagIndex
-from ralnode.blocks.expired_blocks import ExpiredBlocks
+from ralnode.blocks.expiry.expired_blocks import ExpiredBlocks
 from ralnode.blocks.finder import BlockFinder
 from ralnode.blocks.gc_guard import GcGuard
 from ralnode.blocks.inventory import Inventory, LostBlocks

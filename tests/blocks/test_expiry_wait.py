@@ -8,9 +8,10 @@ import pytest
 from names.clock_lab import ClockLab
 
 from ralnode.api import StorageError, StorageFullError
-from ralnode.blocks import expired_blocks, expiry_journal
-from ralnode.blocks.expired_blocks import ExpiredBlocks
-from ralnode.blocks.expiry_journal import HEAD_DOCUMENT, ExpiryJournal
+from ralnode.blocks.expiry import expired_blocks
+from ralnode.blocks.expiry import journal as expiry_journal
+from ralnode.blocks.expiry.expired_blocks import ExpiredBlocks
+from ralnode.blocks.expiry.journal import HEAD_DOCUMENT, ExpiryJournal
 from ralnode.engine.events import ReleaseReason
 from ralnode.namespace.model.rows import DAY_MS, HOUR_MS
 

@@ -12,12 +12,12 @@ from pools.home_nodes import Home, add, know_each_other, whole
 from waits import NEVER_SECONDS, until
 
 from ralnode.api import Block, Held, PeerError, UnavailableError
-from ralnode.blocks import expired_blocks, staging_grace
+from ralnode.blocks import staging_grace
+from ralnode.blocks.expiry import coordinator, expired_blocks
 from ralnode.control.commands.mutations import join_code
 from ralnode.core.clock import clock
 from ralnode.dag.cid import short_keys
 from ralnode.engine.events import CopiesListed
-from ralnode.erasure import coordinator
 from ralnode.identity.join_code import JoinCode
 from ralnode.internal.extension import NodeExtension
 from ralnode.namespace.model.rows import DAY_MS

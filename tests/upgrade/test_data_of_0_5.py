@@ -13,7 +13,7 @@ from releases.data_0_3 import Visitor
 from releases.data_0_5 import EXPIRED, OBSERVERS, observe_pool_ids
 from releases.installed import V0_5, V0_6
 
-from ralnode.blocks.expiry_journal import ExpiryJournal
+from ralnode.blocks.expiry.journal import ExpiryJournal
 from ralnode.dag import cid
 
 pytestmark = pytest.mark.slow

@@ -30,7 +30,7 @@ from ralnode.namespace.write.former_names import former_bytes
 from ralnode.namespace.write.restore import Restored, restore_as_of, restore_deleted
 
 FinishErase: TypeAlias = Callable[[str], Awaitable[tuple[str, ...]]]
-"""Ends an erase at a path, and says what remains; see `Coordinator.finish_erase` in ralnode/erasure/."""
+"""Ends an erase at a path, and says what remains; see `Coordinator.finish_erase` in blocks/expiry/."""
 _EXAMPLE_PATHS_MAX: Final = 5
 """The number of example paths that the answer of a restore gives for each of its counts."""
 _TAKEN: Final = "{} {} not restored, since a file is where a folder was, or the reverse"

@@ -9,13 +9,13 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from ralnode.api import Keys, NodeId, RalnodeError, Root, UnavailableError
-from ralnode.blocks.expired_blocks import ExpiredBlocks, JournalMark, OutdatedError
+from ralnode.blocks.expiry.expired_blocks import ExpiredBlocks, JournalMark, OutdatedError
+from ralnode.blocks.expiry.protocol import Outcome, Request, Step, other_members
 from ralnode.blocks.staging_grace import StagingGrace
 from ralnode.core.loop.tasks import Tasks
 from ralnode.dag import cid
 from ralnode.engine.blockmap.key_sets import Flags
 from ralnode.engine.pool_view import PoolView
-from ralnode.erasure.protocol import Outcome, Request, Step, other_members
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.service.peer_sync import NamespaceSync
 from ralnode.util.bounded import drop_oldest

@@ -8,9 +8,9 @@ these hold:
 - Every other member has had the same names as this node at some time since the expiry. That member then knew of the expiry,
   and this node knew of every file that the member had made.
 
-Emptying the whole trash ends the wait early, on the evidence that ralnode/erasure/ collects.
+Emptying the whole trash ends the wait early, on the evidence that coordinator.py collects.
 
-Only blocks that this node saw expire are in the journal (expiry_journal.py). All other cache stays until room is short.
+Only blocks that this node saw expire are in the journal (journal.py). All other cache stays until room is short.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from ralnode.api import Instant, Keys, NodeId, StorageError, StorageFullError
-from ralnode.blocks.expiry_journal import NO_KEY, UNDATED, ExpiryDate, ExpiryJournal, Head, Stretch
+from ralnode.blocks.expiry.journal import NO_KEY, UNDATED, ExpiryDate, ExpiryJournal, Head, Stretch
 from ralnode.core.limits import DELETE_BLOCKS_MAX
 from ralnode.engine.blockmap.key_sets import Flags, distinct, within
 from ralnode.engine.events import ReleaseReason

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from ralnode.erasure.protocol import Outcome
+from ralnode.blocks.expiry.protocol import Outcome
 
 _EXPIRED: Final = "Versions that had left the trash earlier may remain as cache."
 _OTHER_CACHE: Final = (

@@ -9,12 +9,12 @@ from dataclasses import dataclass
 from typing import Final
 
 from ralnode.api import NodeId, RalnodeError
+from ralnode.blocks.expiry.participant import Participant
+from ralnode.blocks.expiry.protocol import ID_BYTES, Outcome, Request, Step, decode_outcome, other_members
+from ralnode.blocks.expiry.remains import Obstacle, describe_after_erasure, describe_after_path
 from ralnode.blocks.peer_calls import Method, PeerCalls
 from ralnode.engine.cluster.features import ERASURES
 from ralnode.engine.pool_view import PoolView
-from ralnode.erasure.participant import Participant
-from ralnode.erasure.protocol import ID_BYTES, Outcome, Request, Step, decode_outcome, other_members
-from ralnode.erasure.remains import Obstacle, describe_after_erasure, describe_after_path
 
 _WAIT_SECONDS: Final = 25.0
 """The time after which the user gets an answer although a node is still working. A deletion that has begun goes on."""

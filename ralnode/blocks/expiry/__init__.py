@@ -1,0 +1,11 @@
+"""Deletes the cached blocks of expired versions.
+
+Such blocks normally wait for 30 days. journal.py lists them, and expired_blocks.py deletes them after that wait.
+
+When the whole trash is emptied, an *erasure* replaces the wait by evidence from every member.
+
+- protocol.py explains the steps, and encodes their calls.
+- participant.py takes the steps on one node.
+- coordinator.py leads all members through them.
+- remains.py words the result.
+"""
