@@ -31,7 +31,7 @@ from ralnode.cli.grouped_help import PANELS
 from ralnode.core.config.schema import NodeOptions, UseOptions
 from ralnode.core.plugins.finder import Where
 from ralnode.core.plugins.host import load
-from ralnode.history.recorder import UsageAnswer
+from ralnode.monitoring.recorder import UsageAnswer
 from ralnode.node.metrics.table import TABLE
 from ralnode_ui_web.actions import ACTIONS
 from ralnode_ui_web.app import Site

@@ -20,10 +20,10 @@ from ralnode.core.plugins.selection import Chosen
 from ralnode.core.supervision.services import OptionalServices
 from ralnode.files.tree.node_tree import NodeTree
 from ralnode.files.tree.policies import PathPolicies
-from ralnode.history.recorder import HistoryRecorder
 from ralnode.identity.rotation import Rotation
 from ralnode.internal.extension import NodeAccess
 from ralnode.internal.extension_loader import Extensions
+from ralnode.monitoring.recorder import HistoryRecorder
 
 
 class AdminAccess(Protocol):

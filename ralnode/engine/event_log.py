@@ -1,5 +1,5 @@
 """`EventLog` keeps the recent log lines that the status shows. The engine's parts add lines, and the engine hands each
-new line to the shell as a `Report` effect. history/recorder.py keeps the lines across restarts.
+new line to the shell as a `Report` effect. monitoring/recorder.py keeps the lines across restarts.
 """
 
 from __future__ import annotations

@@ -92,13 +92,13 @@ from ralnode.files.tree.policies import PathPolicies
 from ralnode.files.write.destination import Destinations
 from ralnode.files.write.trash import Trash
 from ralnode.files.write.write_path import WritePath
-from ralnode.history.recorder import HistoryRecorder
 from ralnode.identity.data_dir import NODE_FILE, DataDir
 from ralnode.identity.data_dir_record import DataDirRecord
 from ralnode.identity.join_source import find_join_code
 from ralnode.identity.last_start import check_data_dir, is_service_start, record_start
 from ralnode.identity.rotation import Rotation
 from ralnode.internal.entrances.small_reads import ReadsSmallBlocks
+from ralnode.monitoring.recorder import HistoryRecorder
 from ralnode.namespace.integrity.salvage import open_table
 from ralnode.namespace.model.content_refs import START
 from ralnode.namespace.model.policy import Policies

@@ -84,11 +84,11 @@ from ralnode.files.tree.node_tree import NodeTree
 from ralnode.files.tree.policies import PathPolicies
 from ralnode.files.write.trash import Trash
 from ralnode.files.write.write_path import WritePath
-from ralnode.history.recorder import HistoryRecorder
 from ralnode.identity.data_dir import DataDir
 from ralnode.identity.identity import NodeIdentity
 from ralnode.identity.rotation import Rotation
 from ralnode.internal.extension_loader import BUNDLED_COMMANDS, Extensions
+from ralnode.monitoring.recorder import HistoryRecorder
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.service.folder_dags import FolderDags
 from ralnode.namespace.service.integrity_guard import IntegrityGuard

@@ -81,8 +81,8 @@ from ralnode.files.tree.node_tree import NodeTree
 from ralnode.files.tree.policies import PathPolicies
 from ralnode.files.write.destination import Destinations
 from ralnode.files.write.write_path import WritePath
-from ralnode.history.recorder import HistoryRecorder
 from ralnode.internal.extension_loader import Extensions
+from ralnode.monitoring.recorder import HistoryRecorder
 from ralnode.namespace.model.pool_settings import read_settings, write_settings
 from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.service.folder_dags import FolderDags

@@ -10,8 +10,8 @@ from releases.installed import V0_2, release
 from waits import wait_for
 
 from ralnode.api import UsageError
-from ralnode.history import documents
-from ralnode.history.recorder import TICK_SECONDS
+from ralnode.monitoring import documents
+from ralnode.monitoring.recorder import TICK_SECONDS
 
 pytestmark = pytest.mark.release
 

@@ -11,7 +11,7 @@ from ralnode.control.commands.declaration import command
 from ralnode.control.protocol import answers, parameters
 from ralnode.core.plugins.host import PluginsAnswer
 from ralnode.core.plugins.selection import effective
-from ralnode.history.recorder import UsageAnswer
+from ralnode.monitoring.recorder import UsageAnswer
 
 
 @command("status", from_page=True)

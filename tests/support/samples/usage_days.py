@@ -3,9 +3,9 @@
 from dataclasses import asdict
 from datetime import date, timedelta
 
-from ralnode.history.forecast import forecast
-from ralnode.history.recorder import UsageAnswer
-from ralnode.history.usage import UsageDay
+from ralnode.monitoring.forecast import forecast
+from ralnode.monitoring.recorder import UsageAnswer
+from ralnode.monitoring.usage import UsageDay
 
 GB = 10**9
 TODAY = date(2026, 6, 30)

@@ -6,7 +6,7 @@ from itertools import accumulate
 import pytest
 from samples.usage_days import GB, days_of
 
-from ralnode.history.forecast import Forecast, Outlook, forecast
+from ralnode.monitoring.forecast import Forecast, Outlook, forecast
 
 
 def grown(*steps):

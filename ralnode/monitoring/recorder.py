@@ -16,9 +16,9 @@ from typing import Final, TypeVar
 from ralnode.api import EventLine, Health, Instant, RalnodeError, Storage
 from ralnode.engine.placement.space_offer import has_failed
 from ralnode.engine.pool_view import PoolView
-from ralnode.history import documents
-from ralnode.history.forecast import Forecast, Outlook, forecast
-from ralnode.history.usage import DAYS_MAX, UsageDay, measure
+from ralnode.monitoring import documents
+from ralnode.monitoring.forecast import Forecast, Outlook, forecast
+from ralnode.monitoring.usage import DAYS_MAX, UsageDay, measure
 from ralnode.util.bounded import drop_oldest
 
 T = TypeVar("T")

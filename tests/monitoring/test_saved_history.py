@@ -7,7 +7,7 @@ import pytest
 from samples.usage_days import days_of
 
 from ralnode.api import EventLine
-from ralnode.history import documents
+from ralnode.monitoring import documents
 
 
 def test_a_full_log_of_ordinary_lines_is_kept_whole():

@@ -14,9 +14,9 @@ from waits import until
 from ralnode.api import EventLine, Health, Instant, StorageError, StorageFullError
 from ralnode.core.clock import clock
 from ralnode.engine.events import SaveState
-from ralnode.history import documents, recorder
-from ralnode.history.forecast import Outlook
-from ralnode.history.usage import DAYS_MAX
+from ralnode.monitoring import documents, recorder
+from ralnode.monitoring.forecast import Outlook
+from ralnode.monitoring.usage import DAYS_MAX
 
 pytestmark = pytest.mark.slow
 

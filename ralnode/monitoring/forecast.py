@@ -12,7 +12,7 @@ from datetime import date, timedelta
 from enum import StrEnum
 from typing import Final, NamedTuple
 
-from ralnode.history.usage import UsageDay
+from ralnode.monitoring.usage import UsageDay
 
 _SPAN_DAYS_MIN: Final = 14
 """Two weeks show a weekly backup twice, which tells it from a single import."""
