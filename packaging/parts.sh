@@ -37,7 +37,7 @@ run_part() { # PYTEST_ARGUMENT...
     build) set_up_once build ;;
     quick) run_some_tests .venv quick --part=quick "$@" ;;
     python-*) test_python "${part#python-}" "$@" ;;
-    deb-*) sh packaging/deb-test "${part#deb-}" ;;
+    deb-*) sh tests/system/deb-test "${part#deb-}" ;;
     systemd-readme) for suite in trixie bookworm; do RALNODE_SUITE=$suite test_systemd readme; done ;;
     systemd-*) test_systemd "${part#systemd-}" ;;
     *)

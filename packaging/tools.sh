@@ -44,7 +44,7 @@ install_release_tools() { # what any test needs beside the basic tools
     [ "$(cat "$tools/helia/.made-from" 2>/dev/null)" = "$HELIA" ] || attempt Helia npm install_helia
     for suite in bookworm trixie; do
         [ -e "$tools/samba-$suite/.has-samba" ] || attempt "the Samba of Debian $suite" "root and debootstrap" \
-            sh packaging/debian/samba-tree $suite "$tools/samba-$suite"
+            sh tests/system/samba-tree $suite "$tools/samba-$suite"
     done
 }
 

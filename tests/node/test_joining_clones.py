@@ -1,4 +1,4 @@
-"""`ralnode join` refuses while the node meets its own clone. packaging/debian/hosts.sh shows it with real services."""
+"""`ralnode join` refuses while the node meets its own clone. tests/system/scenarios/hosts.sh shows it with real services."""
 
 import shutil
 

@@ -24,7 +24,8 @@ case "$0 $*" in *$FAILING*) echo "the stand-in fails" && eval "$MEANWHILE" && ex
 PROGRAMS = [
     *(f".venv{suffix}/bin/python" for suffix in ("", "-3.11", "-3.12", "-3.13", "-3.14")),
     *(f".venv/bin/{name}" for name in ("ruff", "lint-imports", "mypy")),
-    *(f"packaging/{name}" for name in ("build", "deb", "deb-test", "systemd-test", "install", "as-user")),
+    *(f"packaging/{name}" for name in ("build", "deb", "install", "as-user")),
+    *(f"tests/system/{name}" for name in ("deb-test", "systemd-test")),
 ]
 TOOLS = """
 uname() { echo x86_64; }
@@ -109,7 +110,7 @@ def test_the_quick_check_installs_nothing_and_keeps_its_times(check, tmp_path):
     done, calls = check("-x")
     assert done.returncode == 0
     assert "tests.xml -x\n" in calls
-    assert "packaging/" not in calls
+    assert "packaging/" not in calls and "tests/system/" not in calls
     assert (tmp_path / "build/check/latest/steps.txt").read_text().count("passed") == 3
 
 
@@ -138,7 +139,9 @@ def test_the_release_check_runs_every_test_and_every_other_step(check):
     for step in ("mypy", "lint-imports", "packaging/build \n", "--arch arm64", "deb-test bookworm", "deb-test trixie"):
         assert calls.count(step) == 1, step
     assert len(set(re.findall(r"venv-3\.\d+", calls))) == 3
-    systemd_parts = re.search(r"^'' \| (.*)\) ;;", (ROOT / "packaging/systemd-test").read_text(), re.M)[1].split(" | ")
+    systemd_parts = re.search(r"^'' \| (.*)\) ;;", (ROOT / "tests/system/systemd-test").read_text(), re.M)[1].split(
+        " | "
+    )
     assert set(re.findall(r"systemd-test (\w+)", calls)) == set(systemd_parts)
     assert "systemd-test readme bookworm" in calls and "systemd-test readme trixie" in calls
 
@@ -263,7 +266,7 @@ def test_an_interrupted_run_continues_with_the_part_that_it_was_in(check, commit
     summary = summary_of("deb-trixie", check("--release", "--list")[0])
     assert summary == f"due never then interrupted or still running on {first}"
     done, calls = check("--release", "--continue")
-    assert (done.returncode, calls) == (0, "packaging/deb-test trixie\n")
+    assert (done.returncode, calls) == (0, "tests/system/deb-test trixie\n")
 
 
 @pytest.mark.slow
@@ -271,7 +274,7 @@ def test_after_a_mend_earlier_passes_count_only_from_the_named_commit_on(check, 
     first = commit()
     check("--release", failing="deb-test")
     second = commit()
-    assert check("--release", "--continue", "--since", first)[1] == "packaging/deb-test trixie\n"
+    assert check("--release", "--continue", "--since", first)[1] == "tests/system/deb-test trixie\n"
     calls = check("--release", "--continue", "--since", second)[1]
     assert "--part=simulator" in calls and "deb-test" not in calls
 

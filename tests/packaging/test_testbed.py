@@ -1,4 +1,4 @@
-"""`packaging/testbed` as its user has it: commands from standard input, without root where root can be given up, and what is left."""
+"""`tests/system/testbed` as its user has it: commands from standard input, without root where root can be given up, and what is left."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from lan.nodes import LanNodes, Recipe
 from waits import LIMIT_SECONDS, wait_for
 
 ROOT = Path(__file__).parents[2]
-TESTBED = ROOT / "packaging/testbed"
+TESTBED = ROOT / "tests/system/testbed"
 NOBODY = 65534
 SECONDS_MAX = 150
 

@@ -1,4 +1,4 @@
-"""The mount point of a unit while the pool is not mounted. packaging/debian/mounting.sh tests it under systemd."""
+"""The mount point of a unit while the pool is not mounted. tests/system/scenarios/mounting.sh tests it under systemd."""
 
 import errno
 import os

@@ -1,4 +1,4 @@
-"""The status of the mounts' units. packaging/debian/mounting.sh tests it under systemd."""
+"""The status of the mounts' units. tests/system/scenarios/mounting.sh tests it under systemd."""
 
 from dataclasses import replace
 from pathlib import Path

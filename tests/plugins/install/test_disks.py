@@ -1,4 +1,4 @@
-"""What `ralnode disk` decides. packaging/systemd-test runs the commands under a real systemd."""
+"""What `ralnode disk` decides. tests/system/systemd-test runs the commands under a real systemd."""
 
 from __future__ import annotations
 

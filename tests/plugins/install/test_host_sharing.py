@@ -1,4 +1,4 @@
-"""All nodes of an installation have one host. packaging/debian/hosts.sh shows the same with real services."""
+"""All nodes of an installation have one host. tests/system/scenarios/hosts.sh shows the same with real services."""
 
 import socket
 from pathlib import Path

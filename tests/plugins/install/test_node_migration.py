@@ -1,4 +1,4 @@
-"""`ralnode install` takes existing nodes along. packaging/systemd-test does the same with real services."""
+"""`ralnode install` takes existing nodes along. tests/system/systemd-test does the same with real services."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`install --new-node` makes a cloned machine a second one. packaging/debian/hosts.sh shows it with real services."""
+"""`install --new-node` makes a cloned machine a second one. tests/system/scenarios/hosts.sh shows it with real services."""
 
 import os
 import sys

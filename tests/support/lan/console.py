@@ -1,4 +1,4 @@
-"""The words of `packaging/testbed`: one line in, what happened out. Knows no terminal; a line that cannot be carried out raises
+"""The words of `tests/system/testbed`: one line in, what happened out. Knows no terminal; a line that cannot be carried out raises
 `CommandError`, and nothing has changed then.
 """
 

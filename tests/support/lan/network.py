@@ -1,5 +1,5 @@
 """`Lan`: N machines with a network of their own on this one machine, whose cables can be pulled. Needs no root where
-unprivileged user namespaces are allowed; knows nothing of ralnode. `packaging/testbed` plays with it, tests/net and tests/cluster test on it.
+unprivileged user namespaces are allowed; knows nothing of ralnode. `tests/system/testbed` plays with it, tests/net and tests/cluster test on it.
 
     with Lan(3) as lan:
         pid = lan.spawn(1, [sys.executable, "server.py"], {"PORT": "80"}, tmp_path / "server.log")

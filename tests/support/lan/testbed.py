@@ -1,4 +1,4 @@
-"""`packaging/testbed`: reads commands from the terminal or from standard input and carries them out on a LAN of ralnodes.
+"""`tests/system/testbed`: reads commands from the terminal or from standard input and carries them out on a LAN of ralnodes.
 
 What the commands do is tests/support/lan/console.py; this is the frame around it: arguments, folder, prompt, end.
 """

@@ -1,7 +1,7 @@
 """A family uses a pool of three machines with a real systemd, from a fourth that has Chromium, Avahi and smbclient.
 
 Two users work in one folder through SMB and the page while an administrator renames it. Then the machine that holds the
-pool's name is switched off during an upload. packaging/systemd-test runs this file, which needs what guide_lab.py needs.
+pool's name is switched off during an upload. tests/system/systemd-test runs this file, which needs what guide_lab.py needs.
 """
 
 import hashlib

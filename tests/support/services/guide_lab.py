@@ -1,6 +1,6 @@
-"""Follows the guide on machines with a real systemd, which packaging/debian/lab.sh boots.
+"""Follows the guide on machines with a real systemd, which tests/system/lab.sh boots.
 
-packaging/systemd-test runs this file. It needs root, and what `sh packaging/build && sh packaging/deb` make.
+tests/system/systemd-test runs this file. It needs root, and what `sh packaging/build && sh packaging/deb` make.
 """
 
 import argparse
@@ -147,9 +147,7 @@ def boot_lab(names: Iterable[str] = MACHINES) -> Iterator[Lab]:
     machines = [f"{name}={MACHINES[name]}" for name in names]
     with (
         tempfile.TemporaryDirectory() as folder,
-        subprocess.Popen(
-            ["sh", ROOT / "packaging/debian/lab.sh", folder, *machines], stdout=subprocess.PIPE
-        ) as process,
+        subprocess.Popen(["sh", ROOT / "tests/system/lab.sh", folder, *machines], stdout=subprocess.PIPE) as process,
     ):
         try:
             if b"ready\n" not in process.stdout:

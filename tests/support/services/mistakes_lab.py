@@ -4,7 +4,7 @@ After the commands, both machines are rebooted. The owner then reads the status,
 does what the messages say. That must end with every file on both machines, also after another reboot. A machine
 that was given the code must not call itself safe while it is alone.
 
-packaging/systemd-test runs this file. It needs root, and what `sh packaging/build && sh packaging/deb` make.
+tests/system/systemd-test runs this file. It needs root, and what `sh packaging/build && sh packaging/deb` make.
 """
 
 import argparse

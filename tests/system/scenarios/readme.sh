@@ -1,6 +1,6 @@
 # Sourced by systemd-test: types the commands that README.md gives for real use on two blank machines, and reads the watched
 # folder back from the second. CI runs this beside other tests, so each wait has the same long limit.
-# Usage: . packaging/debian/readme.sh; follow_readme SUITE
+# Usage: . tests/system/scenarios/readme.sh; follow_readme SUITE
 
 readme_commands() { # the lines with sudo, in the block that follows "For real use"
     sed -n '/^For real use/,/^```$/p' README.md | grep '^sudo '

@@ -1,5 +1,5 @@
 # Sourced by deb-test and systemd-test: a Debian made by debootstrap once, and throw-away copies of it (overlay mounts).
-# Usage: . packaging/debian/tree.sh; debian_tree SUITE; overlay_of NAME  (sets $root; call it in a mount namespace of its own)
+# Usage: . tests/system/machines/tree.sh; debian_tree SUITE; overlay_of NAME  (sets $root; call it in a mount namespace of its own)
 cannot() { echo "skipped: $1" >&2; exit 77; }
 
 TREE_PACKAGES=systemd,systemd-sysv,dbus,iproute2,acl,sudo

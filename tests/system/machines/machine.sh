@@ -7,7 +7,7 @@ mount --make-rprivate /
 overlay_of "$place"
 cp "$package" "$root/root/ralnode.deb" # not /tmp, which systemd empties
 [ ! -x dist/ralnode ] || install -m 0755 dist/ralnode "$root/root/trial"
-cp packaging/debian/ralnode_hang.py "$root/root/" # a plugin that hangs on demand
+cp tests/system/machines/ralnode_hang.py "$root/root/" # a plugin that hangs on demand
 echo "$name" >"$root/etc/hostname"
 hostname "$name"
 cd "$root"

@@ -1,5 +1,5 @@
 # Sourced by systemd-test: boots machines, runs commands on them, and says what holds.
-# Usage: . packaging/debian/tree.sh; debian_tree SUITE; . packaging/debian/booted.sh
+# Usage: . tests/system/machines/tree.sh; debian_tree SUITE; . tests/system/machines/booted.sh
 machines=
 patience=300 # seconds for something that normally takes a few, on a computer that may be very busy
 groups="memory pids cpu systemd unified"
@@ -42,7 +42,7 @@ boot() { # NAME; the pid of its systemd in $booted. A name that was booted befor
     ( # starts no program before unshare: its first child is taken for the machine
         for folder in $folders; do echo 0 >"$folder/cgroup.procs"; done
         exec unshare --mount --pid --ipc --uts --cgroup --net --fork --kill-child \
-            sh packaging/debian/machine.sh "$1" "$place/$1" "$base" "$package"
+            sh tests/system/machines/machine.sh "$1" "$place/$1" "$base" "$package"
     ) </dev/null >>"$place/$1.log" 2>&1 &
     above=$!
     booted=

@@ -1,16 +1,16 @@
 # Boots blank Debian 13 machines with a real systemd on a network of their own, and keeps them until it is terminated.
-# Usage: sh packaging/debian/lab.sh FOLDER NAME=ADDRESS...   (as root; exits with 77 and the reason where that cannot be)
+# Usage: sh tests/system/lab.sh FOLDER NAME=ADDRESS...   (as root; exits with 77 and the reason where that cannot be)
 # Once it has printed "ready", `FOLDER/NAME COMMAND` runs a shell command there as the user `owner`, who may use sudo and has
 # the executable and the package from dist/ in their home. Each /24 is a site, and only WireGuard's port passes between sites.
 # Each machine has a second file system at /mnt/disk1. `FOLDER/reboot NAME` shuts a machine down and boots it again.
 # RALNODE_SUITE=bookworm boots Debian 12 instead. RALNODE_LAB_BARE=yes leaves out all programs beyond the base system.
 set -eu
 cd "$(dirname "$0")/../.."
-. packaging/debian/tree.sh
+. tests/system/machines/tree.sh
 debian_tree "${RALNODE_SUITE:-trixie}"
 if [ "$1" != inside ]; then
     [ -x dist/ralnode ] || cannot "no executable: sh packaging/build makes one"
-    [ -z "${RALNODE_LAB_BARE:-}" ] || exec unshare --mount --net --propagation private sh packaging/debian/lab.sh inside "$@"
+    [ -z "${RALNODE_LAB_BARE:-}" ] || exec unshare --mount --net --propagation private sh tests/system/lab.sh inside "$@"
     [ -c /dev/fuse ] && [ -c /dev/net/tun ] || cannot "the machines need /dev/fuse and /dev/net/tun"
     # The machines reach no mirror, so what they may install waits in apt's cache.
     cached='samba ^samba-vfs-(modules|glusterfs)$ fuse3 avahi-daemon wsdd2 restic chromium libnss-mdns'
@@ -24,13 +24,13 @@ if [ "$1" != inside ]; then
             : >/etc/machine-id; : >/etc/resolv.conf; rm -f /var/lib/dbus/machine-id
             echo "$1" >/.equipped' sh "$cached" </dev/null >/dev/null || cannot "the packages could not be fetched"
     fi
-    exec unshare --mount --net --propagation private sh packaging/debian/lab.sh inside "$@"
+    exec unshare --mount --net --propagation private sh tests/system/lab.sh inside "$@"
 fi
 entrances=$2
 shift 2
 [ -n "${RALNODE_LAB_BARE:-}" ] || base=$base-lab
 place=$(mktemp -d /var/tmp/ralnode-lab-XXXXXX)
-. packaging/debian/booted.sh
+. tests/system/machines/booted.sh
 trap leave EXIT
 trap 'exit 130' INT TERM
 
