@@ -60,10 +60,12 @@ def anchors(page):
 
 @pytest.mark.needs_plugin("watch", "install", "import", "backup", "doctor", "offsite")
 def test_the_references_are_up_to_date(tmp_path):
-    subprocess.run([sys.executable, ROOT / "packaging/make_reference.py", tmp_path], check=True)
+    subprocess.run([sys.executable, ROOT / "packaging/generate/make_reference.py", tmp_path], check=True)
     assert {page.stem for page in tmp_path.iterdir()} == {"api", "commands", "metrics", "settings"}
     for page in tmp_path.iterdir():
-        assert (DOCS / page.name).read_text() == page.read_text(), "run: .venv/bin/python packaging/make_reference.py"
+        assert (DOCS / page.name).read_text() == page.read_text(), (
+            "run: .venv/bin/python packaging/generate/make_reference.py"
+        )
 
 
 def test_every_row_of_the_api_reference_has_a_description():

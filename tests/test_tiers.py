@@ -19,7 +19,9 @@ def test_every_marker_for_cases_matches_a_case(pytestconfig):
 
 def test_every_test_is_in_exactly_one_part_of_the_release_check(pytestconfig):
     """Judge all tests that this run has collected, before any was deselected."""
-    assert pytestconfig.stash[release_parts.MISPLACED_TESTS] == {}, "correct the marker, or packaging/parts.toml"
+    assert pytestconfig.stash[release_parts.MISPLACED_TESTS] == {}, (
+        "correct the marker, or packaging/support/parts.toml"
+    )
 
 
 @pytest.mark.parametrize(

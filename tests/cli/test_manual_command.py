@@ -176,8 +176,13 @@ assert "markdown_it" not in sys.modules
 
 
 def test_every_topic_that_the_program_or_the_manual_cites_exists():
-    patterns = ("README.md", "ralnode/**/*.md", "ralnode/**/*.py", "plugins/**/*.py", "systemd/*", "packaging/*.*")
-    text = "\n".join(file.read_text() for pattern in patterns for file in ROOT.glob(pattern) if file.is_file())
+    patterns = ("README.md", "ralnode/**/*.md", "ralnode/**/*.py", "plugins/**/*.py", "systemd/*", "packaging/**/*.*")
+    text = "\n".join(
+        file.read_text()
+        for pattern in patterns
+        for file in ROOT.glob(pattern)
+        if file.is_file() and file.suffix != ".pyc"
+    )
     cited = set(CITATION.findall(text))
     assert {"offsite", "guide", "metrics"} <= cited
     assert [each for each in cited if not exists(each)] == []

@@ -15,7 +15,7 @@ from ralnode import __version__
 
 pytestmark = [pytest.mark.release, pytest.mark.timeout(1200)]
 ROOT = Path(__file__).resolve().parents[2]
-EMULATOR = ("sh", ROOT / "packaging/emulate", ROOT / "build/arm64/runtime-root")
+EMULATOR = ("sh", ROOT / "packaging/executable/emulate", ROOT / "build/arm64/runtime-root")
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 PACKAGING = Path(__file__).parents[2] / "packaging"
-speed_notice = runpy.run_path(str(PACKAGING / "python_speed.py"))["speed_notice"]
+speed_notice = runpy.run_path(str(PACKAGING / "executable/python_speed.py"))["speed_notice"]
 MICROMAMBA = r"""#!/bin/sh
 echo "$*" >>calls
 [ -z "${OFFLINE:-}" ] || exit 1
@@ -29,7 +29,10 @@ def prepare(tmp_path):
     (tmp_path / "micromamba").chmod(0o755)
 
     def run(**variables):
-        command, environment = ["sh", "-euc", SCRIPT, PACKAGING / "python.sh"], {"PATH": str(tmp_path), **variables}
+        command, environment = (
+            ["sh", "-euc", SCRIPT, PACKAGING / "support/python.sh"],
+            {"PATH": str(tmp_path), **variables},
+        )
         return subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
 
     return run

@@ -24,7 +24,7 @@ case "$0 $*" in *$FAILING*) echo "the stand-in fails" && eval "$MEANWHILE" && ex
 PROGRAMS = [
     *(f".venv{suffix}/bin/python" for suffix in ("", "-3.11", "-3.12", "-3.13", "-3.14")),
     *(f".venv/bin/{name}" for name in ("ruff", "lint-imports", "mypy")),
-    *(f"packaging/{name}" for name in ("build", "deb", "install", "as-user")),
+    *(f"packaging/{name}" for name in ("build", "deb", "install", "support/as-user")),
     *(f"tests/system/{name}" for name in ("deb-test", "systemd-test")),
 ]
 TOOLS = """
@@ -57,10 +57,10 @@ def check(tmp_path):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(STAND_IN)
         (tmp_path / name).chmod(0o755)
-    (tmp_path / "packaging/python.sh").write_text(PYTHON)
-    (tmp_path / "packaging/tools.sh").write_text(TOOLS)
-    for name in ("check", "parts.sh", "parts.py", "parts.toml"):
-        shutil.copy(ROOT / "packaging" / name, tmp_path / "packaging")
+    (tmp_path / "packaging/support/python.sh").write_text(PYTHON)
+    (tmp_path / "packaging/support/tools.sh").write_text(TOOLS)
+    for name in ("check", "support/parts.sh", "support/parts.py", "support/parts.toml"):
+        shutil.copy(ROOT / "packaging" / name, tmp_path / "packaging" / name)
 
     def run(*arguments, failing="nothing fails", code=1, **variables):
         (tmp_path / "calls").write_text("")
@@ -76,7 +76,7 @@ def check(tmp_path):
 @pytest.fixture
 def commit(check, tmp_path):
     """Make the folder a repository with a table of two parts. Return a function that commits, and gives the short hash."""
-    (tmp_path / "packaging/parts.toml").write_text(FEW_PARTS)
+    (tmp_path / "packaging/support/parts.toml").write_text(FEW_PARTS)
     (tmp_path / ".gitignore").write_text("calls\nbuild/\ndist/\nhome/\n")
 
     def git(*arguments):
@@ -149,7 +149,7 @@ def test_the_release_check_runs_every_test_and_every_other_step(check):
 @pytest.mark.slow
 def test_the_release_check_has_all_parts_of_the_tests_and_ci_runs_what_release_only_leaves_out(check):
     def chosen(mode):
-        command = [sys.executable, ROOT / "packaging/parts.py", "choose", mode, "", ""]
+        command = [sys.executable, ROOT / "packaging/support/parts.py", "choose", mode, "", ""]
         lines = subprocess.check_output(command, env={"RALNODE_CHECK_RECORD": "/dev/null"}, text=True).split()
         return {line.partition(":")[0] for line in lines}
 
@@ -359,7 +359,7 @@ def test_the_times_of_a_report_are_summed_by_file_and_function_and_its_failures_
         f'<testcase classname="tests.sim.test_a.TestB" name="test_c[2]" time="3">{cpu}</testcase>'
         '<testcase classname="tests.sim.test_a" name="test_d" time="1"><error message="no node"/></testcase></testsuite>'
     )
-    command = [sys.executable, ROOT / "packaging/check_times.py", tmp_path, "--count", "1"]
+    command = [sys.executable, ROOT / "packaging/support/check_times.py", tmp_path, "--count", "1"]
     lines = subprocess.run(command, capture_output=True, text=True, check=True).stdout.splitlines()
     assert [line.split() for line in lines[2:]] == [
         ["6.0", "1.0", "3", "slow.xml"],

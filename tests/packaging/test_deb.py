@@ -26,7 +26,7 @@ BUILT = sorted((ROOT / "dist").glob("ralnode_*.deb"))
 
 def generate(what: str) -> str:
     done = subprocess.run(
-        [sys.executable, ROOT / "packaging/make_docs.py", what], capture_output=True, text=True, check=True
+        [sys.executable, ROOT / "packaging/generate/make_docs.py", what], capture_output=True, text=True, check=True
     )
     return done.stdout
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-checked_floor = runpy.run_path(str(Path(__file__).parents[2] / "packaging/glibc_floor.py"))["checked_floor"]
+checked_floor = runpy.run_path(str(Path(__file__).parents[2] / "packaging/executable/glibc_floor.py"))["checked_floor"]
 
 
 @pytest.mark.parametrize("version", [b"GLIBC_2.36", b"GLIBC_ABI_DT_RELR"])

@@ -71,7 +71,9 @@ def make(folder: Path, names: list[str]) -> bytes:
     shutil.copy("/bin/true", program / "ralnode")
     for name in names:
         (program / "_internal" / name).write_text(name)
-    subprocess.run([sys.executable, ROOT / "packaging/make_image.py", program, folder], check=True, capture_output=True)
+    subprocess.run(
+        [sys.executable, ROOT / "packaging/generate/make_image.py", program, folder], check=True, capture_output=True
+    )
     (made,) = folder.glob("ralnode-1.2.3-*.tar")
     return made.read_bytes()
 

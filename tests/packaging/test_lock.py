@@ -85,7 +85,7 @@ def test_only_the_chosen_section_is_installed_and_only_with_its_hash(tmp_path, i
     digest = hashlib.sha256(wheel.read_bytes() if is_genuine else b"another file").hexdigest()
     (tmp_path / "lock").write_text(f"# [base]\nsample==1 \\\n    --hash=sha256:{digest}\n\n# [dev]\nabsent==1\n")
     script = '. "$0"; LOCK=lock; install_locked base "$1" -m pip install --no-index --find-links . --target into'
-    command = ["sh", "-euc", script, ROOT / "packaging/python.sh", sys.executable]
+    command = ["sh", "-euc", script, ROOT / "packaging/support/python.sh", sys.executable]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert (done.returncode == 0, (tmp_path / "into/sample-1.dist-info").exists()) == (is_genuine, is_genuine)
     assert is_genuine or "DO NOT MATCH THE HASHES" in done.stderr

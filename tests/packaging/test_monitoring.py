@@ -18,8 +18,8 @@ from ralnode.node.metrics import table, tally
 from ralnode.node.metrics.meters import CHANGES
 
 PACKAGING = Path(__file__).parents[2] / "packaging"
-ALERTS = yaml.safe_load((PACKAGING / "prometheus-alerts.yml").read_text())
-DASHBOARD = json.loads((PACKAGING / "grafana-dashboard.json").read_text())
+ALERTS = yaml.safe_load((PACKAGING / "monitoring/prometheus-alerts.yml").read_text())
+DASHBOARD = json.loads((PACKAGING / "monitoring/grafana-dashboard.json").read_text())
 SCRAPED = {"job", "instance"}
 """Labels that Prometheus adds itself."""
 
@@ -143,6 +143,9 @@ def test_the_scrape_of_the_page_is_one() -> None:
 @pytest.mark.skipif(shutil.which("promtool") is None, reason="promtool (Debian: prometheus) is not installed")
 def test_promtool_takes_the_alerts() -> None:
     done = subprocess.run(
-        ["promtool", "check", "rules", PACKAGING / "prometheus-alerts.yml"], capture_output=True, text=True, check=False
+        ["promtool", "check", "rules", PACKAGING / "monitoring/prometheus-alerts.yml"],
+        capture_output=True,
+        text=True,
+        check=False,
     )
     assert done.returncode == 0, done.stdout + done.stderr

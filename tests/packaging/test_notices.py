@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-notices = runpy.run_path(str(Path(__file__).parents[2] / "packaging/notices.py"))["notices"]
+notices = runpy.run_path(str(Path(__file__).parents[2] / "packaging/executable/notices.py"))["notices"]
 UNREVIEWED = "LICENCE NOT REVIEWED"
 
 

@@ -6,7 +6,9 @@ from pathlib import Path
 
 import pytest
 
-check_alignment = runpy.run_path(str(Path(__file__).parents[2] / "packaging/page_size.py"))["check_alignment"]
+check_alignment = runpy.run_path(str(Path(__file__).parents[2] / "packaging/executable/page_size.py"))[
+    "check_alignment"
+]
 X86_64, AARCH64 = 62, 183
 
 

@@ -11,15 +11,15 @@ STAND_INS = {
     "LICENSE": "",
     "bin/dpkg": "echo amd64",
     "packaging/CHANGELOG.md": "",
-    "packaging/python.sh": """
+    "packaging/support/python.sh": """
         wants_pinned_python() { [ "$FAULT" != micromamba ]; }
         install_pinned_python() { [ "$FAULT" != "$2" ]; }
         prepare_build_environment() { :; }
     """,
-    "packaging/tools.sh": "has() { :; }; install_packages() { :; }",
+    "packaging/support/tools.sh": "has() { :; }; install_packages() { :; }",
     ".venv-build/bin/python": '[ "$FAULT" != wheel ] && touch build/release/ralnode-9.whl',
     "packaging/build": """
-        . packaging/target.sh
+        . packaging/executable/target.sh
         select_target "$2"
         share=$dist/ralnode-dir/_internal/share
         mkdir -p $share
@@ -36,8 +36,9 @@ def release(folder, fault="", python=""):
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(f"#!/bin/sh\n{text}\n")
         (folder / name).chmod(0o755)
-    for name in ("release", "target.sh"):
-        shutil.copy(ROOT / "packaging" / name, folder / "packaging")
+    (folder / "packaging/executable").mkdir(exist_ok=True)
+    for name in ("release", "executable/target.sh"):
+        shutil.copy(ROOT / "packaging" / name, folder / "packaging" / name)
     environment = {"PATH": f"{folder}/bin:/usr/bin:/bin", "FAULT": fault, "PYTHON": python}
     return subprocess.run(["sh", folder / "packaging/release"], env=environment, check=False).returncode
 
@@ -78,7 +79,7 @@ def test_a_release_needs_the_pinned_python_unless_another_is_named(tmp_path, fau
         "deb arm64",
         "deb --arch vax",
         "release now",
-        "emulate . true",
+        "executable/emulate . true",
     ],
 )
 def test_a_wrong_argument_is_refused(line):

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-relocation = runpy.run_path(str(Path(__file__).parents[2] / "packaging/relocation.py"))
+relocation = runpy.run_path(str(Path(__file__).parents[2] / "packaging/executable/relocation.py"))
 relocate_library, relocated = relocation["relocate_library"], relocation["relocated"]
 PREFIX = b"/tmp/c++"
 

@@ -14,7 +14,7 @@ pytestmark = pytest.mark.slow
 
 
 def recipe() -> ModuleType:
-    spec = importlib.util.spec_from_file_location("make_sources", ROOT / "packaging" / "make_sources.py")
+    spec = importlib.util.spec_from_file_location("make_sources", ROOT / "packaging/generate/make_sources.py")
     assert spec and spec.loader
     module = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(module)

@@ -207,7 +207,9 @@ class Decoders:
 
 def _command() -> list[str]:
     script = str(Path(__file__).with_name("thumbnail_worker.py"))
-    how = ["--thumbnail-worker"] if getattr(sys, "frozen", False) else ["-BP", script]  # see packaging/entry.py
+    how = (
+        ["--thumbnail-worker"] if getattr(sys, "frozen", False) else ["-BP", script]
+    )  # see packaging/executable/entry.py
     limits = (bounds.PICTURE_PIXELS_MAX, bounds.DECODER_MEMORY_BYTES_MAX, bounds.DECODE_SECONDS_MAX)
     return [sys.executable, *how, *map(str, limits)]
 

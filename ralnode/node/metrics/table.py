@@ -1,6 +1,6 @@
 """Declares the metrics of /metrics in one table, with their names, kinds, labels and meanings.
 
-`sample` accepts only names and labels from this table, and packaging/make_reference.py generates docs/metrics.md from
+`sample` accepts only names and labels from this table, and packaging/generate/make_reference.py generates docs/metrics.md from
 it. The number of label values is bounded: by NODES_MAX for nodes, and by fixed lists otherwise. No metric has a label
 for each file.
 """

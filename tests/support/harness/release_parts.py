@@ -1,4 +1,4 @@
-"""Says which part of the release check runs a test. packaging/parts.toml lists the parts, and says how tests are assigned."""
+"""Says which part of the release check runs a test. packaging/support/parts.toml lists the parts, and says how tests are assigned."""
 
 import functools
 import tomllib
@@ -7,7 +7,7 @@ import pytest
 
 from harness.tiers import TESTS, tier_of
 
-_TABLE = tomllib.loads((TESTS.parent / "packaging/parts.toml").read_text())
+_TABLE = tomllib.loads((TESTS.parent / "packaging/support/parts.toml").read_text())
 _ENTRIES = [entry for entry in _TABLE["part"] if "tests" in entry]
 
 NAMES = ["quick", *(name for entry in _ENTRIES for name in entry["names"])]

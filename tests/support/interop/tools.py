@@ -15,7 +15,7 @@ from waits import LIMIT_SECONDS
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
 TOOLS = Path(os.environ.get("RALNODE_INTEROP") or CACHE / "ralnode-check")
-"""Where packaging/tools.sh puts what it fetches and builds."""
+"""Where packaging/support/tools.sh puts what it fetches and builds."""
 
 
 def tool(name: str, remedy: str = "`sh packaging/interop` fetches it") -> Path:

@@ -1,4 +1,4 @@
-"""Makes the committed files of `sources/` again, byte for byte: `python packaging/make_sources.py [FOLDER]`.
+"""Makes the committed files of `sources/` again, byte for byte: `python packaging/generate/make_sources.py [FOLDER]`.
 
 All of it is computed here (no download, no dice): tables, pictures, a sound, a folder, an empty file, odd names. The
 point is different kinds and sizes, from 0 bytes to more than one 1 MiB block.
@@ -145,4 +145,4 @@ def main(folder: Path) -> None:
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]) if len(sys.argv) > 1 else Path(__file__).parents[1] / "sources")
+    main(Path(sys.argv[1]) if len(sys.argv) > 1 else Path(__file__).parents[2] / "sources")

@@ -1,4 +1,4 @@
-"""Makes the pictures that the README shows; see `packaging/screenshots`, which calls this."""
+"""Makes the pictures that the README shows; see `packaging/generate/screenshots`, which calls this."""
 
 from __future__ import annotations
 
@@ -259,7 +259,7 @@ def paeth(left: Any, up: Any, corner: Any) -> Any:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("folder", nargs="?", type=Path, default=Path(__file__).parents[1] / "ralnode/docs/pictures")
+    parser.add_argument("folder", nargs="?", type=Path, default=Path(__file__).parents[2] / "ralnode/docs/pictures")
     parser.add_argument("--disks", action="store_true", help="mount a small disk for each node")
     arguments = parser.parse_args()
     if shutil.which("chromium") is None:

@@ -1,6 +1,6 @@
-# Sourced by the scripts beside it: finds Python >= 3.11 with venv and makes a virtual environment with this checkout in it.
+# Sourced by the scripts in packaging/: finds Python >= 3.11 with venv and makes a virtual environment with this checkout in it.
 # Every library comes from the lock file, which packaging/lock writes.
-# Usage: . packaging/python.sh; prepare_environment DIR EXTRAS [PIP_OPTION...]
+# Usage: . packaging/support/python.sh; prepare_environment DIR EXTRAS [PIP_OPTION...]
 LOCK=packaging/requirements.lock
 
 pinned_packages() { # PROCESSOR: prints micromamba's arguments for the Python that goes into an executable

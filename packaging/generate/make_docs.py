@@ -29,8 +29,8 @@ from ralnode.cli.assembly import COMPLETION_VARIABLE, build
 from ralnode.core.plugins.finder import Where
 from ralnode.core.plugins.host import load
 
-COMMON = Path(__file__).with_name("ralnode.toml")
-UNITS = Path(__file__).parents[1] / "systemd"
+COMMON = Path(__file__).parents[1] / "ralnode.toml"
+UNITS = Path(__file__).parents[2] / "systemd"
 COMPLETIONS = {"bash": "ralnode.bash", "zsh": "_ralnode", "fish": "ralnode.fish"}
 
 

@@ -1,6 +1,6 @@
 # Sourced by check, interop and bench: installs the outside programs that tests drive. Downloads are kept in $tools, outside
 # the checkout; tests/support/interop/tools.py looks there too. What cannot be had is named, and its tests are skipped.
-# Usage: . packaging/python.sh; . packaging/tools.sh; install_tools
+# Usage: . packaging/support/python.sh; . packaging/support/tools.sh; install_tools
 KUBO=0.40.1
 CONFORMANCE=0.13.2
 HELIA='node@22 helia@7.1.15 @helia/http@4.0.7 @helia/unixfs multiformats'

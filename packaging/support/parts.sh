@@ -1,5 +1,5 @@
 # Sourced by check: runs the parts of the release check. parts.toml lists them, and parts.py keeps their record.
-# Usage: . packaging/parts.sh; parts COMMAND ARGUMENT...; run_and_record NAME:NEED,NEED... PYTEST_ARGUMENT...
+# Usage: . packaging/support/parts.sh; parts COMMAND ARGUMENT...; run_and_record NAME:NEED,NEED... PYTEST_ARGUMENT...
 
 # One Python runs all tests. The other versions run only this sample, which is closest to asyncio, TLS and SQLite.
 SAMPLE='tests/api tests/namespace/test_table.py tests/namespace/test_verification.py tests/node/lifecycle tests/plugins/transport_http tests/sim/test_seeds.py
@@ -8,7 +8,7 @@ BUILD_SOURCES='ralnode plugins systemd packaging pyproject.toml README.md LICENS
 
 # Listing the parts must work without a .venv, so parts.py runs on the Python from which a new .venv would be made.
 parts_python=$(find_python /usr/bin/python3) || { prepare_environment .venv '[dev]' && parts_python=.venv/bin/python; }
-parts() { "$parts_python" -I -S packaging/parts.py "$@"; }
+parts() { "$parts_python" -I -S packaging/support/parts.py "$@"; }
 
 # A mistyped option would fail every part that runs pytest, and the record would then show those parts as due again.
 verify_pytest_options() { # PYTEST_ARGUMENT...

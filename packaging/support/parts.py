@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import NoReturn
 from xml.etree import ElementTree
 
-ROOT = Path(__file__).absolute().parents[1]
+ROOT = Path(__file__).absolute().parents[2]
 STATE_FOLDER = Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local/state")
 RECORD = Path(os.environ.get("RALNODE_CHECK_RECORD") or STATE_FOLDER / "ralnode-check/parts.jsonl")
 
@@ -101,7 +101,7 @@ def load_parts() -> dict[str, Part]:
     """Return the parts by name, in running order. The part `python-X.Y` of this interpreter's version is left out."""
     own_python = f"python-{sys.version_info.major}.{sys.version_info.minor}"
     parts = {}
-    for entry in tomllib.loads((ROOT / "packaging/parts.toml").read_text())["part"]:
+    for entry in tomllib.loads((ROOT / "packaging/support/parts.toml").read_text())["part"]:
         has_tiers = "tests" in entry
         is_pytest = entry.get("is_pytest", has_tiers)
         for name in entry["names"]:

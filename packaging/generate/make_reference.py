@@ -38,8 +38,8 @@ from ralnode_ui_web.app import Site
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.route_rights import Need, need_of_route
 
-DOCS = Path(__file__).parents[1] / "ralnode" / "docs"
-NOTICE = "<!-- Written by packaging/make_reference.py. Do not edit. -->"
+DOCS = Path(__file__).parents[2] / "ralnode" / "docs"
+NOTICE = "<!-- Written by packaging/generate/make_reference.py. Do not edit. -->"
 NO_PLUGINS = {"RALNODE_PLUGINS_DIR": "", "HOME": "/nonexistent"}
 ANSWERS = (ClusterStatus, EventLine, FolderAnswer, FileAnswer, LogAnswer, TrashAnswer, DamagedPage, UsageAnswer)
 SCOPES = {
@@ -270,7 +270,7 @@ scrape_configs:
 ```
 
 Import `grafana-dashboard.json` into Grafana, and list `prometheus-alerts.yml` under `rule_files:`. Both are in the
-source's `packaging/` folder, and the Debian package puts them into `/usr/share/doc/ralnode`.
+source's `packaging/monitoring/` folder, and the Debian package puts them into `/usr/share/doc/ralnode`.
 [Monitoring](monitoring.md) has checks and notifications that need no Prometheus."""
 
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from xml.etree import ElementTree
 
-LATEST = Path(__file__).parents[1] / "build/check/latest"
+LATEST = Path(__file__).parents[2] / "build/check/latest"
 MESSAGE_CHARS_MAX = 600
 
 

@@ -9,7 +9,7 @@ from PyInstaller import isolated
 from PyInstaller.depend import bindepend
 from PyInstaller.utils.hooks import collect_data_files, collect_entry_point, copy_metadata
 
-ROOT = os.path.dirname(SPECPATH)
+ROOT = str(Path(SPECPATH).parents[1])
 sys.path.insert(0, SPECPATH)
 from conda_libraries import chosen_libraries  # noqa: E402
 from glibc_floor import checked_floor  # noqa: E402

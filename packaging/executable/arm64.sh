@@ -1,7 +1,7 @@
 # Sourced by build: prepares the emulated build for arm64. Downloading, unpacking and compiling to bytecode happen natively,
 # with the host's settings for apt and pip, so nothing that is emulated needs the network.
-# Usage: . packaging/arm64.sh; prepare_arm64; in_build_root COMMAND...
-. packaging/tools.sh
+# Usage: . packaging/executable/arm64.sh; prepare_arm64; in_build_root COMMAND...
+. packaging/support/tools.sh
 SUITE=bookworm SUITE_PYTHON=3.11
 KEYRING=/usr/share/keyrings/debian-archive-keyring.gpg
 # A root is an unpacked Debian system. PyInstaller runs in the build root, and its result is tried in the runtime root.
@@ -42,7 +42,7 @@ select_arm64_python() { # sets $arm64_python, its $python_version and $arm64_lib
 }
 
 in_build_root() { # [NAME=VALUE...] COMMAND...
-    env -i PATH=/usr/bin:/bin LANG=C.UTF-8 HOME="$(pwd -P)/build/arm64" sh packaging/emulate "$roots/build" env "$@"
+    env -i PATH=/usr/bin:/bin LANG=C.UTF-8 HOME="$(pwd -P)/build/arm64" sh packaging/executable/emulate "$roots/build" env "$@"
 }
 
 prepare_roots() {

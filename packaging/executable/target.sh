@@ -1,6 +1,6 @@
 # Sourced by build, deb and release: chooses the architecture to build for, and the folders of its files.
 # An emulated build has folders of its own, so that everything directly in dist/ runs on this machine.
-# Usage: . packaging/target.sh; select_target ARCH  (sets $arch, $dist and $work)
+# Usage: . packaging/executable/target.sh; select_target ARCH  (sets $arch, $dist and $work)
 host_arch=$(dpkg --print-architecture 2>/dev/null || uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/')
 
 refuse() { echo "$1" >&2; exit 64; }
