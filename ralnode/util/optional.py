@@ -1,7 +1,7 @@
 """Finds out whether an object has the members of an optional protocol.
 
 After a rename, a lookup by a quoted name would silently find nothing. So callers name a protocol, and
-tests/optional_protocols.py has mypy check the bundled classes against it.
+tests/project/optional_protocols.py has mypy check the bundled classes against it.
 """
 
 from __future__ import annotations

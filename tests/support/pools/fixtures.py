@@ -1,4 +1,4 @@
-"""The two usual ways to start a pool in a test. Every test can ask for them; tests/test_pool_fixtures.py has examples."""
+"""The two usual ways to start a pool in a test. Every test can ask for them; tests/project/test_pool_fixtures.py has examples."""
 
 from contextlib import AsyncExitStack
 

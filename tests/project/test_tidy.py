@@ -13,7 +13,7 @@ import pytest
 
 from ralnode.api import hooks
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 SOURCES = sorted([*ROOT.glob("ralnode/**/*.py"), *ROOT.glob("plugins/**/*.py")])
 IO_MODULES = {
     "asyncio", "socket", "ssl", "time", "os", "io", "threading", "subprocess", "selectors", "multiprocessing", "shutil",

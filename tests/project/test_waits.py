@@ -61,6 +61,6 @@ async def test_every_wait_ends_with_the_log_of_a_spawned_node_that_has_died(tmp_
 @pytest.mark.slow
 def test_two_processes_never_get_the_same_port():
     command = [sys.executable, "-c", "import waits; print(*(waits.free_port() for _ in range(250)))"]
-    support = Path(__file__).parent / "support"
+    support = Path(__file__).parents[1] / "support"
     first, second = (subprocess.check_output(command, cwd=support).split() for _ in range(2))
     assert len({*first, *second}) == 500

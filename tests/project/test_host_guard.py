@@ -27,7 +27,7 @@ def test_multicast_and_default_ports_need_a_private_network(event, address):
 
 
 def test_the_guard_knows_every_default_port_in_the_reference_of_the_settings():
-    reference = (Path(__file__).parents[1] / "ralnode/docs/settings.md").read_text()
+    reference = (Path(__file__).parents[2] / "ralnode/docs/settings.md").read_text()
     ports = {int(port) for port in re.findall(r"^\| `\w*port` \| `?([1-9]\d*)", reference, re.M)}
     assert len(ports) >= 10
     assert ports <= host_guard.DEFAULT_PORTS

@@ -17,7 +17,7 @@ from ralnode_command_mount.client import process
 from ralnode_command_mount.fuse.abi import OPERATIONS
 from ralnode_command_mount.node import validation
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 
 ONLY_FOR_THIRD_PARTIES = {"ListingStorage", "MetricService", "ProblemService"}
 """The released protocols that no bundled class implements."""
@@ -68,9 +68,11 @@ def test_every_optional_protocol_has_an_implementer_that_mypy_checks():
     looked_up = find_in_source(r"@runtime_checkable\nclass (\w+)")
     looked_up |= find_in_source(r"offers\(\s*[^,]+,\s+(?:\w+\.)*(\w+)")
     looked_up |= find_in_source(r'cast\(\s*"?(\w+)')
-    checked = re.findall(r"(?m)^    Implements\[(\w+)\]", (ROOT / "tests/optional_protocols.py").read_text())
+    checked = re.findall(r"(?m)^    Implements\[(\w+)\]", (ROOT / "tests/project/optional_protocols.py").read_text())
     optional = (protocols & looked_up) - ONLY_FOR_THIRD_PARTIES - REQUIRED_PROTOCOLS
-    assert optional == set(checked), "name each protocol with its bundled classes in tests/optional_protocols.py"
+    assert optional == set(checked), (
+        "name each protocol with its bundled classes in tests/project/optional_protocols.py"
+    )
 
 
 def test_no_optional_member_is_looked_up_by_a_quoted_name():

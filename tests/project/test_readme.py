@@ -12,7 +12,7 @@ from ralnode.cli.main import main
 from ralnode.testing.planner_contract import PlannerContract
 from ralnode.testing.planner_views import grouped, make_blocks, make_view
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 README = (ROOT / "README.md").read_text()
 
 
