@@ -2,12 +2,12 @@
 
 | `RALNODE_SWEEP_…` | | default |
 |---|---|---|
-| `CASE` | the name of one case, which is then run alone and shows the node's log | |
+| `CASE` | the name of one case, which is then run alone | |
 | `ONLY` | a regular expression; the whole sweep then runs every case whose name matches, such as `sync:names.db` | |
 | `SEED` | chooses the sample, and the error that each call gets in the whole sweep | 0 |
 | `WORKERS` | how many cases run side by side | 6 |
 
-`pytest -s` shows each complaint at once, and the tally.
+`pytest -s` shows each complaint at once. The tally follows, with the node's log for each complaint.
 """
 
 import os
@@ -37,7 +37,7 @@ pytestmark = pytest.mark.skipif(not shutil.which("cc"), reason="no C compiler")
 
 def check(sweep, cases):
     tally = sweep.run(cases, print)
-    print(tally, *(tally.logs.values() if CASE else ()), sep="\n")
+    print(tally, *tally.logs.values(), sep="\n")
     if tally.complaints:
         pytest.fail(f"{tally}\nTo repeat one: RALNODE_SWEEP_CASE=NAME pytest -s {__file__} -k sample", pytrace=False)
     # A background call may not recur, so its fault never strikes. By chance, a small sample may have many such calls.
