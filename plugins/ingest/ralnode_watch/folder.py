@@ -29,7 +29,8 @@ from ralnode_watch.model import FolderState, LeftOut, Reason, SavedState
 from ralnode_watch.publisher import Publisher
 from ralnode_watch.reader.client import ReaderAddress, ReaderFiles
 from ralnode_watch.replication import ReplicationChecker
-from ralnode_watch.session import GATHER_SECONDS, MOUNT_SECONDS, Clock, WatchSession
+from ralnode_watch.schedule import MOUNT_SECONDS
+from ralnode_watch.session import GATHER_SECONDS, Clock, WatchSession
 
 _HUNG_SECONDS: Final = 60.0
 """The time after which a disk check or a part of a scan counts as hanging."""

@@ -14,6 +14,8 @@ from ralnode.internal.system.folder_list import WatchedFolder
 from ralnode.localfs.model import Item
 from ralnode.util.folders import is_within, joined
 
+TOP: Final = b""
+"""The relative path of the watched folder itself."""
 DISPLACED: Final = b"\0"
 """A separator that no real name contains. When a file's name is reused before its replicas are confirmed, its index
 entry moves to its path plus this separator and its digest.

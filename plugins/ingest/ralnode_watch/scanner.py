@@ -25,7 +25,7 @@ from ralnode.localfs.stamp_trust import FileSystems
 from ralnode.localfs.walk import stamp_of
 from ralnode_watch.events import InotifyMonitor
 from ralnode_watch.files import FolderFiles
-from ralnode_watch.model import Candidate, LeftOut, Reason, SavedState
+from ralnode_watch.model import TOP, Candidate, LeftOut, Reason, SavedState
 from ralnode_watch.privacy import WithheldError
 
 _LITTER: Final = frozenset({
@@ -85,7 +85,7 @@ class Scanner:
     monitor: InotifyMonitor
     excludes: Excludes
     """The patterns that the user has given for the whole folder."""
-    queue: dict[bytes, None] = field(default_factory=lambda: {b"": None}, init=False)
+    queue: dict[bytes, None] = field(default_factory=lambda: {TOP: None}, init=False)
     """The directories that are still to be listed, with all below them, as an ordered set."""
     is_first: bool = field(default=True, init=False)
     """Whether the first full scan is still under way."""
@@ -114,6 +114,10 @@ class Scanner:
         found.deferred = {path for path in found.deferred if path in self.queue}
         self.is_first &= bool(self.queue)
         return found
+
+    def queue_full_scan(self) -> None:
+        """Have the next scans list the whole folder."""
+        self.queue[TOP] = None
 
     def ignores(self, path: bytes) -> bool:
         """Tell whether a path is left out by its name, or lies in a directory that is not listed. This does no IO, and

@@ -1,5 +1,5 @@
-"""This module schedules the work on one watched folder: scanning, publishing settled files, and checking for removed or
-unreplicated files when idle. `FolderWatcher` calls `WatchSession.step` in a loop.
+"""This module does the work on one watched folder: scanning, publishing settled files, and checking for removed or
+unreplicated files when idle. `FolderWatcher` calls `WatchSession.step` in a loop, and schedule.py says what is due.
 """
 
 from __future__ import annotations
@@ -16,28 +16,23 @@ from ralnode.api.filenames import escape_path
 from ralnode.files.ingest.file_index import split_local
 from ralnode.localfs.excludes import IGNORE_FILE, Excludes
 from ralnode.util.ticks import seconds_to_tick
-from ralnode_watch.backlog import BATCH_FILES, RETRY_SECONDS, SETTLE_SECONDS, Backlog
+from ralnode_watch.backlog import BATCH_FILES, Backlog
 from ralnode_watch.events import InotifyMonitor
 from ralnode_watch.files import DiskIdentity
-from ralnode_watch.model import FolderState, LeftOut, Reason
+from ralnode_watch.model import TOP, FolderState, LeftOut, Reason
 from ralnode_watch.pruning import IndexPruner
 from ralnode_watch.publisher import Publisher
 from ralnode_watch.removals import RemovalDetector
 from ralnode_watch.replication import ReplicationChecker
 from ralnode_watch.scanner import Scanner
+from ralnode_watch.schedule import MOUNT_SECONDS, Schedule
 
-RESCAN_SECONDS: Final = 300.0
-"""The interval between full scans, which are needed because network mounts and hard links report no changes."""
-_POLL_SECONDS: Final = 10.0
-"""The interval between full scans when inotify fails."""
-_SCAN_SHARE: Final = 0.05
-"""The largest fraction of time that full scans, and each periodic check, may take."""
-MOUNT_SECONDS: Final = 2.0
-"""The interval between checks of whether a disk was mounted or unmounted."""
 GATHER_SECONDS: Final = 0.2
 """The pause before each round, so that events that follow each other closely are handled together."""
 _WAITING_MAX: Final = 4 * BATCH_FILES
 """The scan pauses while this many files wait, which bounds the memory."""
+_RETRIED_REASONS: Final = frozenset({Reason.UNREADABLE, Reason.DISK_MISSING})
+"""The reasons for leaving an entry out that can end without an event from inotify."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,12 +87,8 @@ class WatchSession:
         self._replication = ReplicationChecker(self._folder, publisher.node, publisher.disk)
         self.removals = RemovalDetector(publisher, clock.seconds)
         self._pruner = IndexPruner(publisher, clock.seconds())
-        self._compare_at = clock.seconds()
+        self._schedule = Schedule(clock.seconds())
         self._gone: set[bytes] = set()
-        self._scan_seconds = 0.0
-        self._scanned_at = clock.seconds()
-        self._retry_at = self._heal_at = self._scanned_at + RETRY_SECONDS  # by then the peers have been heard
-        self._may_confirm_at = self._confirm_at = self._heal_at
         self._counted = FolderState()
         self._count()
 
@@ -126,6 +117,9 @@ class WatchSession:
                 return True
         return False
 
+    def _is_backlog_full(self) -> bool:
+        return self._counted.waiting_count >= _WAITING_MAX
+
     def close(self) -> None:
         self.monitor.close()
         self.removals.close()
@@ -143,10 +137,10 @@ class WatchSession:
         await self._publish()
         if not self._scanner.queue and self.backlog.next_due() > self._clock.seconds():
             await self._run_idle_checks()
-            if self._scanner.doubted and self._counted.waiting_count < _WAITING_MAX:
+            if self._scanner.doubted and not self._is_backlog_full():
                 await self._queue_doubted()
                 return 0
-        if self._scanner.queue and self._counted.waiting_count < _WAITING_MAX:
+        if self._scanner.queue and not self._is_backlog_full():
             return 0
         longest = GATHER_SECONDS if self.monitor.dirty or self.monitor.vanished else seconds_to_tick(MOUNT_SECONDS)
         return min(longest, self.backlog.next_due() - self._clock.seconds())
@@ -156,7 +150,7 @@ class WatchSession:
         gone = self.monitor.take_gone()
         self._gone |= gone
         await self._mark_gone(gone)
-        if b"" in gone:  # a folder that is made in its place is no empty mount point
+        if TOP in gone:  # a folder that is made in its place is no empty mount point
             self._saved.identity = []
             await self._save()
 
@@ -173,35 +167,39 @@ class WatchSession:
         if paths := [each.path for each in self.removed]:
             self._has_pending_changes = True
             await self.removals.forget(paths)
-            self._scanner.queue[b""] = None
+            self._scanner.queue_full_scan()
             self._count()
         return len(paths)
 
     def _queue_timed_scans(self) -> None:
         """Queue a full scan, and another look at unreadable entries and missing disks, when they are due."""
-        now, pause = self._clock.seconds(), _POLL_SECONDS if self.monitor.failure else RESCAN_SECONDS
-        if not self._scanner.queue and now > self._scanned_at + max(pause, self._scan_seconds / _SCAN_SHARE):
-            self._scanner.queue[b""], self._scan_seconds, self._scanned_at = None, 0, now
+        now = self._clock.seconds()
+        if not self._scanner.queue and self._schedule.is_full_scan_due(now, has_inotify=not self.monitor.failure):
+            self._scanner.queue_full_scan()
+            self._schedule.note_full_scan_queued(now)
             self.monitor.dirty.update(self.backlog.paths())
-        if now > self._retry_at and self._counted.left_out.keys() & (again := {Reason.UNREADABLE, Reason.DISK_MISSING}):
-            paths = [each.path for each in self.backlog.left_out() if each.reason in again]
+        if self._schedule.is_retry_due(now) and self._counted.left_out.keys() & _RETRIED_REASONS:
+            paths = [each.path for each in self.backlog.left_out() if each.reason in _RETRIED_REASONS]
             self.monitor.dirty.update(paths)
-            self._retry_at = now + RETRY_SECONDS * (1 + len(paths) / BATCH_FILES)
+            self._schedule.note_retry(now, len(paths))
 
     async def _scan(self) -> None:
         """Examine the changed paths and a part of the queued directories, and update the backlog and the index."""
-        monitor, began, mounted = self.monitor, self._clock.seconds(), list(self._saved.mounts)
+        monitor = self.monitor
+        began = self._clock.seconds()
+        mounts_before = list(self._saved.mounts)
         self._has_pending_changes |= self._has_reported_changes()
         monitor.reported.clear()
-        dirty, gone, monitor.dirty, self._gone = monitor.dirty, self._gone, set(), set()
-        found = await self._run(
-            partial(self._scanner.scan, dirty, gone, BATCH_FILES if self._counted.waiting_count < _WAITING_MAX else 0)
-        )
-        self._scan_seconds += self._clock.seconds() - began if found.listed else 0
-        if await self._run(self.files.disk) != self.disk or b"" in found.missing:
+        dirty, monitor.dirty = monitor.dirty, set()
+        gone, self._gone = self._gone, set()
+        listed_entries_max = 0 if self._is_backlog_full() else BATCH_FILES
+        found = await self._run(partial(self._scanner.scan, dirty, gone, listed_entries_max))
+        if found.listed:
+            self._schedule.note_listing(self._clock.seconds() - began)
+        if await self._run(self.files.disk) != self.disk or TOP in found.missing:
             monitor.has_gap = True  # what seems to be missing has only been unmounted
             return
-        if top := next((each for each in found.left_out if not each.path), None):
+        if top := next((each for each in found.left_out if each.path == TOP), None):
             raise LocalError(f"cannot watch the folder {self._folder.path}: {top.detail}")
         monitor.drain()
         missing = [path for path in found.missing if path not in monitor.vanished and path not in monitor.dirty]
@@ -210,8 +208,8 @@ class WatchSession:
         for path in dirty - monitor.dirty:
             if path not in self.backlog:
                 monitor.arrived.pop(path, None)
-        is_other = self._saved.identity != self.disk.identity and bool(found.candidates)
-        if is_other or mounted != self._saved.mounts:
+        is_another_disk = self._saved.identity != self.disk.identity and bool(found.candidates)
+        if is_another_disk or mounts_before != self._saved.mounts:
             self._saved.identity = self.disk.identity
             await self._save()
         self._count()
@@ -255,34 +253,42 @@ class WatchSession:
             self._saved.is_adopting = False
             self._publisher.untouched.names.clear()
             await self._save()
-        if (self._has_pending_changes or now >= self._compare_at) and await self.removals.find():
-            self._compare_at = now + (self._clock.seconds() - now) / _SCAN_SHARE
+        await self._compare_with_pool(now)
+        await self._check_replicas(now)
+        await self._pruner.prune_if_due(now)
+
+    async def _compare_with_pool(self, now: float) -> None:
+        """Look for files that were removed from the pool, after a change or when that is due."""
+        is_due = self._has_pending_changes or self._schedule.is_comparison_due(now)
+        if is_due and await self.removals.find():
+            self._schedule.note_comparison(now, self._clock.seconds())
             self._count()
         if self._has_pending_changes:
             self._has_pending_changes = False
             self._has_compared = True
             self._count()
-        if self._publisher.node.engine.is_away():  # every file that a laptop has handed over would seem to be lost
-            self._confirm_at = max(self._confirm_at, now + MOUNT_SECONDS)
-            self._heal_at = max(self._heal_at, now + MOUNT_SECONDS)
-        if now > self._confirm_at:
-            before, self.never_copied = self.never_copied, await self._replication.confirm_gone()
-            self._confirm_at = (
-                now + MOUNT_SECONDS * (1 + len(self.never_copied) / 100) if self.never_copied else float("inf")
-            )
-            if set(self.never_copied) - set(before):  # another file on the disk may have the same content
-                self._heal_at = min(self._heal_at, now)
+
+    async def _check_replicas(self, now: float) -> None:
+        """Report departed files that the pool lacks, and read files again whose blocks it has lost, when each is due."""
+        engine = self._publisher.node.engine
+        if engine.is_away():  # every file that a laptop has handed over would seem to be lost
+            self._schedule.postpone_checks_of_replicas(now)
+        if self._schedule.is_confirmation_due(now):
+            already_reported = set(self.never_copied)
+            self.never_copied = await self._replication.confirm_gone()
+            self._schedule.note_confirmation(now, len(self.never_copied))
+            if set(self.never_copied) - already_reported:  # another file on the disk may have the same content
+                self._schedule.heal_at_once(now)
             self._count()
-        if now >= self._heal_at and (self._publisher.node.engine.is_listed() or now > self._heal_at + RESCAN_SECONDS):
+        if self._schedule.is_healing_due(now, are_blocks_listed=engine.is_listed()):
             self.monitor.dirty.update(await self._replication.invalidate_incomplete())
-            self._heal_at = now + max(RESCAN_SECONDS, (self._clock.seconds() - now) / _SCAN_SHARE)
-        await self._pruner.prune_if_due(now)
+            self._schedule.note_healing(now, self._clock.seconds())
 
     async def _mark_gone(self, paths: Collection[bytes]) -> None:
         if paths:
             await self._run(partial(self._index.mark_gone, self._folder.index_key, paths))
             self.removals.note_gone(paths)
-            self._confirm_at = max(self._may_confirm_at, min(self._confirm_at, self._clock.seconds() + SETTLE_SECONDS))
+            self._schedule.note_files_gone(self._clock.seconds())
 
     async def _save(self) -> None:
         await self._run(partial(self._index.update, self._folder.index_key, state=asdict(self._saved)))
@@ -292,7 +298,7 @@ class WatchSession:
         waiting_count, counts = self.backlog.counts()
         detail = (
             "it was removed from the pool. Delete it here too, exclude it, or store it again with: "
-            f"ralnode watch add {shlex.quote(escape_path(self._folder.local(b'')))}"
+            f"ralnode watch add {shlex.quote(escape_path(self._folder.local(TOP)))}"
         )
         removed = (path for path in self.removals.paths if not self.backlog.covers(path))
         self.removed = [LeftOut(path, Reason.REMOVED, detail) for path in removed]

@@ -8,7 +8,8 @@ import pytest
 from ralnode.internal.system.folder_list import WatchedFolder
 from ralnode_watch.events import InotifyMonitor
 from ralnode_watch.folder import FolderWatcher
-from ralnode_watch.session import GATHER_SECONDS, MOUNT_SECONDS
+from ralnode_watch.schedule import MOUNT_SECONDS
+from ralnode_watch.session import GATHER_SECONDS
 
 
 @pytest.fixture
