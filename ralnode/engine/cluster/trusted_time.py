@@ -18,6 +18,8 @@ _JITTER_MS: Final = 1000
 """The two clocks are not read at the same instant."""
 GAPS_MAX: Final = 128
 """A machine that is switched off every night gets a gap every day. Beyond this number, neighbouring gaps are joined."""
+_ALWAYS: Final = 0
+"""The `steady_since_ms` of a clock that is not suspected of a step."""
 
 
 class Gap(NamedTuple):
@@ -44,7 +46,7 @@ class Ages(NamedTuple):
 
     now_ms: int
     gaps: tuple[Gap, ...] = ()
-    steady_since_ms: int = 0
+    steady_since_ms: int = _ALWAYS
     """Dates before this one may come from another setting of the clock."""
     misdated: Gap | None = None
     """Between these dates this node may have written with a clock that was behind."""
@@ -61,9 +63,11 @@ class Ages(NamedTuple):
 
     def date_before(self, duration_ms: int) -> int:
         """Return the latest date since which this much time has certainly passed."""
+        if duration_ms == 0:
+            return self.now_ms
         date_ms = self.now_ms - duration_ms
         for gap in reversed(self.gaps):
-            if gap.start_ms < self.now_ms and date_ms < gap.end_ms and duration_ms:
+            if gap.start_ms < self.now_ms and date_ms < gap.end_ms:
                 date_ms -= min(gap.end_ms, self.now_ms) - gap.start_ms
         return date_ms
 
@@ -80,14 +84,16 @@ class TrustedTime:
     """Whether the first gap stands for all the time before this record began."""
     is_confirmed: bool = False
     """Whether the time was confirmed since the node started, and since its clock was last set."""
-    steady_since_ms: int = 0
+    steady_since_ms: int = _ALWAYS
 
     @classmethod
     def begin(cls, now: Instant, certain_date_ms: int, latest_ms: int) -> TrustedTime:
         """Begin a new record. The date `certain_date_ms` has certainly passed, and `latest_ms` is that of the newest row."""
         expected_ms = max(now.unix_ms, certain_date_ms, latest_ms)
         gap = Gap(certain_date_ms, expected_ms)
-        return cls(origin_ms(now._replace(unix_ms=expected_ms)), (gap,), True, steady_since_ms=now.unix_ms)
+        return cls(
+            origin_ms(now._replace(unix_ms=expected_ms)), (gap,), has_initial_gap=True, steady_since_ms=now.unix_ms
+        )
 
     @property
     def skipped_ms(self) -> int:
@@ -104,7 +110,8 @@ class TrustedTime:
     def ages(self, now: Instant) -> Ages:
         """Judge ages at this instant. A step that `follow` has not seen yet does not count either."""
         now_ms = now.unix_ms - max(0, self.step_ms(now))
-        return Ages(now_ms, self.gaps, 0 if self.is_confirmed else self.steady_since_ms)
+        steady_since_ms = _ALWAYS if self.is_confirmed else self.steady_since_ms
+        return Ages(now_ms, self.gaps, steady_since_ms)
 
     def certain_date_ms(self, now: Instant) -> int:
         """Return the latest date that has certainly passed."""
@@ -124,18 +131,20 @@ class TrustedTime:
 
     def follow(self, now: Instant, latest_ms: int, *, has_written: bool) -> TrustedTime:
         """Take note of a step of the wall clock. The arguments are those of `behind_ms`."""
-        step_ms, expected_ms = self.step_ms(now), self.expected_ms(now)
-        if not step_ms:
+        step_ms = self.step_ms(now)
+        if step_ms == 0:
             return self
         followed = self
         if abs(step_ms) > STEP_MS:
             followed = replace(self, is_confirmed=False, steady_since_ms=now.unix_ms)
-            if step_ms < 0 and (now.unix_ms < EARLIEST_MS or self.behind_ms(now, latest_ms, has_written=has_written)):
+            is_behind = now.unix_ms < EARLIEST_MS or self.behind_ms(now, latest_ms, has_written=has_written) > 0
+            if step_ms < 0 and is_behind:
                 return followed if self.is_confirmed else self
-        if self.has_initial_gap and not latest_ms:  # nothing is dated yet, so the record can begin again
+        has_dated_rows = latest_ms != 0
+        if self.has_initial_gap and not has_dated_rows:  # the record can begin again
             gaps: tuple[Gap, ...] = (Gap(min(self.gaps[0].start_ms, now.unix_ms), now.unix_ms),)
         elif step_ms > 0:
-            gaps = _bounded((*self.gaps, Gap(expected_ms, now.unix_ms)))
+            gaps = _bounded((*self.gaps, Gap(self.expected_ms(now), now.unix_ms)))
         else:
             gaps = _shortened(self.gaps, -step_ms)
         return replace(
@@ -144,11 +153,9 @@ class TrustedTime:
 
     def without_gaps_after(self, now: Instant, since_ms: int) -> TrustedTime:
         """Close the gaps that begin after `since_ms`. Another node on this machine has seen no step of the clock since then."""
-        kept = tuple(
-            gap
-            for index, gap in enumerate(self.gaps)
-            if gap.start_ms < since_ms or (self.has_initial_gap and not index)
-        )
+        initial_count = 1 if self.has_initial_gap else 0
+        earlier = [gap for gap in self.gaps[initial_count:] if gap.start_ms < since_ms]
+        kept = (*self.gaps[:initial_count], *earlier)
         earliest_ms = self.expected_ms(now) - sum(gap.size_ms for gap in self.gaps[len(kept) :])
         if kept == self.gaps or now.unix_ms < earliest_ms - STEP_MS:
             return self
@@ -159,8 +166,11 @@ def _bounded(gaps: tuple[Gap, ...]) -> tuple[Gap, ...]:
     """Join the two nearest gaps if there are too many. The earlier one moves forward, which makes no date older."""
     if len(gaps) <= GAPS_MAX:
         return gaps
-    at = min(range(1, len(gaps) - 1), key=lambda index: gaps[index + 1].start_ms - gaps[index].end_ms)
-    return (*gaps[:at], Gap(gaps[at + 1].start_ms - gaps[at].size_ms, gaps[at + 1].end_ms), *gaps[at + 2 :])
+    joinable = range(1, len(gaps) - 1)  # the first gap may be the initial one, which stays as it is
+    at = min(joinable, key=lambda index: gaps[index + 1].start_ms - gaps[index].end_ms)
+    earlier, later = gaps[at : at + 2]
+    joined = Gap(later.start_ms - earlier.size_ms, later.end_ms)
+    return (*gaps[:at], joined, *gaps[at + 2 :])
 
 
 def _shortened(gaps: tuple[Gap, ...], by_ms: int) -> tuple[Gap, ...]:

@@ -20,6 +20,7 @@ from ralnode.namespace.sync.delta import FRAME_ROWS, FULL_FORM, SHORT_FORM, Writ
 from ralnode.util.folders import joined
 
 _WITH_CHANGES: Final = f"SELECT {COLUMNS}, (SELECT group_concat(writer || ' ' || number, ' ') FROM changes WHERE row_writer = r.writer AND row_number = r.number) "
+"""Selects `COLUMNS`, and then the writer's local id and the number of each change to the row, separated by spaces."""
 _BORN: Final = f"{_WITH_CHANGES} FROM rows r WHERE r.writer = ? AND r.number > ?"
 _SINCE: Final = "FROM changes c CROSS JOIN rows r ON r.writer = c.row_writer AND r.number = c.row_number WHERE c.writer = ? AND c.number > ?"
 _CHANGED: Final = f"{_WITH_CHANGES} {_SINCE}"
@@ -44,7 +45,9 @@ class _NewerWriter(NamedTuple):
 
     writer: Writer
     local_id: int
+    """The number that stands for the writer in this table's rows."""
     peer_seen: int
+    """The number up to which the peer has seen the writer's changes."""
 
 
 class _SentRow(NamedTuple):
@@ -80,6 +83,7 @@ class _Encoder:
         self._table = table
         self._db = table.db
         self._peer_vector = peer_vector
+        self._peer_has_rows = bool(peer_vector)
         self._vector = table.version_vector()
         self._differing: list[WriterRecord] = []
         """The writers of this table in which the peer's vector differs."""
@@ -90,7 +94,7 @@ class _Encoder:
             if counters.seen:
                 self._add_differing(writer)
             else:
-                self._unknown.append(WriterRecord(writer, "", 0, 0))
+                self._unknown.append(WriterRecord(writer, machine="", seen=0, gone=0))
         self._newer.sort(key=lambda each: each.local_id)  # the order of the rows on the disk
 
     def _add_differing(self, writer: Writer) -> None:
@@ -115,7 +119,7 @@ class _Encoder:
         check_small_table(self._db, WRITERS)
         query = "SELECT writer, machine, seen, gone FROM writers ORDER BY id"
         writers = [list(record) for record in self._db.execute(query)]
-        indexes = {record[0]: index for index, record in enumerate(writers)}
+        indexes = {writer: index for index, (writer, *_) in enumerate(writers)}
         remaining = self._remaining()
         all_runs = None if remaining is None else [remaining.get(writer, []) for writer in indexes]
         entries = list(self._entries(indexes))
@@ -163,7 +167,7 @@ class _Encoder:
 
         If rows have expired here whose end the peer has not seen, only this list can tell it so.
         """
-        if not (self._peer_vector and self._vector.has_dropped_beyond(self._peer_vector)):
+        if not (self._peer_has_rows and self._vector.has_dropped_beyond(self._peer_vector)):
             return None
         remaining = remaining_numbers(self._db)
         return {self._table.writer_of(local_id): runs for local_id, runs in remaining.items()}
@@ -171,33 +175,37 @@ class _Encoder:
     def _rows(self) -> Iterator[_SentRow]:
         for newer in self._newer:
             yield from self._new_rows(newer)
-            if self._peer_vector:
+            if self._peer_has_rows:
                 yield from self._altered_rows(newer)
 
     def _new_rows(self, newer: _NewerWriter) -> Iterator[_SentRow]:
         """Yield the rows that a writer has created beyond the peer's vector. Raises DamagedError if one is missing."""
         count = 0
         last_number = newer.peer_seen
-        for row in self._db.execute(_BORN, (newer.local_id, newer.peer_seen)):
-            yield self._verified(row)
-            if row[0] == newer.local_id and row[1] > last_number:
+        for found in self._db.execute(_BORN, (newer.local_id, newer.peer_seen)):
+            yield self._verified(found)
+            local_id, number = found[:2]
+            if local_id == newer.local_id and number > last_number:
                 count += 1
-            last_number = row[1]
+            last_number = number
         if count != count_rows(self._db, newer.local_id, newer.peer_seen):
             raise DamagedError("rows are missing")
 
     def _altered_rows(self, newer: _NewerWriter) -> Iterator[_SentRow]:
         """Yield the rows that the peer has seen, and that a writer has altered beyond the peer's vector."""
-        for row in self._db.execute(_CHANGED, (newer.local_id, newer.peer_seen)):
-            local_id, number = row[:2]
+        for found in self._db.execute(_CHANGED, (newer.local_id, newer.peer_seen)):
+            local_id, number = found[:2]
             is_new = type(number) is int and number > self._peer_vector.get(self._table.writer_of(local_id), 0)
             if not is_new:
-                yield self._verified(row)
+                yield self._verified(found)
 
-    def _verified(self, row: Sequence[Any]) -> _SentRow:
-        self._table.check_row(row)
-        values = [row[1], joined(row[2], row[3]), *row[4:17]]
-        return _SentRow(self._table.writer_of(row[0]), values, self._changes(row[18]) if row[18] else [])
+    def _verified(self, found: Sequence[Any]) -> _SentRow:
+        """Convert a result of `_WITH_CHANGES`. Raises DamagedError if it does not match its checksum."""
+        self._table.check_row(found)
+        local_id, number, parent, name, *other_values, _checksum, listed_changes = found
+        values = [number, joined(parent, name), *other_values]
+        changes = self._changes(listed_changes) if listed_changes else []
+        return _SentRow(self._table.writer_of(local_id), values, changes)
 
     def _changes(self, listed: str) -> list[tuple[Writer, int]]:
         """Return the dots of a row's changes. `changes` has no checksums, so an impossible record is skipped as damage."""

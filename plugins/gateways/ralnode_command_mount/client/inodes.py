@@ -29,6 +29,8 @@ if TYPE_CHECKING:
 
 CACHE_SECONDS: Final = 1
 """The time for which the kernel and the mount trust a name and its attributes. Opening a file always checks its name."""
+PRESENT: Final = 0
+"""The `time_ms` of everything outside the folder `.snapshots`."""
 SNAPSHOT_LIST: Final = -1
 """The `time_ms` of the folder `.snapshots`."""
 _INODES_MAX: Final = 100_000
@@ -119,7 +121,7 @@ class Inode:
         self.entry = entry
         """The name and attributes, including changes that are not committed yet."""
         self.time_ms = time_ms
-        """0 for the present, the time of a snapshot within it, or `SNAPSHOT_LIST`."""
+        """The time of the snapshot that holds this inode, or else `PRESENT` or `SNAPSHOT_LIST`."""
         self.children: dict[str, Inode] | None = {} if entry.attributes.is_folder else None
         """The current inodes in a folder, by name."""
         self.lookup_count = 0
@@ -135,6 +137,20 @@ class Inode:
         """The monotonic time of the last change here, to the inode or to an entry in it. Older answers are outdated."""
         self.checked_at = 0.0
         """The monotonic time of the last request whose answer confirmed `entry`."""
+
+    @property
+    def is_snapshot(self) -> bool:
+        """Tell whether this is the folder `.snapshots` or lies in it, and is therefore read-only."""
+        return self.time_ms != PRESENT
+
+    @property
+    def is_snapshot_list(self) -> bool:
+        """Tell whether this is the folder `.snapshots` itself."""
+        return self.time_ms == SNAPSHOT_LIST
+
+    @property
+    def is_folder(self) -> bool:
+        return self.children is not None
 
     @property
     def is_current(self) -> bool:

@@ -14,7 +14,7 @@ from ralnode.api.filenames import unescape_name
 from ralnode_command_mount import messages
 from ralnode_command_mount.client import snapshots
 from ralnode_command_mount.client.connection import NodeConnection
-from ralnode_command_mount.client.inodes import CACHE_SECONDS, SNAPSHOT_LIST, Inode, Inodes, refusal
+from ralnode_command_mount.client.inodes import CACHE_SECONDS, Inode, Inodes, refusal
 from ralnode_command_mount.client.lookups import Lookups
 from ralnode_command_mount.client.presentation import Presentation
 from ralnode_command_mount.fuse import abi
@@ -78,7 +78,7 @@ class ListingHandlers:
             name = unescape_name(entry.name)
             if (size_max := size_max - abi.directory_entry_bytes(name)) < 0:
                 break
-            if is_fresh and folder.time_ms != SNAPSHOT_LIST and entry.name not in (".", ".."):
+            if is_fresh and not folder.is_snapshot_list and entry.name not in (".", ".."):
                 inode = self._inodes.adopt(folder, entry, listing.asked_at)
                 attributes, ino = self._presentation.entry_out(inode), inode.ino
             else:
@@ -97,7 +97,7 @@ class ListingHandlers:
         )
         async with self._inodes.paths:
             asked_at = time.monotonic()
-            if folder.time_ms == SNAPSHOT_LIST:
+            if folder.is_snapshot_list:
                 entries, next_start = await snapshots.list_entries(self._node), None
             else:
                 page, next_start = await self._lookups.list_page(folder.path(), start, folder.time_ms)

@@ -9,6 +9,7 @@ import stat
 import time
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
+from typing import Final
 
 from ralnode.api.filenames import escape_name, escape_target, unescape_name
 from ralnode.api.limits import RESERVED_PREFIX
@@ -24,6 +25,9 @@ from ralnode_command_mount.client.presentation import Presentation
 from ralnode_command_mount.fuse import abi
 from ralnode_command_mount.fuse.abi import Request
 from ralnode_command_mount.messages import Attributes, MountEntry, Written
+
+_NO_DRAFT: Final = 0
+"""The `draft` of a `messages.Remove` for a file that the node has stored."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,11 +51,11 @@ class NameHandlers:
         children = parent.children
         if children is None:
             raise refusal(errno.ENOTDIR)
-        if parent.time_ms == SNAPSHOT_LIST:
+        if parent.is_snapshot_list:
             time_ms = snapshots.time_of(name)
-            return (
-                time_ms and (children.get(name) or self.inodes.add(parent, snapshots.entry_at(time_ms), time_ms))
-            ) or None
+            if time_ms is None:
+                return None
+            return children.get(name) or self.inodes.add(parent, snapshots.entry_at(time_ms), time_ms)
         while True:
             if (before := children.get(name)) is not None and before.has_local_changes:
                 return before
@@ -63,9 +67,7 @@ class NameHandlers:
                 continue  # it was removed or renamed here meanwhile
             if entry is not None and self.presentation.shows(entry.attributes):
                 return self.inodes.adopt(parent, entry, asked_at)
-            if known is not None and (
-                known.has_local_changes or known.changed_at > asked_at or known.time_ms != parent.time_ms
-            ):
+            if known is not None and (known.has_local_changes or known.changed_at > asked_at or known.is_snapshot_list):
                 return known
             if parent is self.inodes.top and name == snapshots.NAME:  # a real folder of that name comes first
                 return self.inodes.add(parent, snapshots.LIST_ENTRY, SNAPSHOT_LIST)
@@ -115,9 +117,11 @@ class NameHandlers:
             raise refusal(errno.ENAMETOOLONG) from None
         if path.startswith(RESERVED_PREFIX) or not self.presentation.shows(attributes):
             raise refusal(errno.EPERM)
-        attributes, above = self.presentation.owned(attributes, request.uid, request.gid), parent.entry.attributes
-        if above.mode & stat.S_ISGID:
-            attributes = replace(attributes, gid=above.gid, mode=attributes.mode | stat.S_ISGID * attributes.is_folder)
+        attributes = self.presentation.owned(attributes, request.uid, request.gid)
+        if parent.entry.attributes.mode & stat.S_ISGID:
+            attributes = replace(attributes, gid=parent.entry.attributes.gid)
+            if attributes.is_folder:
+                attributes = replace(attributes, mode=attributes.mode | stat.S_ISGID)
         return parent, MountEntry(name, self.presentation.with_fixed_owner(attributes), ctime_ns=attributes.mtime_ns)
 
     def add_new(self, parent: Inode, entry: MountEntry) -> Inode:
@@ -131,7 +135,7 @@ class NameHandlers:
         return inode
 
     def _writable_folder(self, inode_id: int) -> Inode:
-        if (folder := self.inodes[inode_id]).time_ms:
+        if (folder := self.inodes[inode_id]).is_snapshot:
             raise refusal(errno.EROFS)
         return folder
 
@@ -139,7 +143,7 @@ class NameHandlers:
         """Return the inode of a name that is to be removed or renamed."""
         if (inode := (parent.children or {}).get(name) or await self.find(parent, name)) is None:
             raise refusal(errno.ENOENT)
-        if inode.time_ms:
+        if inode.is_snapshot:
             raise refusal(errno.EROFS)
         return inode
 
@@ -148,16 +152,18 @@ class NameHandlers:
         inode = await self._existing(parent, escape_name(name))
         async with (edits := inode.editable()).lock:
             _check_no_new_files(inode)
-            draft = edits.content.leaves.draft if edits.content is not None and edits.content.is_new else 0
-            if not draft or (self.editor.has_failed(inode) and messages.RESERVATIONS in self.node.features):
+            draft = _NO_DRAFT
+            if edits.content is not None and edits.content.is_new:
+                draft = edits.content.leaves.draft
+            is_stored = draft == _NO_DRAFT
+            may_be_stored = self.editor.has_failed(inode) and messages.RESERVATIONS in self.node.features
+            if is_stored or may_be_stored:
                 is_fresh = time.monotonic() - edits.created_at < BRIEF_SECONDS
                 async with self.inodes.paths:
-                    path, is_folder = parent.path(escape_name(name)), inode.children is not None
-                    await self.node.ask(
-                        messages.Remove(
-                            path, is_folder, is_fresh, self.editor.transient(inode), inode.entry.root, draft=draft
-                        )
-                    )
+                    path = parent.path(escape_name(name))
+                    transient = self.editor.transient(inode)
+                    removal = messages.Remove(path, inode.is_folder, is_fresh, transient, inode.entry.root, draft=draft)
+                    await self.node.ask(removal)
             self._note_unlinked(inode)
         self.folder_times.touch(parent)
 
@@ -177,14 +183,13 @@ class NameHandlers:
     ) -> None:
         if flags & ~abi.RENAME_NOREPLACE:
             raise refusal(errno.EINVAL)
+        may_replace = not flags & abi.RENAME_NOREPLACE
         parent, new_parent = self._writable_folder(request.inode_id), self._writable_folder(new_parent_id)
         name, new_name = escape_name(raw_name), escape_name(raw_new_name)
         source, target = await self._existing(parent, name), (new_parent.children or {}).get(new_name)
-        if target is not None and target.time_ms:
+        if target is not None and target.is_snapshot:
             raise refusal(errno.EROFS)
-        if (
-            source.children is not None and new_parent is not parent
-        ):  # a quota at the new place must count open files too
+        if source.is_folder and new_parent is not parent:  # a quota at the new place must count open files too
             await self.editor.commit_all(source.path())
         async with AsyncExitStack() as locks:
             for inode in sorted({source, target or source}, key=lambda each: each.id):
@@ -193,11 +198,11 @@ class NameHandlers:
             if target is not None:
                 _check_no_new_files(target)
             # The locks of the two inodes guard a file's path. Only a folder changes the paths of others.
-            async with self.inodes.paths if source.children is None else self.inodes.paths.exclusive():
+            async with self.inodes.paths.exclusive() if source.is_folder else self.inodes.paths:
                 # A commit that met a change from elsewhere has given the source the name of a conflict copy.
                 paths = parent.path(source.entry.name), new_parent.path(new_name)
                 answer = await self.node.ask(
-                    messages.Rename(*paths, not flags, self.editor.transient(source), source.entry.root)
+                    messages.Rename(*paths, may_replace, self.editor.transient(source), source.entry.root)
                 )
                 source.note_change()
                 if target is not None:

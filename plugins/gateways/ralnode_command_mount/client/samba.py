@@ -15,7 +15,7 @@ from typing import Any, Final
 from ralnode.api.filenames import escape_name, unescape_name
 from ralnode.api.limits import FILE_NAME_BYTES_MAX
 from ralnode_command_mount import messages
-from ralnode_command_mount.client.inodes import SNAPSHOT_LIST, Inode, refusal
+from ralnode_command_mount.client.inodes import Inode, refusal
 from ralnode_command_mount.client.metadata import MetadataHandlers, fitted
 from ralnode_command_mount.fuse import abi, callers
 from ralnode_command_mount.fuse.abi import Request
@@ -78,7 +78,7 @@ class SambaHandlers:
     async def _real_name(self, folder: Inode, name: bytes, size_max: int) -> bytes:
         if folder.children is None:
             raise refusal(errno.ENOTDIR)
-        if messages.SPELLINGS not in self._metadata.node.features or folder.time_ms == SNAPSHOT_LIST:
+        if messages.SPELLINGS not in self._metadata.node.features or folder.is_snapshot_list:
             raise refusal(errno.EOPNOTSUPP)  # Samba then lists the folder
         for each in dict.fromkeys((name, _translated(name, _TO_NATIVE))):
             if found := await self._spellings(folder, escape_name(each)):

@@ -1,7 +1,8 @@
 """Lets a draft take over leaves of a stored file without reading them, for `copy_file_range`.
 
-The source becomes a part of the draft's spill (files/write/spill.py). Its blocks therefore stay until the draft ends,
-even if the source is erased or the node restarts. The mount treats a borrowed leaf like one that it has staged.
+The pool keeps the source's blocks until the copy is finished, even if the source is erased or the node restarts. For
+that, the source gets a hidden name, a *part*, like the data of a large write (files/write/spill.py). The mount treats
+a borrowed leaf like one that it has staged.
 """
 
 from __future__ import annotations
@@ -43,13 +44,14 @@ class BorrowedLeaves:
     async def borrow(
         self, node: NodeAccess, transaction: DraftTransaction, request: messages.Borrow
     ) -> list[tuple[str, int]]:
-        """Answer a request."""
+        """Return the CID and the size of each requested leaf. An empty list tells the mount to copy the bytes instead."""
         if request.root not in self._sources:
             self._sources[request.root] = await _hold(node, transaction, request.root)
         leaves = self._sources[request.root][request.first_index : request.first_index + request.leaf_count]
         keys = [leaf.cid for leaf in leaves]
         # A linked file does not count as a replica, since its owner may change it.
-        missing = list(compress(keys, await states_of(node.storage, keys) != COPY))
+        lacks_local_replica = await states_of(node.storage, keys) != COPY
+        missing = list(compress(keys, lacks_local_replica))
         if missing and not await _do_peers_keep(node, distinct(cids.short_keys(missing))):
             self._sources[request.root] = []
             return []
@@ -59,20 +61,23 @@ class BorrowedLeaves:
     def on_peers(self, node: NodeAccess) -> list[bytes]:
         """Return the leaves that only peers keep. The commit inherits them, so that those peers may be offline by then."""
         keys = list(self._on_peers)
-        return list(compress(keys, node.engine.table.has(cids.short_keys(keys))))
+        are_in_pool = node.engine.table.has(cids.short_keys(keys))
+        return list(compress(keys, are_in_pool))
 
 
 async def _hold(node: NodeAccess, transaction: DraftTransaction, root: Root) -> list[Leaf]:
     """Keep a content for as long as a transaction lasts, and return its leaves. Return none if it cannot be borrowed."""
     source, destination = node.engine.content_set.get(root), transaction.destination
     spill = node.writes.spiller.spills[transaction.id]
-    if source is None or root not in node.engine.table or not spill.owner:
+    are_blocks_known = root in node.engine.table
+    outlasts_restart = bool(spill.owner)
+    if source is None or not are_blocks_known or not outlasts_restart:
         return []
     # Under `sync`, only the commit would find a damaged source. Further copies need room, which a write reserves.
     needs_all_copies = node.writes.room.needs_all_copies(destination.policy)
     if destination.has_sync or (needs_all_copies and destination.policy.copies > source.copies):
         return []
-    leaves = await aligned_leaves(root, lambda keys: node.writes.finder.get(WantedBlocks(None, keys)))
+    leaves = await aligned_leaves(root, lambda keys: node.writes.finder.get(WantedBlocks(source=None, keys=keys)))
     if not leaves:
         return []
     # A power cut ends the draft too, so the part need not wait for the disk.
@@ -81,7 +86,7 @@ async def _hold(node: NodeAccess, transaction: DraftTransaction, root: Root) -> 
 
 
 def _write_part(spill: Spill, source: Source, batch: WriteBatch) -> bool:
-    """Write a part with a content, and return True, unless that content has been erased."""
+    """Give the source a hidden name that keeps its blocks. Return False if its content has been erased."""
     row = by_content.unhidden_row(batch.table, source.root)
     if row is not None:
         spill.hold(row.content, source, batch)
@@ -92,7 +97,8 @@ async def _do_peers_keep(node: NodeAccess, keys: Keys) -> bool:
     """Tell whether each leaf has a replica on a peer that knows the part, and so will not free it."""
     await node.namespace_db.gate.flush()  # only then does the version vector include the part
     await node.writes.pusher.push_names_to_all()  # this is quicker than waiting for the peers to pull it
-    are_found, version_vector = np.zeros(len(keys), bool), node.engine.version_vector()
+    version_vector = node.engine.version_vector()
+    are_found = np.zeros(len(keys), bool)
     for pause_seconds in _PAUSES_SECONDS:
         await asyncio.sleep(pause_seconds)
         answers = await node.writes.finder.who_has(keys, version_vector, is_urgent=True, asks_laptops=False)
