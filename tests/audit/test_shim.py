@@ -59,6 +59,19 @@ async def send(port):
 uvloop.run(send(int(sys.argv[1])))
 print(socket.socket().connect_ex(("127.0.0.1", int(sys.argv[2]))) == 0)
 """
+MEASURE_SIGNAL_STACK = """
+import ctypes, faulthandler, os, signal
+class Stack(ctypes.Structure):
+    _fields_ = [("bottom", ctypes.c_void_p), ("flags", ctypes.c_int), ("size", ctypes.c_size_t)]
+stack = ctypes.create_string_buffer(1 << 17)
+faulthandler.enable()
+larger, usual = Stack(ctypes.addressof(stack), 0, len(stack)), Stack()
+assert ctypes.CDLL(None).sigaltstack(ctypes.byref(larger), ctypes.byref(usual)) == 0
+signal.set_wakeup_fd(os.pipe2(os.O_NONBLOCK)[1])
+signal.signal(signal.SIGTERM, lambda *_: None)
+signal.raise_signal(signal.SIGTERM)
+print(len(stack.raw.lstrip(bytes(1))), usual.size)
+"""
 
 
 @pytest.fixture(scope="module")
@@ -163,3 +176,13 @@ def test_blocked_ports_get_nothing(shim, run):
 def test_days_pass(shim, run):
     shim.pass_days(3)
     assert round((float(run("import time; print(time.time())")) - time.time()) / 86_400) == 3
+
+
+def test_a_fault_does_not_overflow_the_small_stack_of_a_signal_handler(shim, run):
+    """A node handles SIGTERM on the stack that faulthandler has allocated. An overflow would damage its heap.
+
+    The margin is for the dynamic linker, which runs on that stack too when a function is first called.
+    """
+    shim.fail(errno.EIO)
+    used_bytes, size_bytes = map(int, run(MEASURE_SIGNAL_STACK).split())
+    assert 0 < used_bytes < size_bytes - 4096

@@ -115,8 +115,10 @@ int sendmmsg(int fd, struct mmsghdr *messages, unsigned count, int flags) {
     return sent < 0 ? -1 : (messages->msg_len = sent, 1);
 }
 
+/* Python's signal handler writes to a socket, on a stack that has no room for the paths in `write_fails`. */
 ssize_t write(int fd, const void *data, size_t size) {
-    return write_fails(fd, -1, size) || stream_fails(fd) ? -1 : REAL(write)(fd, data, size);
+    if (is_active() && is_regular_file(fd) && write_fails(fd, -1, size)) return -1;
+    return stream_fails(fd) ? -1 : REAL(write)(fd, data, size);
 }
 
 ssize_t writev(int fd, const struct iovec *parts, int count) {

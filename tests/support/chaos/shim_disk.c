@@ -123,7 +123,12 @@ static int change_fails(const char *call, int fd, off_t *offset, size_t size) {
     return path_fails(call, path, ALTERS | (*offset + (off_t)size > file.st_size ? GROWS : 0));
 }
 
-static int write_fails(int fd, off_t offset, size_t size) {
+static int is_regular_file(int fd) {
+    struct stat file;
+    return !syscall(SYS_fstat, fd, &file) && S_ISREG(file.st_mode);
+}
+
+__attribute__((noinline)) static int write_fails(int fd, off_t offset, size_t size) {
     if (change_fails("write", fd, &offset, size)) return 1;
     if (offset >= 0) note(WRITTEN, fd, offset, size);
     return 0;
