@@ -1,4 +1,4 @@
-"""Markers select the cases that they name, every test is in a part, and the tests of invariants and losses stay in CI."""
+"""Markers select the cases that they name, every test is in a part, and the protected tests stay in CI."""
 
 import re
 import subprocess
@@ -8,7 +8,9 @@ from types import SimpleNamespace
 import pytest
 from harness import release_parts, tiers
 from harness.removed_plugins import REMOVABLE, is_in_folder_of_absent_plugin
+from releases.installed import RELEASES
 
+DOCS = tiers.TESTS.parent / "ralnode/docs"
 NAMES = ["test_a", "test_ab", *(f"test_b[{seed}]" for seed in range(6)), "TestC::test_d[x-1]", "TestC::test_d[y-1]"]
 
 
@@ -101,21 +103,60 @@ def test_every_invariant_and_every_past_loss_of_data_names_its_tests(kind, headi
     assert [item for item in items if not item.startswith(texts)] == [], f"give each a [[{kind}]] in tests/tiers.toml"
 
 
+def ways_in():
+    """Return the first cell of each row of the table "Who gets in", without the markup of its links."""
+    table = (DOCS / "security.md").read_text().split("|---|\n")[1].partition("\n\n")[0]
+    return [re.sub(r"\[(.*?)\]\(.*?\)", r"\1", row.split("|")[1].strip()) for row in table.splitlines()]
+
+
+def formats():
+    return [heading.partition(":")[0] for heading in re.findall(r"(?m)^## (.*)", (DOCS / "format.md").read_text())]
+
+
+def recordings():
+    return [folder.name for folder in (tiers.TESTS / "compat").glob("[a-z]*/")]
+
+
+@pytest.mark.parametrize(("kind", "list_items"), [("access", ways_in), ("format", formats), ("interface", recordings)])
+def test_every_way_in_every_format_and_every_recorded_interface_names_its_tests(kind, list_items):
+    texts = {each.text for each in tiers.Table.load().promises if each.kind == kind and each.tests}
+    items = list_items()
+    assert len(items) >= 5, "the list was not found"
+    assert [item for item in items if item not in texts] == [], f"give each a [[{kind}]] in tests/tiers.toml"
+
+
+def collect(paths, *options):
+    command = [sys.executable, "-m", "pytest", "--collect-only", *options, *sorted(paths)]
+    done = subprocess.run(command, cwd=tiers.TESTS.parent, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return re.findall(r"^tests/(.+::.+)", done.stdout, re.M)
+
+
 @pytest.mark.slow
 @pytest.mark.needs_plugin(*REMOVABLE)
-def test_the_tests_of_invariants_and_past_losses_exist_and_run_in_ci():
+def test_the_protected_tests_exist_and_run_in_ci():
     """Ask pytest what CI selects, so that markers in the tests' own files count too."""
     promises = tiers.Table.load().promises
     paths = {tiers.TESTS / line.partition("::")[0] for promise in promises for line in promise.tests}
-    command = [sys.executable, "-m", "pytest", "--collect-only", "--tier=quick", "--tier=slow", *sorted(paths)]
-    done = subprocess.run(command, cwd=tiers.TESTS.parent, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
-    ci_tests = re.findall(r"^tests/(.+::.+)", done.stdout, re.M)
-    unguarded = [line for promise in promises for line in promise.unguarded_lines(ci_tests)]
+    all_tests = collect(paths)
+    ci_tests = collect(paths, "--tier=quick", "--tier=slow")
+    unguarded = [name for promise in promises for name in promise.unguarded(all_tests, ci_tests)]
     assert unguarded == [], "these tests have gone, or are in the release tier"
 
 
-def test_a_promise_needs_a_case_of_each_of_its_lines():
-    lines = ["a.py", "a.py::test_b", "a.py::test_c", "b.py", "b.py::test_b"]
-    promise = tiers.Promise("loss", "An example.", lines)
-    assert promise.unguarded_lines(["a.py::test_b[1]", "a.py::test_cd"]) == lines[2:]
+def test_a_promise_needs_a_case_of_each_function_that_it_names():
+    ci_tests = ["a.py::test_b[1]", "a.py::test_cd"]
+    all_tests = [*ci_tests, "a.py::test_b[2]", "a.py::test_e"]
+
+    def unguarded(*lines):
+        return tiers.Promise("loss", "An example.", lines).unguarded(all_tests, ci_tests)
+
+    assert unguarded("a.py::test_b", "a.py::test_c*") == []
+    assert unguarded("a.py::test_c", "b.py") == ["a.py::test_c", "b.py"]
+    assert unguarded("a.py::test_b[2]") == ["a.py::test_b"]
+    assert unguarded("a.py") == ["a.py::test_e"]
+
+
+def test_a_promise_follows_the_releases():
+    promise = tiers.Promise("format", "An example.", ["a.py::test_b[{release}]", "a.py::test_c[{last_release}]"])
+    assert promise.lines() == [*(f"a.py::test_b[{commit}]" for commit in RELEASES), f"a.py::test_c[{RELEASES[-1]}]"]

@@ -13,9 +13,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+from releases.installed import RELEASES
 
 TESTS = Path(__file__).parents[2]
 TIERS = ("quick", "slow", "release")
+PROMISE_KINDS = ("invariant", "access", "format", "interface", "loss")
 STALE_MARKERS = pytest.StashKey[list[str]]()
 """The descriptions of the markers for cases that match no case."""
 
@@ -50,21 +52,39 @@ def is_within(path, folder):
 
 @dataclass(frozen=True)
 class Promise:
-    """An invariant or a past loss of data, with the tests that must stay in CI for its sake."""
+    """Something that users rely on, such as an invariant, with the tests that must stay in CI for its sake."""
 
     kind: str
     text: str
     tests: list[str]
 
-    def unguarded_lines(self, ci_tests):
-        """Return the lines of `tests` that name none of `ci_tests`, which are pytest's ids without the leading tests/."""
+    def lines(self):
+        """Return the lines of `tests`, with the commits of the releases filled in."""
+        filled = (line.format(release=commit, last_release=RELEASES[-1]) for line in self.tests for commit in RELEASES)
+        return list(dict.fromkeys(filled))
+
+    def unguarded(self, all_tests, ci_tests):
+        """Return the lines that name no test, and the named functions of which CI runs no named case.
+
+        Tests are given as pytest's ids without the leading tests/.
+        """
         unguarded = []
-        for line in self.tests:
-            path, _, pattern = line.partition("::")
-            names = (test.partition("::")[2] for test in ci_tests if is_within(test.partition("::")[0], path))
-            if not any(matches(pattern or "*", name) for name in names):
+        for line in self.lines():
+            functions = _functions_named_by(line, all_tests)
+            if not functions:
                 unguarded.append(line)
+            unguarded += sorted(functions - _functions_named_by(line, ci_tests))
         return unguarded
+
+
+def _functions_named_by(line, tests):
+    path, _, pattern = line.partition("::")
+    functions = set()
+    for test in tests:
+        file, _, name = test.partition("::")
+        if is_within(file, path) and matches(pattern or "*", name):
+            functions.add(test.partition("[")[0])
+    return functions
 
 
 @dataclass(frozen=True)
@@ -79,7 +99,7 @@ class Table:
     @classmethod
     def load(cls):
         document = tomllib.loads((TESTS / "tiers.toml").read_text())
-        promises = [Promise(kind, **group) for kind in ("invariant", "loss") for group in document.pop(kind)]
+        promises = [Promise(kind, **group) for kind in PROMISE_KINDS for group in document.pop(kind)]
         return cls(promises=promises, **document)
 
     def mark(self, items, arguments):
