@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+import pytest
 from waits import wait_for
 
 PASSWORD = "a long password"
@@ -29,6 +30,7 @@ def sign_in(page, address, name):
     page.click("main button")
 
 
+@pytest.mark.release(reason="CI tests users in access/, and uploads in the other tests of the browser")
 def test_each_uploads_shares_and_restores_and_no_user_finds_the_other(chromium, cluster, page, watch, tmp_path):
     for name in WIDTHS:
         add_user(page, cluster.address, name)

@@ -93,6 +93,7 @@ def test_a_long_list_is_whole_and_may_be_left_early(node: CliNode) -> None:
 
 
 @pytest.mark.needs_plugin("import")
+@pytest.mark.release(reason="CI keeps the usual searches")
 def test_a_folder_that_came_by_its_cid_is_named_as_left_out(node: CliNode, then: str) -> None:
     node.cli.ok("export", "trip/b", "-o", "b.car")
     node.cli.ok("import", "b.car", "--name", "fixed")

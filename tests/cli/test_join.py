@@ -86,6 +86,7 @@ def test_the_printed_steps_bring_the_files_of_a_lone_node_and_replace_nothing(ma
     assert nas.cli.ok("cat", f"{saved}/notes/.hidden").out == "hidden"
 
 
+@pytest.mark.release(reason="CI keeps the other outcomes of `join`")
 def test_a_running_node_with_another_data_folder_is_not_stopped(machine):
     attic = machine("attic")
     elsewhere = attic.folder / "elsewhere"

@@ -78,6 +78,7 @@ def test_the_shell_completes_commands_of_plugins(typed, offered, monkeypatch, ca
 
 
 @pytest.mark.slow
+@pytest.mark.release(reason="CI keeps the commands of drop-ins")
 def test_an_installed_distribution_adds_commands_but_replaces_none(cli):
     folder = cli.home / "plugins"
     info = folder / "greet-1.dist-info"

@@ -176,6 +176,7 @@ def test_get_restores_names_and_link_targets_of_any_bytes(here: Cli) -> None:
 
 
 @pytest.mark.needs_plugin("import")
+@pytest.mark.release(reason="CI tests the same behaviour through the control socket")
 def test_commands_find_a_name_by_its_other_spelling(here: Cli) -> None:
     stored, typed = "Ko\u0308ln", "K\xf6ln"
     (here.home / stored).mkdir()
@@ -258,6 +259,7 @@ def test_an_interrupted_add_goes_on_where_it_stopped(here: Cli, node: CliNode) -
 
 @pytest.mark.executable
 @pytest.mark.needs_plugin("import")
+@pytest.mark.release(reason="CI tests the same behaviour through the control socket")
 def test_a_folder_survives_as_a_car_file(here: Cli) -> None:
     top = tree(here.home / "box", "box")
     here.ok("add", "box")
@@ -361,6 +363,7 @@ def test_watching_shows_changes_until_it_is_stopped(here: Cli) -> None:
 
 
 @pytest.mark.executable
+@pytest.mark.release(reason="CI tests the same behaviour through the control socket")
 def test_the_plan_is_shown_and_a_block_explained(here: Cli, node: CliNode) -> None:
     (here.home / "w").write_bytes(Random("w").randbytes(2 * MIB))
     here.ok("add", "w", "--name", "why")
@@ -386,6 +389,7 @@ def test_capacity_is_shown_and_changed_but_never_below_what_is_used(here: Cli) -
 
 
 @pytest.mark.executable
+@pytest.mark.release(reason="CI tests the same behaviour through the control socket")
 def test_plugins_and_the_join_code_come_from_the_node(here: Cli) -> None:
     active = {(line["role"], line["active"]) for line in here.ok("plugins", "--json").json["plugins"]}
     assert ("storage", True) in active
@@ -447,6 +451,7 @@ def test_the_index_is_made_anew_while_the_node_is_stopped(new_node: Callable[...
     assert same(node.folder / "f", node.folder / "g")
 
 
+@pytest.mark.release(reason="CI tests the same behaviour through the control socket")
 def test_a_second_node_on_the_same_data_is_refused(node: CliNode, here: Cli) -> None:
     result = here("run", "--data", node.folder / "data", "--port", "0", "--gossip-port", "0", "--page-port", "0")
     assert result.code in (69, 74)

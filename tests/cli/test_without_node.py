@@ -69,6 +69,7 @@ def test_the_version_is_printed(cli: Cli) -> None:
         (["sources", "frob"], "frob"),
     ],
 )
+@pytest.mark.release_cases(spare=4, reason="the cases share one path")
 def test_a_wrong_line_is_answered_with_one_line_and_64(cli: Cli, line: list[str], says: str) -> None:
     result = cli(*line)
     assert (result.code, result.out) == (64, "")

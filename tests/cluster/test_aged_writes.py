@@ -9,6 +9,7 @@ import sqlite3
 from collections import Counter
 from contextlib import asynccontextmanager
 
+import pytest
 from pools.aged_pool import past_of
 from pools.home_nodes import Home, know_each_other
 from waits import until
@@ -108,6 +109,7 @@ async def work_of_writes(folder, counts):
     return work
 
 
+@pytest.mark.release(reason="a failure costs speed, and no data")
 async def test_a_small_write_takes_no_more_bytes_rows_or_steps_in_an_old_pool(tmp_path, monkeypatch):
     async with running_pair(tmp_path / "old"):
         pass

@@ -21,6 +21,7 @@ def names_on(machine):
     return {each["name"] for each in machine.client.command("user_list")["users"]}
 
 
+@pytest.mark.release(reason="CI runs a mixed pool with the last release")
 def test_both_releases_serve_and_remove_the_users_that_the_other_has_added():
     with Pool() as pool:
         new, old = pool.machine("new").start(), pool.machine("old").start(release(V0_4))

@@ -536,6 +536,7 @@ def bad_cars() -> dict[str, bytes]:
 
 @pytest.mark.parametrize("name", list(bad_cars()))
 @pytest.mark.needs_plugin("import")
+@pytest.mark.release_cases(spare=3, reason="the cases share one path")
 async def test_a_bad_car_is_refused_and_publishes_nothing(
     client: NodeClient, node: ControlNode, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

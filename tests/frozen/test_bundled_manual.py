@@ -15,6 +15,7 @@ def test_the_executable_shows_and_searches_the_manual(frozen, form, request):
     assert program.json("manual", "--search", "time-machine")["hits"]
 
 
+@pytest.mark.release(reason="CI shows the manual with the executable's command line")
 async def test_the_executables_page_has_every_link_and_picture(run_node):
     (port,) = re.findall(r"http://127\.0\.0\.1:(\d+)", run_node().cli.json("login-link")["link"])
     await crawl_manual(Client(int(port)))

@@ -143,6 +143,7 @@ def test_a_distribution_installed_into_the_plugin_folder_is_found_and_plans(run_
         ("raise SystemExit(3)", "SystemExit"),
     ],
 )
+@pytest.mark.release_cases(spare=1, reason="the cases share one path")
 def test_a_broken_drop_in_is_refused_by_name(frozen: Frozen, text: str, reason: str) -> None:
     answer = listed(frozen, dropins.drop(frozen.home / "plugins", "ralnode_broken", text))
     (refused,) = answer["refused"]
@@ -159,6 +160,7 @@ def test_a_node_lives_beside_a_broken_drop_in(run_node: Start, tmp_path: Path) -
     assert node.end() == 0
 
 
+@pytest.mark.release(reason="CI tests the same from the source, and loads a drop-in with the executable")
 def test_of_two_drop_ins_that_clash_the_first_is_kept_and_the_other_refused(frozen: Frozen) -> None:
     folder = dropins.drop(frozen.home / "plugins", "ralnode_one", dropins.planner("twin"))
     dropins.drop(folder, "ralnode_two", dropins.planner("twin"))
@@ -169,6 +171,7 @@ def test_of_two_drop_ins_that_clash_the_first_is_kept_and_the_other_refused(froz
     assert "one" in names(answer)
 
 
+@pytest.mark.release(reason="CI tests the same from the source, and loads a drop-in with the executable")
 def test_a_planner_that_is_nowhere_ends_the_start_with_the_exit_code_of_a_wrong_configuration(frozen: Frozen) -> None:
     done = frozen.run("run", "--data", "data", "--planner", "nowhere")
     assert done.returncode == 78

@@ -56,6 +56,7 @@ def test_a_file_that_cannot_be_examined_does_not_count_as_missing(frozen):
     assert tuple(name for name, why in refusals(frozen, **plugins).items() if "name too long" in why) == predicates
 
 
+@pytest.mark.release(reason="it changes only with the bundled Python")
 def test_a_plugin_compiled_for_another_python_gets_advice(frozen):
     package = frozen.home / "plugins/speedy"
     package.mkdir(parents=True)
@@ -75,6 +76,7 @@ def test_a_plugin_compiled_for_another_python_gets_advice(frozen):
 
 
 @pytest.mark.needs_plugin("import")
+@pytest.mark.release(reason="it changes only with the bundled Python")
 def test_every_client_trusts_a_home_made_authority_and_no_other(run_node, frozen, tmp_path, monkeypatch):
     authority, trusted = make_plain_authority(tmp_path / "ours")
     _, foreign = make_plain_authority(tmp_path / "theirs")

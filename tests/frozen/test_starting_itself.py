@@ -23,6 +23,7 @@ with open("said.json", "w") as file:
 
 
 @pytest.mark.parametrize("form", ["executable", "one_file"])
+@pytest.mark.release_cases(spare=1, reason="the cases share one path")
 def test_it_starts_without_the_library_path_of_its_parent(form, frozen, request):
     frozen = replace(frozen, executable=request.getfixturevalue(form))
     (folder := frozen.home / "plugins").mkdir(mode=0o755)

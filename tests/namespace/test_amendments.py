@@ -196,6 +196,7 @@ def test_a_malformed_mark_or_one_without_room_makes_an_ordinary_row(pool, text):
 
 
 @pytest.mark.parametrize("seed", range(20))
+@pytest.mark.release_cases(spare=5, reason="further seeds")
 def test_any_changes_of_attributes_and_merges_leave_the_files_of_the_only_editor(pool, seed):
     choices, home = random.Random(seed), pool.nodes[0]
     expected = files(home)

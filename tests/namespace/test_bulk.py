@@ -103,6 +103,7 @@ def instructions(count: int, *, are_equal: bool) -> list[int]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("are_equal", [False, True])
+@pytest.mark.release(reason="a failure costs speed, and no data")
 def test_work_grows_no_faster_than_the_folder(are_equal: bool) -> None:
     few, many = (instructions(count, are_equal=are_equal) for count in (200, 600))
     assert all(more < 3.3 * less for less, more in zip(few, many, strict=True)), (few, many)

@@ -119,6 +119,7 @@ async def steps_of_last_write(write, count, keep_seconds, online_count):
         (save_in_place, None, 1),
     ],
 )
+@pytest.mark.release_cases(spare=4, reason="a failure costs speed, and no data")
 async def test_a_write_takes_no_more_steps_after_many_versions(write, keep_seconds, online_count):
     few = await steps_of_last_write(write, FEW, keep_seconds, online_count)
     many = await steps_of_last_write(write, MANY, keep_seconds, online_count)

@@ -124,6 +124,7 @@ def compare_timelines(table, path, dice):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(SEED_COUNT))
+@pytest.mark.release_cases(spare=1, reason="further seeds")
 def test_timelines_and_victims_are_those_of_a_whole_read_after_every_random_change(seed, monkeypatch):
     monkeypatch.setattr(timeline, "_READ_GROWTH", 2 + seed % 3)
     monkeypatch.setattr("ralnode.namespace.retention.eviction.PAGE_ROWS_MIN", 1 + seed % 4)

@@ -177,6 +177,7 @@ def test_a_part_does_only_its_own_set_up(check):
 
 
 @pytest.mark.slow
+@pytest.mark.release(reason="it concerns only the release check")
 def test_a_build_is_reused_until_a_source_or_a_built_file_changes(check, tmp_path):
     def builds(part="deb-trixie", **options):
         return "packaging/build" in check("--release", f"--part={part}", **options)[1]
@@ -246,6 +247,7 @@ def test_uncommitted_changes_neither_earn_nor_inherit_a_pass(check, commit, tmp_
 
 
 @pytest.mark.slow
+@pytest.mark.release(reason="it concerns only the release check")
 def test_a_later_failure_shows_until_the_whole_part_passes_again(check, commit):
     first = commit()
     check("--release")
@@ -259,6 +261,7 @@ def test_a_later_failure_shows_until_the_whole_part_passes_again(check, commit):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("signal", ["INT", "KILL"])
+@pytest.mark.release(reason="it concerns only the release check")
 def test_an_interrupted_run_continues_with_the_part_that_it_was_in(check, commit, signal):
     first = commit()
     pid_of_check = "$(readlink build/check/latest | sed 's/.*-//')"
@@ -270,6 +273,7 @@ def test_an_interrupted_run_continues_with_the_part_that_it_was_in(check, commit
 
 
 @pytest.mark.slow
+@pytest.mark.release(reason="it concerns only the release check")
 def test_after_a_mend_earlier_passes_count_only_from_the_named_commit_on(check, commit):
     first = commit()
     check("--release", failing="deb-test")

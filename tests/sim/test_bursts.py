@@ -114,6 +114,7 @@ def paced(light_parts, monkeypatch):
         shell.loop.close()
 
 
+@pytest.mark.release(reason="a failure costs speed, and CI keeps the true status during a burst")
 def test_a_burst_causes_few_pulls_and_saves(light_parts):
     burst = Burst(light_parts)
     burst.start(burst.add)
@@ -183,6 +184,7 @@ def test_a_write_that_waits_for_its_copies_is_not_delayed_by_a_burst(light_parts
         assert burst.within(0.2, lambda root=root: min(burst.copy_counts(root)) >= 2)
 
 
+@pytest.mark.release(reason="a failure costs speed, and CI keeps the true status during a burst")
 def test_a_burst_of_pushed_files_causes_fewer_plans_until_its_pushes_fail(paced):
     assert paced.count_effects(15)[ev.ComputePlan] <= 25
     for peer in paced.peers:
@@ -192,6 +194,7 @@ def test_a_burst_of_pushed_files_causes_fewer_plans_until_its_pushes_fail(paced)
 
 
 @pytest.mark.parametrize("writer", ["n0", "n1"])
+@pytest.mark.release(reason="a failure costs speed, and CI keeps the true status during a burst")
 def test_a_file_that_was_not_pushed_suspends_the_pace_on_all_nodes(paced, writer):
     plan_count = 0
     for _ in range(5):
@@ -223,6 +226,7 @@ def test_a_machine_that_gets_no_pushes_sees_the_names_of_a_paced_burst_within_fo
     assert paced.is_pacing()
 
 
+@pytest.mark.release(reason="a failure costs speed, and CI keeps the true status during a burst")
 def test_a_write_whose_block_and_name_reach_different_peers_is_not_paced(paced):
     holder = min(paced.peers, key=lambda shell: shell.node.id)
 

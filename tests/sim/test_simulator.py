@@ -264,6 +264,7 @@ def test_l1_a_node_that_hears_nothing_is_noticed(four: Cluster) -> None:
         four.settle()
 
 
+@pytest.mark.release(reason="CI keeps the simulator's other checks of itself")
 def test_l2_a_node_that_fetches_nothing_is_noticed(parts: Parts) -> None:
     c = cluster(1, FOUR, parts)
     c.run(15)
@@ -287,6 +288,7 @@ def test_l3_blocks_that_move_for_no_reason_are_noticed(four: Cluster) -> None:
         four.settle()
 
 
+@pytest.mark.release(reason="CI keeps the simulator's other checks of itself")
 def test_l4_a_node_that_gives_nothing_back_is_noticed(four: Cluster) -> None:
     for node in four.up():
         node.engine._state.releaser.begin = lambda *args, **options: []  # type: ignore[method-assign]

@@ -19,7 +19,8 @@ pytestmark = [
         "*[cbab1f56*]",
         "*[6f10d071*]",
         "*[0b3fcf2d*]",
-        reason="CI opens the same data as the last two releases wrote it",
+        "*[a16ea708*]",
+        reason="CI opens the same data as the last release wrote it",
     ),
 ]
 

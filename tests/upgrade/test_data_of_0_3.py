@@ -10,7 +10,7 @@ from releases.installed import V0_3, V0_4, V0_5, V0_6
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.release_cases(
-        "*[6f10d071*]", "*[0b3fcf2d*]", reason="CI opens the same data as the last two releases wrote it"
+        "*[6f10d071*]", "*[0b3fcf2d*]", "*[a16ea708*]", reason="CI opens the same data as the last release wrote it"
     ),
 ]
 

@@ -13,7 +13,9 @@ from releases.installed import V0_4, V0_5, V0_6
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.release_cases("*[0b3fcf2d*]", reason="CI opens the same data as the last two releases wrote it"),
+    pytest.mark.release_cases(
+        "*[0b3fcf2d*]", "*[a16ea708*]", reason="CI opens the same data as the last release wrote it"
+    ),
 ]
 needs_offsite = pytest.mark.needs_plugin("offsite")
 needs_restic = pytest.mark.skipif(

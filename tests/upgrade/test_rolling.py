@@ -145,7 +145,7 @@ def test_a_pool_of_0_2_is_upgraded_one_node_at_a_time_with_its_settings_keys_and
     compare([desk], files | {"docs": {"plan": b"second", "deleted": b"deleted"}})
 
 
-@pytest.mark.release(reason="CI upgrades pools of the last two releases")
+@pytest.mark.release(reason="CI upgrades a pool of the last release")
 def test_a_pool_of_0_3_is_upgraded_one_node_at_a_time_with_its_users_and_their_keys_and_links(pool):
     old = release(V0_3)
     attic, cellar, desk = machines = [pool.machine(name).start(old) for name in NAMES]
@@ -203,7 +203,7 @@ def saving(path, content):
 
 
 @needs_fuse
-@pytest.mark.release_cases("*[0b3fcf2d-*]", reason="CI upgrades pools of the last two releases")
+@pytest.mark.release_cases("*[0b3fcf2d-*]", "*[a16ea708-*]", reason="CI upgrades a pool of the last release")
 @pytest.mark.parametrize(("commit", "version"), [(V0_4, "0.4.0"), (V0_5, "0.5.0"), (V0_6, "0.6.0")])
 def test_a_pool_is_upgraded_one_node_at_a_time_under_its_running_mount(pool, commit, version):
     """The mount's own node is the second of three, so the mount meets every mix of old and new nodes."""
@@ -259,7 +259,7 @@ def test_a_pool_is_upgraded_one_node_at_a_time_under_its_running_mount(pool, com
     compare([attic, desk], {"home": files})
 
 
-@pytest.mark.release(reason="CI exchanges vectors with 0.4.0 in compat/, and with later releases in rolling upgrades")
+@pytest.mark.release(reason="CI exchanges vectors with the last release in a rolling upgrade")
 @pytest.mark.parametrize("commit", [V0_4, V0_5, V0_6])
 def test_an_old_pool_works_with_an_earlier_release_beside_nodes_that_shorten_their_vectors(pool, commit):
     """The vectors are long enough to need pages. Each node writes, and is killed as soon as its write is answered."""

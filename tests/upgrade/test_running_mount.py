@@ -38,6 +38,7 @@ def use_every_request(folder):
     wait_for(lambda: list((folder.parent / ".snapshots").iterdir()))
 
 
+@pytest.mark.release(reason="CI upgrades a node under the mount of the last release")
 def test_a_mount_that_copies_hard_links_refuses_an_older_node(pool):
     machine = pool.machine("attic").start(release(V0_5))
     machine.program = CURRENT
@@ -46,6 +47,7 @@ def test_a_mount_that_copies_hard_links_refuses_an_older_node(pool):
     assert done.returncode and "cannot honour --hard-links copy" in " ".join(done.stderr.split())
 
 
+@pytest.mark.release(reason="CI upgrades a node under the mount of the last release")
 def test_extended_attributes_of_the_top_folder_are_unsupported_with_an_older_node(pool):
     machine = pool.machine("attic").start(release(V0_5))
     machine.program = CURRENT
@@ -94,6 +96,7 @@ def test_mounts_and_their_open_files_outlast_the_upgrade_of_their_node(pool, com
     assert "Traceback" not in machine.read_log(), machine.read_log()
 
 
+@pytest.mark.release(reason="CI upgrades a node under the mount of the last release")
 def test_large_attributes_are_refused_beside_a_machine_of_0_3(pool):
     new = pool.machine("attic").start()
     pool.machine("cellar").start(release(V0_3))

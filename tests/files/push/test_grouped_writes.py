@@ -83,6 +83,7 @@ async def test_each_file_of_a_folder_is_pushed_to_its_own_owner(nodes, tmp_path)
             await check_on_one_owner(nodes, path)
 
 
+@pytest.mark.release(reason="a wrong guess costs a move, and no data")
 async def test_the_parts_of_an_upload_share_a_guess_and_sync_sends_no_block_twice(nodes):
     writer = nodes[0]
     await upload_in_parts(writer, "safe/right", leaves_with_anchor_first(8))
@@ -92,6 +93,7 @@ async def test_the_parts_of_an_upload_share_a_guess_and_sync_sends_no_block_twic
     assert sum(sent for _, sent in writer.transport.traffic().values()) < (8 + 4 * 3 + 1) * MIB
 
 
+@pytest.mark.release(reason="a wrong guess costs a move, and no data")
 async def test_a_file_that_is_too_large_for_one_group_is_pushed_to_the_owners_of_each_block(nodes):
     writer, *peers = nodes
     grouped_count = sum(node.room_bytes for node in writer.engine.active_plan.view.nodes) // HEAVY_PARTS // MIB
@@ -103,6 +105,7 @@ async def test_a_file_that_is_too_large_for_one_group_is_pushed_to_the_owners_of
         assert holder.identity.id in [peer.id for peer in owners]
 
 
+@pytest.mark.release(reason="a wrong guess costs a move, and no data")
 async def test_a_version_with_another_group_claims_its_old_blocks_where_they_are(nodes):
     blocks = leaves_with_anchor_first(8)
     await upload_in_parts(nodes[0], "safe/film", blocks)
@@ -123,6 +126,7 @@ async def spill(node, blocks, guess, file_ends=()):
     return transaction
 
 
+@pytest.mark.release(reason="a wrong guess costs a move, and no data")
 async def test_spilled_blocks_have_the_group_of_their_file_and_an_aborted_part_lends_no_anchor(nodes):
     writer, guess, table = nodes[0], GroupGuess(), nodes[0].engine.table
     first, second = leaves_with_anchor_first(30, KIB), leaves_with_anchor_first(30, KIB)

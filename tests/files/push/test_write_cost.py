@@ -92,6 +92,7 @@ async def test_a_pull_waits_for_the_end_of_a_run_of_pushes_but_not_for_ever(node
 
 
 @pytest.mark.parametrize("follows_groups", [True, False])
+@pytest.mark.release(reason="a failure costs speed, and no data")
 async def test_the_table_of_groups_gives_the_owners_that_the_planner_would(nodes, monkeypatch, follows_groups):
     if not follows_groups:
         plan = Rule.plan

@@ -71,6 +71,7 @@ async def test_an_update_that_exceeds_its_quota_ends_no_idle_upload(tmp_path):
 
 
 @pytest.mark.parametrize("limited", ["a", "a/inner"])
+@pytest.mark.release_cases(spare=1, reason="the cases share one rule")
 async def test_an_add_whose_copied_files_exceed_a_quota_takes_no_trash(tmp_path, limited):
     async with Home(tmp_path).node("solo", "40 MB") as node:
         (folder := tmp_path / "a" / "inner").mkdir(parents=True)

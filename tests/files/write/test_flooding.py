@@ -51,6 +51,7 @@ async def test_a_quota_stops_a_flood_and_emptying_the_trash_frees_it(tmp_path):
         await put(node, "backups/new", os.urandom(MB // 2))
 
 
+@pytest.mark.release(reason="CI keeps the flood under a quota")
 async def test_the_room_of_a_flood_without_a_quota_comes_back_at_once(tmp_path):
     async with Home(tmp_path).node("solo", "20 MB") as node:
         await put(node, "other/file", b"precious")
@@ -65,6 +66,7 @@ async def test_the_room_of_a_flood_without_a_quota_comes_back_at_once(tmp_path):
         assert (await node.tree.restore("other/file")).file_count == 1
 
 
+@pytest.mark.release(reason="CI keeps the flood under a quota")
 async def test_the_list_of_files_shrinks_on_a_peer_too(tmp_path, monkeypatch):
     monkeypatch.setattr("ralnode.files.write.write_path._MAINTENANCE_SECONDS", 0.1)
     home = Home(tmp_path)

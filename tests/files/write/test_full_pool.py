@@ -72,6 +72,7 @@ async def reaches(health, *nodes):
 
 
 @pytest.mark.parametrize("capacities", [{"a": 40, "b": 40}, {"a": 41, "b": 40}, {"a": 40, "b": 40, "c": 40}], ids=str)
+@pytest.mark.release_cases(spare=1, reason="the cases differ only in their sizes")
 async def test_equal_machines_that_are_filled_end_full_with_all_copies(tmp_path, capacities):
     async with machines(tmp_path, **capacities) as nodes:
         accepted_bytes = await fill(nodes[0], "films", [3 * MB, 300_000])
@@ -131,6 +132,7 @@ async def test_a_write_that_both_machines_lack_the_room_for_costs_no_trash_that_
         assert large.engine.content_set.trash_bytes == 42 * MB
 
 
+@pytest.mark.release(reason="CI fills equal machines, and unequal ones in the household")
 async def test_three_unequal_machines_are_filled_freed_and_enlarged_by_their_advice(tmp_path):
     async with machines(tmp_path, large=120, middle=40, small=30) as nodes:
         large = nodes[0]
@@ -212,6 +214,7 @@ async def test_a_write_after_a_start_waits_for_unused_replicas_to_be_found(tmp_p
         await put(solo, "film", 25 * MB)
 
 
+@pytest.mark.release(reason="CI fills equal machines, and unequal ones in the household")
 async def test_a_small_full_pool_is_safe_again_after_renames_have_grown_its_log(tmp_path, monkeypatch):
     monkeypatch.setattr("ralnode.files.write.write_path._MAINTENANCE_SECONDS", 2)
     async with machines(tmp_path, a=30, b=30) as nodes:

@@ -299,6 +299,7 @@ async def test_uploads_at_once_are_taken_as_long_as_they_fit(tmp_path: Path) -> 
         await asyncio.gather(*(node.api.tree.stage(_film(2 * MIB, number)) for number in range(22)))
 
 
+@pytest.mark.release(reason="a failure costs memory, and no data")
 async def test_many_uploads_at_once_take_little_memory(tmp_path: Path) -> None:
     async with Home(tmp_path / "home").node("attic", "2 GB") as node:
         tracemalloc.start()

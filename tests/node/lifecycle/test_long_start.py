@@ -98,6 +98,7 @@ async def test_progress_keeps_systemd_waiting_beyond_the_hour(
     assert any("so far" in line for line in manager.messages if line.startswith("STATUS=upgrading index.db"))
 
 
+@pytest.mark.release(reason="CI keeps the start that reports progress")
 async def test_without_progress_systemd_waits_as_long_as_the_node_extends_the_timeout(
     manager: Manager, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -108,6 +109,7 @@ async def test_without_progress_systemd_waits_as_long_as_the_node_extends_the_ti
     assert not manager.killed
 
 
+@pytest.mark.release(reason="CI keeps the start that reports progress")
 async def test_a_start_that_reports_no_progress_times_out(
     manager: Manager, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -170,6 +170,7 @@ async def test_a_planner_is_swapped_in_and_out_and_the_pool_stays_safe_although_
         await until(lambda: copy_count(*nodes) == 2 * BLOCK_COUNT)
 
 
+@pytest.mark.release(reason="CI keeps the usual swap, and those that could cost a copy")
 async def test_the_refusal_names_every_machine_with_its_remedy(lab):
     nodes = [
         await lab.start("a"),
@@ -263,6 +264,7 @@ async def test_a_node_that_has_lost_the_planner_starts_serves_and_keeps_its_copi
     await until(lambda: copy_count(c) < BLOCK_COUNT)
 
 
+@pytest.mark.release(reason="CI keeps the usual swap, and those that could cost a copy")
 async def test_a_laptop_holds_up_no_swap_and_follows_later(lab):
     a, b, laptop = [await lab.start(name) for name in ("a", "b", "laptop")]
     await until(lambda: know_each_other(a, b, laptop))
@@ -332,6 +334,7 @@ async def test_a_planner_whose_build_hangs_does_not_block_the_node(lab, monkeypa
     assert "was not built within" in await refusal(await lab.start("a", build=lab.hang))
 
 
+@pytest.mark.release(reason="CI keeps the usual swap, and those that could cost a copy")
 async def test_a_large_pool_leaves_its_rule_for_a_planner_that_reads_files_and_takes_it_up_again(lab, monkeypatch):
     monkeypatch.setattr("ralnode.engine.placement.plan_scheduler.SMALL_POOL_BLOCKS_MAX", 1)
     lab.mirror.needs_files = True

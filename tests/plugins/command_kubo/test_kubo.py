@@ -237,6 +237,7 @@ def test_a_repository_names_the_address_of_its_kubo(node: Any, serve: Any, tmp_p
 @pytest.mark.parametrize(
     ("given", "header"), [("ann:sesame,/@#", "Basic YW5uOnNlc2FtZSwvQCM="), ("sesame%3A1", "Bearer sesame:1")]
 )
+@pytest.mark.release_cases(spare=1, reason="the cases share one path")
 def test_credentials_are_sent_and_never_shown(node: Any, serve: Any, given: str, header: str) -> None:
     host = serve(FakeKubo({header[:5]: file_of(header.encode() * 100)}, {}), header).removeprefix("http://")
     for url, code, text in [

@@ -11,6 +11,7 @@ NOW_NS = 18 * 10**17
 
 
 @pytest.mark.slow
+@pytest.mark.release(reason="CI keeps the small table")
 def test_with_two_hundred_thousand_marks_the_other_files_still_age():
     times = AccessTimes()
     for number in range(200_000):

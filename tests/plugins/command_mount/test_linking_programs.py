@@ -69,6 +69,7 @@ def test_a_program_brings_in_a_tree_with_links(script, folder, tmp_path):
 
 
 @needs("git", "git")
+@pytest.mark.release(reason="CI tests the links themselves in test_hard_links.py")
 def test_a_local_git_clone_links_its_objects(folder, tmp_path):
     script = """
         git init -q -b main one; echo text > one/file; git -C one add file

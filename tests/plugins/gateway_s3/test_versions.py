@@ -94,6 +94,7 @@ async def test_a_condition_is_about_the_named_version(s3) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("how", ["pages", "shuffled", "at once", "keys"])
+@pytest.mark.release_cases(spare=2, reason="the cases share one path")
 async def test_an_emptied_bucket_can_be_deleted(s3, how) -> None:
     keys = ["a", "a.bak", "d/e/k", "d/k", "gone/k"]
     for key in keys * 2:

@@ -65,6 +65,7 @@ def save_with_damage(repository, script):
     return lambda: pack.write_bytes(sound)
 
 
+@pytest.mark.release(reason="CI keeps an unfinished restore, a path that fails, and the rules that spare snapshots")
 def test_restored_settings_do_not_block_the_repetition(repository, new):
     mend = save_with_damage(repository, b"ralnode set --copies=3 --keep=0 --quota=9B --sync -- letters\n")
     new.add("letters", {"a": b"to be replaced"})
@@ -75,6 +76,7 @@ def test_restored_settings_do_not_block_the_repetition(repository, new):
     assert (found["copies"], found["quota_bytes"], found["sync"]) == (3, 9, True)
 
 
+@pytest.mark.release(reason="CI keeps an unfinished restore, a path that fails, and the rules that spare snapshots")
 def test_giving_up_as_printed_applies_the_settings_and_the_rest_can_follow(repository, new):
     mend = save_with_damage(repository, b"ralnode set --keep=34560000s --quota=9000000B -- letters\n")
     said = repository.shell(new, repository.typed(), code=74)
@@ -114,6 +116,7 @@ def test_a_refused_setting_leaves_the_restore_unfinished(repository, pool):
     assert policy(new, "docs")["keep_seconds"] == 34_560_000
 
 
+@pytest.mark.release(reason="CI keeps an unfinished restore, a path that fails, and the rules that spare snapshots")
 def test_restored_limits_do_not_block_an_overwrite_of_equal_files(repository, new):
     files = {"small": b"the same", "large": os.urandom(1_500_000)}
     script = b"ralnode set --copies=3 --quota=9B --sync -- letters\n"
@@ -129,6 +132,7 @@ def test_restored_limits_do_not_block_an_overwrite_of_equal_files(repository, ne
     assert re.findall("Could not restore (.*?):", done.stderr) == ["letters/small"]
 
 
+@pytest.mark.release(reason="CI keeps an unfinished restore, a path that fails, and the rules that spare snapshots")
 def test_a_withheld_setting_lets_the_restore_finish_and_is_applied_as_printed(repository, new):
     script = b"ralnode set --copies=1 -- 'my docs'\nralnode set --priority=1 -- gone\n"
     repository.save({"my docs/a": b"a"}, records={SCRIPT_NAME: script})
@@ -140,6 +144,7 @@ def test_a_withheld_setting_lets_the_restore_finish_and_is_applied_as_printed(re
     assert policy(new, "my docs")["copies"] == 1
 
 
+@pytest.mark.release(reason="CI keeps an unfinished restore, a path that fails, and the rules that spare snapshots")
 def test_a_replacement_pool_hides_neither_files_nor_users_and_carries_the_lost_pool_on(repository, pool, new):
     old = pool.machine("old").start()
     old.add("home", {"a": b"a"})
@@ -182,6 +187,7 @@ def test_a_remedy_leaves_out_the_repository_of_offsite_env_whose_address_has_a_p
     assert new.read("home") == {"a": b"a", "b": b"b"}
 
 
+@pytest.mark.release(reason="CI keeps an unfinished restore, a path that fails, and the rules that spare snapshots")
 def test_untagged_snapshots_belong_to_the_first_tagged_pool_unless_the_owner_says_otherwise(repository, new):
     untagged = repository.save_household(new)
     new.add("note", b"new")
@@ -192,6 +198,7 @@ def test_untagged_snapshots_belong_to_the_first_tagged_pool_unless_the_owner_say
     assert users(new) == ["ann"]
 
 
+@pytest.mark.release(reason="CI keeps an unfinished restore, a path that fails, and the rules that spare snapshots")
 def test_a_resumed_restore_of_untagged_snapshots_still_takes_their_users(repository, new):
     repository.save_household(new)
     new.add("docs", b"a file in place of the folder")
@@ -219,6 +226,7 @@ def test_a_restore_names_the_newer_snapshot_that_it_passes_over_and_takes_it_as_
     assert new.read("docs") == {"a": b"changed", "b": b"new"}
 
 
+@pytest.mark.release(reason="CI keeps an unfinished restore, a path that fails, and the rules that spare snapshots")
 def test_an_early_snapshot_carries_on_all_the_pools_that_its_own_has_carried_on(repository, new):
     first = repository.save({"a": b"a"}, tag="complete,pool-first")
     early = repository.save({"b": b"b"}, tag="complete,pool-second")
@@ -230,6 +238,7 @@ def test_an_early_snapshot_carries_on_all_the_pools_that_its_own_has_carried_on(
     assert users(new) == []
 
 
+@pytest.mark.release(reason="CI keeps an unfinished restore, a path that fails, and the rules that spare snapshots")
 def test_a_restore_without_users_names_the_readers_and_does_not_carry_the_pool_on(repository, new):
     repository.save({"home/ann/a": b"a"}, tag="complete,pool-0123abcd")
     new.add("other", {"a": b"a"})
@@ -261,6 +270,7 @@ def test_the_manuals_forget_spares_the_snapshots_of_a_lost_pool_and_thins_those_
     assert len(left - spared) <= 1  # restic 0.17 keeps a group's oldest snapshot too
 
 
+@pytest.mark.release(reason="CI keeps an unfinished restore, a path that fails, and the rules that spare snapshots")
 def test_dates_that_the_mount_of_restic_cannot_show_come_back(repository, pool, new):
     dates = {"1601": -11_644_473_600 * 10**9, "1969": -1_500_000_001, "2300": 10_413_792_000 * 10**9 + 5}
     dates |= zip(("\udcf6", "\udcf7", "\udcf8"), (dates["1601"], dates["2300"], 10**18), strict=True)
@@ -277,6 +287,7 @@ def test_dates_that_the_mount_of_restic_cannot_show_come_back(repository, pool, 
 
 
 @pytest.mark.needs_plugin("watch")
+@pytest.mark.release(reason="CI keeps an unfinished restore, a path that fails, and the rules that spare snapshots")
 def test_the_remaining_steps_work_as_printed(repository, pool):
     new = pool.machine("new", joins=False)
     new.config.write_text(re.sub("sources_dir = .*", "", new.config.read_text()))  # a blank machine watches nothing

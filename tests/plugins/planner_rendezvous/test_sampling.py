@@ -88,6 +88,7 @@ def test_few_blocks_beside_many_keep_their_priority() -> None:
     ("room", "copies", "zones"),
     [(4.0, 2, []), (1.5, 2, []), (3.3, 3, ["a", "b", "c", "d", "e"]), (3.0, 3, ["a", "b"]), (2.04, 2, ["a", ""])],
 )
+@pytest.mark.release_cases(spare=2, reason="the cases differ only in the pool")
 def test_the_sieve_lets_no_block_of_mine_fall_through(room: float, copies: int, zones: list[str]) -> None:
     view = make_view([1 + n * n % 37 for n in range(40)], make_blocks(1, 300_000, copies=copies), room, zones=zones)
     found = Scheme.of(view)

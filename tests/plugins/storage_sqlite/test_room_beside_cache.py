@@ -25,6 +25,7 @@ async def test_a_store_that_small_blocks_have_passed_through_offers_the_room_of_
 
 
 @pytest.mark.parametrize("size_bytes", [16, 200])
+@pytest.mark.release_cases(spare=1, reason="the cases differ only in their sizes")
 async def test_the_room_that_is_offered_beside_tiny_cached_blocks_can_be_filled(open_store, size_bytes):
     store = await open_store(capacity_bytes=30_000_000)
     await pass_through(store, 15_000, size_bytes)

@@ -111,6 +111,7 @@ def test_unzip_restores_names_dates_modes_links_and_empty_folders(tmp_path: Path
 
 
 @pytest.mark.slow
+@pytest.mark.release(reason="CI keeps the archives of the usual size")
 def test_more_than_65535_members_are_all_there(tmp_path: Path) -> None:
     save(tmp_path / "a.zip", dict.fromkeys(map(str, range(66_000)), file(b"x")))
     assert unzip("-p", tmp_path / "a.zip") == b"x" * 66_000

@@ -93,6 +93,7 @@ def test_a_folder_is_not_up_to_date_while_it_has_the_only_bytes_of_a_file(machin
     assert machine.read("films") == files
 
 
+@pytest.mark.release(reason="a failure costs speed, and no data")
 def test_adding_or_removing_a_folder_does_not_count_the_copies_of_other_folders(machine):
     cannot_count = (
         "import runpy; from ralnode_watch.folder import FolderWatcher; "

@@ -149,8 +149,8 @@ def name_of(line):
     return f"{line.command.split()[2]} on {line.machine}"
 
 
-CI_CASES = ("no mistake", "firewall", "files before joining", "disk mounted late")
-"""The cases that CI runs."""
+CI_CASES = ("files before joining", "disk mounted late")
+"""The cases that CI runs, because these mistakes put files at risk."""
 
 
 class Owner:
