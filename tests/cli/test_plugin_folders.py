@@ -45,7 +45,6 @@ def run(folder, *command):
 
 
 @pytest.mark.parametrize("line", ["hello", "plugins", "plan simulate --planner mine --nodes 1TB,1TB --files 1GB"])
-@pytest.mark.release_cases(spare=1, reason="the cases differ only in the kind of folder")
 def test_loading_writes_nothing_into_a_plugin_folder(folder, line):
     assert "refuse" not in run(folder, *SOURCE, "plugins", "new", "planner", "mine", "--into", folder)
     before = set(folder.rglob("*"))

@@ -176,7 +176,7 @@ def test_get_restores_names_and_link_targets_of_any_bytes(here: Cli) -> None:
 
 
 @pytest.mark.needs_plugin("import")
-@pytest.mark.release(reason="CI tests the same behaviour through the control socket")
+@pytest.mark.release(reason="CI tests the spellings in namespace/test_paths.py")
 def test_commands_find_a_name_by_its_other_spelling(here: Cli) -> None:
     stored, typed = "Ko\u0308ln", "K\xf6ln"
     (here.home / stored).mkdir()
@@ -451,7 +451,7 @@ def test_the_index_is_made_anew_while_the_node_is_stopped(new_node: Callable[...
     assert same(node.folder / "f", node.folder / "g")
 
 
-@pytest.mark.release(reason="CI tests the same behaviour through the control socket")
+@pytest.mark.release(reason="CI tests the lock in identity/test_data_dir.py")
 def test_a_second_node_on_the_same_data_is_refused(node: CliNode, here: Cli) -> None:
     result = here("run", "--data", node.folder / "data", "--port", "0", "--gossip-port", "0", "--page-port", "0")
     assert result.code in (69, 74)

@@ -32,7 +32,6 @@ def pool():
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("name", CHANGES)
-@pytest.mark.release_cases(spare=2, reason="a failure costs speed, and no data")
 def test_a_small_change_waits_for_only_the_fsyncs_that_its_promise_needs(pool, name):
     (needed_count, change), counts = CHANGES[name], []
     for seconds in PATIENCE_SECONDS:

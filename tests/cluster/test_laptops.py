@@ -35,7 +35,6 @@ def report_on(node):
     return next(each.laptop for each in node.status().nodes if each.laptop)
 
 
-@pytest.mark.release(reason="CI tests laptops in the simulator, and keeps the other tests here")
 async def test_a_laptop_stores_more_than_it_has_room_for_and_is_never_one_of_the_copies(tmp_path):
     home = Home(tmp_path)
     async with machine(home, "nas") as nas, machine(home, "attic") as attic, joined_laptop(home, nas, attic) as laptop:

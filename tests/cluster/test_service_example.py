@@ -88,7 +88,6 @@ def test_the_example_reports_a_stale_backup_until_a_new_file_arrives(node):
     assert "\nfreshness_stale_folders 0" in fetch(node, "/metrics")
 
 
-@pytest.mark.release(reason="it concerns only the manual's example of a plugin")
 def test_a_problem_without_a_text_is_shown_once_in_the_words_of_its_plugin(node):
     start_with(node, example("python") + "Freshness.problems = lambda self: [Problem(STALE.kind, 2)]\n")
     del node.env["RALNODE_PLUGINS_DIR"]  # only the node has the plugin

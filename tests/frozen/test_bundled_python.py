@@ -68,7 +68,6 @@ def test_openssl_time_zones_and_terminals_use_the_hosts_files(found):
     assert (found["colours"], found["xml"]) == (8, "text")
 
 
-@pytest.mark.release(reason="it changes only with the bundled Python")
 def test_the_product_uses_no_system_name_that_this_python_lacks(found):
     """The bundled Python is built against old headers, so it lacks some constants and calls of the tests' Python."""
     root = Path(__file__).parents[2]

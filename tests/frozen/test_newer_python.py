@@ -76,7 +76,6 @@ def test_a_plugin_compiled_for_another_python_gets_advice(frozen):
 
 
 @pytest.mark.needs_plugin("import")
-@pytest.mark.release(reason="it changes only with the bundled Python")
 def test_every_client_trusts_a_home_made_authority_and_no_other(run_node, frozen, tmp_path, monkeypatch):
     authority, trusted = make_plain_authority(tmp_path / "ours")
     _, foreign = make_plain_authority(tmp_path / "theirs")

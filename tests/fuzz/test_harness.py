@@ -9,7 +9,7 @@ import pytest
 from parsers import message_checks
 from parsers.decoders import CHECKS
 
-pytestmark = pytest.mark.release_cases(spare=1)
+pytestmark = pytest.mark.release_cases(spare=1, reason="one target shows that the fuzzer still runs")
 
 
 @pytest.mark.timeout(180)  # instrumenting the modules of a node takes a minute on a busy machine

@@ -93,7 +93,7 @@ def steps_of_changes(writer, peer):
         ("top-level names", False, True),
     ],
 )
-@pytest.mark.release_cases(spare=1, reason="further seeds and sizes")
+@pytest.mark.release_cases(spare=1, reason="a failure costs speed, and no data")
 def test_a_change_takes_no_more_steps_among_more_equal_files(place, has_settings, is_trash):
     few, many = (
         steps_of_changes(*filled(count, PLACES[place], has_settings=has_settings, is_trash=is_trash))
@@ -177,7 +177,7 @@ def live_through(seed, monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
-@pytest.mark.release_cases(spare=3, reason="further seeds and sizes")
+@pytest.mark.release_cases(spare=3, reason="further random histories")
 def test_common_contents_are_described_and_erased_exactly_as_by_reading_all_their_rows(seed, monkeypatch):
     monkeypatch.setattr(content_refs, "COMMON_ROWS_MIN", 10**9)
     plain = live_through(seed, monkeypatch)

@@ -137,7 +137,6 @@ async def assert_kept_apart(node, private):
 
 
 @pytest.mark.parametrize("way", UNCHECKED_WAYS)
-@pytest.mark.release_cases(spare=2, reason="the cases share one rule")
 async def test_a_lone_node_with_a_file_is_kept_apart_until_it_has_a_secret_of_its_own(tmp_path, private, way):
     async with Home(tmp_path).node("fresh") as fresh:
         await open_up(fresh)

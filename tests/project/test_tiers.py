@@ -103,21 +103,23 @@ def test_every_invariant_and_every_past_loss_of_data_names_its_tests(kind, headi
     assert [item for item in items if not item.startswith(texts)] == [], f"give each a [[{kind}]] in tests/tiers.toml"
 
 
-def ways_in():
+def access_rows():
     """Return the first cell of each row of the table "Who gets in", without the markup of its links."""
     table = (DOCS / "security.md").read_text().split("|---|\n")[1].partition("\n\n")[0]
     return [re.sub(r"\[(.*?)\]\(.*?\)", r"\1", row.split("|")[1].strip()) for row in table.splitlines()]
 
 
 def formats():
-    return [heading.partition(":")[0] for heading in re.findall(r"(?m)^## (.*)", (DOCS / "format.md").read_text())]
+    return re.findall(r"(?m)^## (.*)", (DOCS / "format.md").read_text())
 
 
 def recordings():
     return [folder.name for folder in (tiers.TESTS / "compat").glob("[a-z]*/")]
 
 
-@pytest.mark.parametrize(("kind", "list_items"), [("access", ways_in), ("format", formats), ("interface", recordings)])
+@pytest.mark.parametrize(
+    ("kind", "list_items"), [("access", access_rows), ("format", formats), ("interface", recordings)]
+)
 def test_every_way_in_every_format_and_every_recorded_interface_names_its_tests(kind, list_items):
     texts = {each.text for each in tiers.Table.load().promises if each.kind == kind and each.tests}
     items = list_items()

@@ -27,7 +27,6 @@ def grouped_cluster(seed, node_count, parts):
 
 
 @pytest.mark.slow
-@pytest.mark.release_cases(spare=1, reason="further seeds")
 def test_each_file_is_whole_on_two_nodes_also_after_a_restart(parts):
     c = grouped_cluster(1, 4, parts)
     sources = [c.add_source("n0", 12, name=f"film {number}") for number in range(5)]

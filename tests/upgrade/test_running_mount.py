@@ -96,7 +96,7 @@ def test_mounts_and_their_open_files_outlast_the_upgrade_of_their_node(pool, com
     assert "Traceback" not in machine.read_log(), machine.read_log()
 
 
-@pytest.mark.release(reason="CI upgrades a node under the mount of the last release")
+@pytest.mark.release(reason="it concerns only pools that still have a machine of 0.3.0")
 def test_large_attributes_are_refused_beside_a_machine_of_0_3(pool):
     new = pool.machine("attic").start()
     pool.machine("cellar").start(release(V0_3))

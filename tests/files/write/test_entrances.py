@@ -167,7 +167,7 @@ def trash_is_old(monkeypatch):
     monkeypatch.setattr("ralnode.namespace.retention.eviction.STALE_MS", 0)
 
 
-@pytest.mark.release_cases(spare=2)
+@pytest.mark.release_cases(spare=2, reason="all entrances share the write path")
 def test_files_get_the_configured_copies_and_no_write_resets_a_setting(case):
     assert case.await_copies()["copies"] == 3
     case.set(copies=1, priority=4)
@@ -196,7 +196,7 @@ def test_an_overwrite_keeps_the_owner_and_the_attributes_of_other_entrances(case
     assert facts.mode == 0o600 or case.entrance in ("cli", "watcher")  # these two state the local file's mode
 
 
-@pytest.mark.release_cases(spare=2)
+@pytest.mark.release_cases(spare=2, reason="all entrances share the write path")
 def test_a_file_may_be_larger_than_the_node(case):
     case.set(copies=2)
     data = case.write(25 * MB)
@@ -205,7 +205,7 @@ def test_a_file_may_be_larger_than_the_node(case):
     assert case.pool.doors.read(case.path) == data
 
 
-@pytest.mark.release_cases(spare=2)
+@pytest.mark.release_cases(spare=2, reason="all entrances share the write path")
 def test_the_oldest_trash_gives_way_and_no_more(case, trash_is_old):
     case.set(copies=3)
     case.make_trash(7 * MB, MB)
@@ -218,7 +218,7 @@ def test_the_oldest_trash_gives_way_and_no_more(case, trash_is_old):
         case.pool.run(case.node.tree.versions("other/0"))
 
 
-@pytest.mark.release_cases(spare=2)
+@pytest.mark.release_cases(spare=2, reason="all entrances share the write path")
 def test_a_full_pool_refuses_and_keeps_trash_that_would_not_help(case, trash_is_old, monkeypatch):
     # Parts are judged as they arrive, and the trash could help a small one: here the first is too large already.
     monkeypatch.setattr("pools.entrances._PART_BYTES", 21 * MB)
@@ -235,7 +235,7 @@ def test_a_full_pool_refuses_and_keeps_trash_that_would_not_help(case, trash_is_
     assert case.node.engine.content_set.trash_bytes == MB
 
 
-@pytest.mark.release_cases(spare=1)
+@pytest.mark.release_cases(spare=1, reason="all entrances share the write path")
 def test_repeated_blocks_and_zeros_need_no_room_and_cost_no_trash(case, trash_is_old):
     case.set(copies=3)
     case.make_trash(MB // 10)
@@ -249,7 +249,7 @@ def test_repeated_blocks_and_zeros_need_no_room_and_cost_no_trash(case, trash_is
     assert case.pool.run(case.node.tree.versions("other/0"))[0].size_bytes == MB // 10
 
 
-@pytest.mark.release_cases(spare=1)
+@pytest.mark.release_cases(spare=1, reason="all entrances share the write path")
 @pytest.mark.parametrize("size_bytes", [200_000, 3 * MB])
 def test_a_quota_refuses(case, size_bytes):
     case.set(quota_bytes=100_000)
@@ -289,7 +289,7 @@ def test_sync_answers_once_all_have_the_file_and_refuses_with_too_few_machines(c
     assert case.pool.doors.read(case.path) == data
 
 
-@pytest.mark.release_cases(spare=2)
+@pytest.mark.release_cases(spare=2, reason="all entrances share the write path")
 def test_an_aborted_write_leaves_nothing(case, monkeypatch):
     def break_off(*_):
         raise BrokenOffError("given up")

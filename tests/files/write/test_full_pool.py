@@ -214,7 +214,7 @@ async def test_a_write_after_a_start_waits_for_unused_replicas_to_be_found(tmp_p
         await put(solo, "film", 25 * MB)
 
 
-@pytest.mark.release(reason="CI fills equal machines, and unequal ones in the household")
+@pytest.mark.release(reason="it concerns only tiny pools, and a failure would show in their status")
 async def test_a_small_full_pool_is_safe_again_after_renames_have_grown_its_log(tmp_path, monkeypatch):
     monkeypatch.setattr("ralnode.files.write.write_path._MAINTENANCE_SECONDS", 2)
     async with machines(tmp_path, a=30, b=30) as nodes:

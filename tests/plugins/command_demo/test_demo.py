@@ -54,7 +54,6 @@ def wait_for_nodes(demo: subprocess.Popen[str], folder: Path) -> dict[int, str]:
 
 
 @pytest.mark.needs_plugin("watch")
-@pytest.mark.release(reason="the hosted workflow runs the demo, and the demo holds no user's data")
 def test_the_demo_shows_that_nothing_is_lost(cli: Cli, place: Path) -> None:
     demo = cli.start(*SMALL, "--folder", place, "--json")
     out, err = demo.communicate(timeout=140)

@@ -54,7 +54,6 @@ def test_the_guide_makes_the_mount_of_the_recipe():
     assert command in (DOCS / "guide/devices.md").read_text()
 
 
-@pytest.mark.release(reason="CI restarts mounts in test_retries.py")
 def test_a_read_only_volume_survives_a_restart_a_crash_and_a_late_start_of_the_mount(node, machine):
     add_film(node, "wedding.txt", b"vows")
     machine.follow("mount unit")

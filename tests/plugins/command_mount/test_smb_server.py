@@ -91,7 +91,7 @@ def snapshot_of_now():
     return time.strftime("@GMT-%Y.%m.%d-%H.%M.%S", time.gmtime(second))
 
 
-@pytest.mark.release
+@pytest.mark.release(reason="CI keeps the tests of who gets in")
 def test_a_file_is_stored_renamed_fetched_and_deleted(server):
     content = os.urandom(3_000_000)
     (server.samba.state / "film").write_bytes(content)
@@ -105,7 +105,7 @@ def test_a_file_is_stored_renamed_fetched_and_deleted(server):
     wait_for(lambda: not (server.whole / "photos/trip").exists())
 
 
-@pytest.mark.release
+@pytest.mark.release(reason="CI keeps the tests of who gets in")
 def test_a_previous_version_is_listed_and_read(server):
     server.put("letter", "the first draft")
     snapshot_of_now()
@@ -123,7 +123,6 @@ def test_guests_and_other_accounts_are_refused_but_keep_the_other_share(server, 
     assert "for everybody" in server.run("get notice -", "public", user)
 
 
-@pytest.mark.release
 def test_links_and_snapshots_do_not_lead_out_of_the_folder(server):
     server.put("secret", "of the neighbour", "photos2")
     server.put("own", "of this share")
@@ -143,7 +142,7 @@ def test_links_and_snapshots_do_not_lead_out_of_the_folder(server):
     assert "photos2" not in server.run(f"ls {snapshot}/*; ls .snapshots/*")
 
 
-@pytest.mark.release
+@pytest.mark.release(reason="CI keeps the tests of who gets in")
 def test_a_small_stream_is_kept_and_a_large_one_is_refused(server):
     server.put("tagged", "text")
     assert "NT_STATUS" not in server.put("tagged:small", "a remark")
@@ -151,14 +150,14 @@ def test_a_small_stream_is_kept_and_a_large_one_is_refused(server):
     assert "a remark" in server.run("get tagged:small -")
 
 
-@pytest.mark.release
+@pytest.mark.release(reason="CI keeps the tests of who gets in")
 def test_odd_names_stay_text(server):
     assert "NT_STATUS" not in server.put("note", "odd", ODD_SHARE)
     wait_for_text(server.whole / ODD_FOLDER / "note", "odd")
 
 
 @pytest.mark.parametrize("end", [Mount.stop, Mount.kill])
-@pytest.mark.release
+@pytest.mark.release(reason="CI keeps the tests of who gets in")
 def test_while_the_mount_is_down_clients_get_an_error(server, end):
     mount, share = server.mounts["photos2"], "photos2"
     server.put("kept", "still here", share)
@@ -173,7 +172,7 @@ def test_while_the_mount_is_down_clients_get_an_error(server, end):
     assert "still here" in server.run("get kept -", share)
 
 
-@pytest.mark.release
+@pytest.mark.release(reason="CI keeps the tests of who gets in")
 def test_a_connected_client_writes_nothing_below_a_stopped_mount_and_is_cut_off_by_the_next(server):
     mount, state = server.mounts["photos2"], server.samba.state
     (state / "upload").write_text("text")
@@ -201,7 +200,7 @@ def test_a_connected_client_writes_nothing_below_a_stopped_mount_and_is_cut_off_
     "arguments",
     [["x", "--name", "PUB lic"], ["other/photos"], [OTHER_USER], ["photos/a-file"]],
 )
-@pytest.mark.release
+@pytest.mark.release(reason="CI keeps the tests of who gets in")
 def test_a_taken_name_or_a_file_is_refused(server, arguments, capsys):
     server.put("a-file", "text")
     before = server.places.shares_config.read_text(), installed_shares(server.places)
@@ -219,7 +218,7 @@ def test_a_removed_share_is_gone_and_the_others_stay(server):
     assert (server.places.samba_config.read_text(), server.places.shares_config.read_text()) == before
 
 
-@pytest.mark.release
+@pytest.mark.release(reason="CI keeps the tests of who gets in")
 def test_a_configuration_that_testparm_rejects_stays_as_it_is(server, tmp_path, monkeypatch, capsys):
     places = make_host(tmp_path, monkeypatch)
     places.samba_config.write_text("[global]\nsecurity = nonsense\n")

@@ -52,7 +52,7 @@ def wait_for_end(session):
     wait_for(lambda: "NT_STATUS" in session("ls"), what="the end of the session")
 
 
-@pytest.mark.release
+@pytest.mark.release(reason="CI keeps the tests of who gets in")
 def test_enable_names_open_shares_and_users_who_must_sign_in_first(node, machine):
     assert "without `valid users`: homes, public" in machine.said_at_enable
     assert "'early' cannot use SMB: they need a new sign-in" in machine.said_at_enable
@@ -62,7 +62,7 @@ def test_enable_names_open_shares_and_users_who_must_sign_in_first(node, machine
     assert node.read("early/note") == b"a note"
 
 
-@pytest.mark.release
+@pytest.mark.release(reason="CI keeps the tests of who gets in")
 def test_a_user_signs_in_with_accents_and_sees_only_their_own_shares(machine, add_user):
     def listed(login):
         lines = machine.run("smbclient", "-gL", "127.0.0.1", f"-p{machine.port}", f"-U{login}").split("\n")
@@ -98,7 +98,6 @@ def test_taking_access_away_ends_only_that_users_sessions(node, machine, add_use
     assert can_write(machine, "family", name, "another password") == (name == "reset")
 
 
-@pytest.mark.release
 def test_a_moved_right_closes_its_old_share_for_good_and_spares_the_users_other_shares(node, machine, add_user):
     add_user("busy", "old", "own")
     with machine.session("old", "busy", PASSWORD) as old, machine.session("own", "busy", PASSWORD) as own:
@@ -109,7 +108,6 @@ def test_a_moved_right_closes_its_old_share_for_good_and_spares_the_users_other_
         assert "putting file" in own("put note")
 
 
-@pytest.mark.release
 def test_a_link_in_place_of_a_shared_folder_leads_nowhere(node, machine, add_user):
     add_user("linker", "linked")
     node.add("private", {"secret": b"the secret"})
@@ -125,7 +123,7 @@ def test_local_accounts_reach_neither_the_mount_nor_the_key(machine):
         assert "Permission denied" in machine.run(*command, check=False)
 
 
-@pytest.mark.release
+@pytest.mark.release(reason="CI keeps the tests of who gets in")
 def test_a_name_that_samba_knows_keeps_its_account(node, machine, add_user):
     node.client.command("user_add", {"name": "otto", "password": PASSWORD, "admin": True})
     add_user("games", "games")
@@ -135,7 +133,6 @@ def test_a_name_that_samba_knows_keeps_its_account(node, machine, add_user):
     assert "the pool's user of that name" in machine.ralnode("smb", "add", "other", "--user=games", check=False)
 
 
-@pytest.mark.release
 def test_ten_wrong_passwords_lock_an_account(machine, add_user):
     add_user("guessed", "guessed")
     wait_for(lambda: "LOCKED_OUT" in machine.smb("guessed", "guessed", "a guess", "ls"))
@@ -157,7 +154,7 @@ def broken(part, node, machine):
 
 
 @pytest.mark.parametrize("part", ["pdbedit", "smbstatus", "smbcontrol", "node"])
-@pytest.mark.release
+@pytest.mark.release_cases(spare=1, reason="each failing part closes the shares in the same way")
 def test_the_shares_are_closed_while_a_change_cannot_be_learned_or_applied(node, machine, add_user, part):
     add_user(part, "family")
     with machine.session("family", part, PASSWORD) as session, broken(part, node, machine):
@@ -181,7 +178,7 @@ def test_the_shares_are_closed_without_the_helper(machine, add_user):
     assert can_write(machine, machine.wait_for_share("family", "patient"), "patient")
 
 
-@pytest.mark.release
+@pytest.mark.release(reason="CI keeps the tests of who gets in")
 def test_both_kinds_of_shares_follow_a_renamed_folder(node, machine, add_user):
     add_user("mover", "before/inner")
     machine.ralnode("smb", "add", "before/inner", "--user=otto", "--name=fixed")
@@ -199,7 +196,7 @@ def test_both_kinds_of_shares_follow_a_renamed_folder(node, machine, add_user):
     assert not can_write(machine, "fixed", "mover") and not can_write(machine, share, "otto", "otto's own")
 
 
-@pytest.mark.release
+@pytest.mark.release(reason="CI keeps the tests of who gets in")
 def test_time_machine_gets_only_a_new_folder(node, machine):
     def add(folder):
         return machine.ralnode("smb", "add", folder, "--user=otto", "--time-machine", "--quota=50MiB", check=False)
@@ -216,7 +213,7 @@ def test_time_machine_gets_only_a_new_folder(node, machine):
     assert "fruit:time machine = yes" in machine.run("testparm", "-s", "--section-name=mac")
 
 
-@pytest.mark.release
+@pytest.mark.release(reason="CI keeps the tests of who gets in")
 def test_a_failed_enable_and_disable_leave_the_machine_as_it_was():
     def describe():
         listing = "cat /etc/passwd /etc/group /etc/samba/*; find /mnt /etc/systemd/system /var/lib/samba/ralnode"

@@ -144,7 +144,6 @@ def test_a_withheld_setting_lets_the_restore_finish_and_is_applied_as_printed(re
     assert policy(new, "my docs")["copies"] == 1
 
 
-@pytest.mark.release(reason="CI keeps an unfinished restore, a path that fails, and the rules that spare snapshots")
 def test_a_replacement_pool_hides_neither_files_nor_users_and_carries_the_lost_pool_on(repository, pool, new):
     old = pool.machine("old").start()
     old.add("home", {"a": b"a"})
@@ -226,7 +225,6 @@ def test_a_restore_names_the_newer_snapshot_that_it_passes_over_and_takes_it_as_
     assert new.read("docs") == {"a": b"changed", "b": b"new"}
 
 
-@pytest.mark.release(reason="CI keeps an unfinished restore, a path that fails, and the rules that spare snapshots")
 def test_an_early_snapshot_carries_on_all_the_pools_that_its_own_has_carried_on(repository, new):
     first = repository.save({"a": b"a"}, tag="complete,pool-first")
     early = repository.save({"b": b"b"}, tag="complete,pool-second")
@@ -238,7 +236,6 @@ def test_an_early_snapshot_carries_on_all_the_pools_that_its_own_has_carried_on(
     assert users(new) == []
 
 
-@pytest.mark.release(reason="CI keeps an unfinished restore, a path that fails, and the rules that spare snapshots")
 def test_a_restore_without_users_names_the_readers_and_does_not_carry_the_pool_on(repository, new):
     repository.save({"home/ann/a": b"a"}, tag="complete,pool-0123abcd")
     new.add("other", {"a": b"a"})

@@ -182,7 +182,7 @@ def test_a_tilde_is_not_taken_for_the_name_of_a_folder(line):
 
 @pytest.mark.slow
 @needs_tools
-@pytest.mark.release(reason="CI keeps the reading of the file")
+@pytest.mark.release(reason="a failure would make the copy fail visibly, and only with this rare variable")
 def test_restic_host_reaches_no_restic_of_a_copy_a_restore_or_a_typed_command(tmp_path):
     """From 0.17.0 on, restic would see only the snapshots of that host. The stand-in makes any version notice it."""
     repository = Repository(tmp_path)

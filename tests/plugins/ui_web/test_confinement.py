@@ -110,7 +110,6 @@ def test_no_thread_of_a_decoder_can_touch_a_file_or_another_process(tmp_path):
     ],
     ids=["no seccomp", "another processor", "an earlier thread"],
 )
-@pytest.mark.release_cases(spare=1, reason="the cases share one path")
 def test_a_decoder_that_cannot_be_confined_decodes_nothing_and_says_why(tmp_path, preparation, reason):
     imports = "import platform, signal, threading; from ralnode_ui_web import confinement, thumbnail_worker"
     answer = ask_worker(tmp_path, f"{imports}\n{preparation}", b"GIF89a").decode()

@@ -134,7 +134,6 @@ async def test_keys_and_other_users_files_are_listed_until_they_are_asked_for(an
 
 
 @pytest.mark.parametrize("fault", ["down", "hangs", "killed while it scans", "killed while it reads"])
-@pytest.mark.release_cases(spare=2, reason="the cases share one path")
 async def test_a_failing_reader_shows_in_the_status_and_never_as_deleted_files(lab, monkeypatch, fault):
     with running_reader() as reader:
         os.chown(lab.path, ANNA, ANNA)
