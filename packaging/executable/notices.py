@@ -165,7 +165,7 @@ def conda_packages(files: set[Path]) -> Iterator[Component]:
         package = json.loads(record.read_bytes())
         if bundled := sorted(files & {prefix / name for name in package["files"]}):
             name, version = package["name"], package["version"]
-            folder = prefix / "licences" / record.stem  # python.sh copies the texts of the pinned Python here
+            folder = prefix / "licences" / record.stem  # support/python.sh copies the texts of the pinned Python here
             if not folder.is_dir() and (cached := package.get("extracted_package_dir")):
                 folder = Path(cached, "info/licenses")
             texts = sorted(file for file in folder.rglob("*") if file.is_file())

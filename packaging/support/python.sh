@@ -1,4 +1,4 @@
-# Sourced by the scripts in packaging/: finds Python >= 3.11 with venv and makes a virtual environment with this checkout in it.
+# Sourced by the scripts that need Python: finds Python >= 3.11 with venv and makes a virtual environment with this checkout in it.
 # Every library comes from the lock file, which packaging/lock writes.
 # Usage: . packaging/support/python.sh; prepare_environment DIR EXTRAS [PIP_OPTION...]
 LOCK=packaging/requirements.lock
@@ -27,7 +27,7 @@ install_pinned_python() ( # PROCESSOR FOLDER: the folder is relative to the chec
     echo "installing the pinned Python from conda-forge into $2 ..."
     # shellcheck disable=SC2086 # several arguments
     from_conda_forge "$prefix" --no-pyc --log-level error $packages || exit
-    # notices.py needs the licence texts. The package cache may be emptied, and an emulated build cannot see it.
+    # executable/notices.py needs the licence texts. The package cache may be emptied, and an emulated build cannot see it.
     mkdir "$prefix/licences" || exit
     sed -n 's/^ *"extracted_package_dir": "\(.*\)",$/\1/p' "$prefix"/conda-meta/*.json | while read -r cached; do
         [ ! -d "$cached/info/licenses" ] || cp -R "$cached/info/licenses" "$prefix/licences/${cached##*/}" || exit

@@ -21,6 +21,7 @@ from inotify_simple import INotify, flags
 from ralnode.files.ingest.file_index import join_local, split_local
 from ralnode.util.folders import is_within
 from ralnode.util.ticks import seconds_to_tick
+from ralnode_watch.model import TOP
 
 MOMENT_SECONDS: Final = 1.0
 """The longest time for which a name may be free before its file counts as deleted. An editor that saves by renaming
@@ -120,7 +121,7 @@ class InotifyMonitor:
         gone, self._gone = self._gone | {path for path, since in self.vanished.items() if since < limit}, set()
         for path in gone:
             self.vanished.pop(path, None)
-        self.dirty |= gone - {b""}
+        self.dirty |= gone - {TOP}
         self._deleted = {kind: path for kind, path in self._deleted.items() if path in self.vanished or path in gone}
         return gone
 
@@ -137,10 +138,10 @@ class InotifyMonitor:
                 if name:
                     self._record_event(join_local(directory, os.fsencode(name)), mask, earliest, is_removal=is_removal)
                 elif mask & flags.DELETE_SELF and not directory:
-                    self._gone.add(b"")
+                    self._gone.add(TOP)
                     self.has_gap = True
                 elif mask & flags.MOVE_SELF and not directory:  # another folder may have taken its place
-                    self.reported[b""] = False
+                    self.reported[TOP] = False
             if mask & flags.IGNORED:
                 with self._lock:
                     self._directories.pop(handle, None)

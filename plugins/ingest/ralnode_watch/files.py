@@ -23,6 +23,7 @@ from ralnode.localfs.model import FILE, SYMLINK, Item
 from ralnode.localfs.walk import local_item
 from ralnode.util.folders import is_within
 from ralnode_watch.events import add_watch
+from ralnode_watch.model import TOP
 from ralnode_watch.privacy import Privacy, check_not_data_folder
 
 
@@ -97,7 +98,7 @@ class DirectFiles:
     def __init__(self, folder: WatchedFolder) -> None:
         self.privacy = Privacy(folder.includes_private_keys, folder.includes_other_users)
         self._folder = folder
-        self._prefix = folder.local(b"") + b"/"
+        self._prefix = folder.local(TOP) + b"/"
         self._owner = os.geteuid()
 
     def disk(self) -> DiskIdentity:
@@ -108,7 +109,7 @@ class DirectFiles:
             raise MissingError.gone(folder.path) from None
         except OSError as error:
             raise LocalError(f"cannot read the watched folder {folder.path}: {error.strerror}") from error
-        if not status.st_nlink and self.is_empty(b""):  # a service or container sees it through a bind mount
+        if not status.st_nlink and self.is_empty(TOP):  # a service or container sees it through a bind mount
             raise MissingError(
                 f"the watched folder {folder.path} was deleted. If there is a new one, restart the service or container. "
                 "What was stored stays"
@@ -116,7 +117,7 @@ class DirectFiles:
         self._check_links()
         self._owner = status.st_uid
         below = [point for point, _ in mounts() if point.is_relative_to(top)]
-        return DiskIdentity(status.st_dev, [status.st_ino, birth_ns(folder.local(b""))], below)
+        return DiskIdentity(status.st_dev, [status.st_ino, birth_ns(folder.local(TOP))], below)
 
     def _check_links(self) -> None:
         """Raise RefusedError if the folder's path passes through a symbolic link that belongs to neither root nor the

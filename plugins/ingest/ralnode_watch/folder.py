@@ -25,7 +25,7 @@ from ralnode.localfs.model import FILE
 from ralnode.util.ticks import seconds_to_tick
 from ralnode_watch.backlog import RETRY_SECONDS
 from ralnode_watch.files import DirectFiles, DiskIdentity, FolderFiles, MissingError
-from ralnode_watch.model import FolderState, LeftOut, Reason, SavedState
+from ralnode_watch.model import TOP, FolderState, LeftOut, Reason, SavedState
 from ralnode_watch.publisher import Publisher
 from ralnode_watch.reader.client import ReaderAddress, ReaderFiles
 from ralnode_watch.replication import ReplicationChecker
@@ -252,7 +252,7 @@ class FolderWatcher:
         saved = SavedState(**(await run(partial(index.state, folder.index_key)) or {"is_adopting": not self._is_new}))
         seeds = await load_seeds(self._node.storage) if folder.has_seeds and saved.is_adopting else {}
         is_another_disk = bool(saved.identity or seeds) and saved.identity != disk.identity
-        if is_another_disk and await run(partial(self.files.is_empty, b"")):
+        if is_another_disk and await run(partial(self.files.is_empty, TOP)):
             raise MissingError(
                 f"the watched folder {folder.path} is empty: is its disk mounted? If so, put any file into it. "
                 "What was stored stays"

@@ -16,7 +16,7 @@ from ralnode.api.left_out import FolderSummary, LeftOutFile, LeftOutPage
 from ralnode.api.problems import WATCH_FAILED, WATCH_MISSING
 from ralnode.internal.extension import NodeAccess
 from ralnode_watch.copies import state_with_copies
-from ralnode_watch.model import FolderState, Reason, Verdict
+from ralnode_watch.model import TOP, FolderState, Reason, Verdict
 from ralnode_watch.problems import problems_of
 
 if TYPE_CHECKING:
@@ -77,7 +77,7 @@ def _list_files(node: NodeAccess, params: LeftOutParams) -> tuple[list[LeftOutFi
 async def _summarize(node: NodeAccess, watcher: FolderWatcher, count_seconds: float) -> FolderSummary:
     state = await state_with_copies(node, watcher, count_seconds)
     return FolderSummary(
-        path=escape_path(watcher.folder.local(b"")),
+        path=escape_path(watcher.folder.local(TOP)),
         to=watcher.folder.to,
         state=_describe(watcher, state),
         is_up_to_date=state.verdict() is Verdict.UP_TO_DATE,

@@ -15,6 +15,7 @@ from ralnode.api.filenames import escape_path
 from ralnode.control.protocol.jsonable import from_jsonable
 from ralnode.dag import cid
 from ralnode.internal.extension import NodeAccess
+from ralnode_watch.model import TOP
 
 _PREVIEW_SECONDS: Final = 3.0
 """The longest wait for a peer before the confirmation, since a hung machine must not hold up every deletion."""
@@ -57,7 +58,7 @@ async def watched_originals(node: NodeAccess, params: OriginalsParams) -> Origin
         paths = {await node.tree.resolve(path.strip("/")) for path in params.paths}
         for watcher in list(node.watchers):
             if count := await watcher.count_originals(paths, accepts=bool(params.accept_on)):
-                folder = escape_path(watcher.folder.local(b""))
+                folder = escape_path(watcher.folder.local(TOP))
                 found.append(Originals(me, node.engine.me.name, folder, count))
     return OriginalsAnswer(tuple(found))
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from ralnode.api.filenames import escape_path
 from ralnode.api.problems import LEFT_OUT, NEVER_COPIED, SCANNING, WAITING, WATCH_FAILED, WATCH_MISSING, Problem
-from ralnode_watch.model import FolderState, LeftOut, Reason, Verdict
+from ralnode_watch.model import TOP, FolderState, LeftOut, Reason, Verdict
 
 if TYPE_CHECKING:
     from ralnode_watch.folder import FolderWatcher
@@ -25,7 +25,7 @@ def problems_of(watcher: FolderWatcher, state: FolderState, alarms: list[Problem
     """
     verdict = state.verdict()
     if verdict in (Verdict.MISSING, Verdict.FAILED):
-        text = state.problem.replace(str(watcher.folder.path), escape_path(watcher.folder.local(b"")))
+        text = state.problem.replace(str(watcher.folder.path), escape_path(watcher.folder.local(TOP)))
         yield Problem(WATCH_MISSING if verdict is Verdict.MISSING else WATCH_FAILED, text=text)
         return
     yield from alarms_of(watcher, state) if alarms is None else alarms
@@ -38,7 +38,7 @@ def problems_of(watcher: FolderWatcher, state: FolderState, alarms: list[Problem
 
 def alarms_of(watcher: FolderWatcher, state: FolderState) -> Iterator[Problem]:
     """Yield the problems for the entries that are left out. Finding an example for each is costly."""
-    folder = escape_path(watcher.folder.local(b""))
+    folder = escape_path(watcher.folder.local(TOP))
     for kind in (NEVER_COPIED, LEFT_OUT):
         if count := sum(count for reason, count in state.left_out.items() if _KINDS.get(reason) == kind):
             first = next((each for each in watcher.left_out() if _KINDS.get(each.reason) == kind), None)

@@ -6,7 +6,7 @@
 | retry | unreadable entries and missing disks that have come back |
 | comparison | files that were removed from the pool |
 | confirmation | files that have left the disk before the pool had their replicas |
-| healing | files on the disk whose blocks the pool has lost |
+| healing | files whose blocks the pool has lost, in order to read them again |
 """
 
 from __future__ import annotations
@@ -22,10 +22,12 @@ POLL_SECONDS: Final = 10.0
 """The interval between full scans when inotify fails."""
 MOUNT_SECONDS: Final = 2.0
 """The interval between checks of whether a disk was mounted or unmounted."""
+CONFIRMATION_SECONDS: Final = 2.0
+"""The shortest interval between confirmations."""
 _TIME_SHARE_MAX: Final = 0.05
 """The largest fraction of time that full scans, comparisons or healing may each take."""
 _CONFIRMED_FILES_PER_INTERVAL: Final = 100
-"""Each such number of unconfirmed files delays the next confirmation by a further `MOUNT_SECONDS`."""
+"""Every 100 unconfirmed files delay the next confirmation by a further `CONFIRMATION_SECONDS`."""
 _NEVER: Final = math.inf
 
 
@@ -73,7 +75,7 @@ class Schedule:
     def note_confirmation(self, now: float, unconfirmed_count: int) -> None:
         """Plan the next confirmation. If all files were confirmed, none is due until `note_files_gone`."""
         if unconfirmed_count:
-            self._confirmation_at = now + MOUNT_SECONDS * (1 + unconfirmed_count / _CONFIRMED_FILES_PER_INTERVAL)
+            self._confirmation_at = now + CONFIRMATION_SECONDS * (1 + unconfirmed_count / _CONFIRMED_FILES_PER_INTERVAL)
         else:
             self._confirmation_at = _NEVER
 
@@ -95,9 +97,9 @@ class Schedule:
         self._healing_at = min(self._healing_at, now)
 
     def postpone_checks_of_replicas(self, now: float) -> None:
-        """Keep confirmation and healing from falling due within the next `MOUNT_SECONDS`."""
-        self._confirmation_at = max(self._confirmation_at, now + MOUNT_SECONDS)
-        self._healing_at = max(self._healing_at, now + MOUNT_SECONDS)
+        """Keep confirmation and healing from falling due within the next `CONFIRMATION_SECONDS`."""
+        self._confirmation_at = max(self._confirmation_at, now + CONFIRMATION_SECONDS)
+        self._healing_at = max(self._healing_at, now + CONFIRMATION_SECONDS)
 
 
 def _interval_for(task_seconds: float) -> float:

@@ -32,7 +32,7 @@ GATHER_SECONDS: Final = 0.2
 _WAITING_MAX: Final = 4 * BATCH_FILES
 """The scan pauses while this many files wait, which bounds the memory."""
 _RETRIED_REASONS: Final = frozenset({Reason.UNREADABLE, Reason.DISK_MISSING})
-"""The reasons for leaving an entry out that can end without an event from inotify."""
+"""inotify does not report when these faults end, so such entries are retried."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -269,7 +269,7 @@ class WatchSession:
             self._count()
 
     async def _check_replicas(self, now: float) -> None:
-        """Report departed files that the pool lacks, and read files again whose blocks it has lost, when each is due."""
+        """Run the confirmation and the healing that schedule.py describes, if they are due."""
         engine = self._publisher.node.engine
         if engine.is_away():  # every file that a laptop has handed over would seem to be lost
             self._schedule.postpone_checks_of_replicas(now)

@@ -18,7 +18,7 @@ _JITTER_MS: Final = 1000
 """The two clocks are not read at the same instant."""
 GAPS_MAX: Final = 128
 """A machine that is switched off every night gets a gap every day. Beyond this number, neighbouring gaps are joined."""
-_ALWAYS: Final = 0
+_SINCE_EVER: Final = 0
 """The `steady_since_ms` of a clock that is not suspected of a step."""
 
 
@@ -46,7 +46,7 @@ class Ages(NamedTuple):
 
     now_ms: int
     gaps: tuple[Gap, ...] = ()
-    steady_since_ms: int = _ALWAYS
+    steady_since_ms: int = _SINCE_EVER
     """Dates before this one may come from another setting of the clock."""
     misdated: Gap | None = None
     """Between these dates this node may have written with a clock that was behind."""
@@ -84,7 +84,7 @@ class TrustedTime:
     """Whether the first gap stands for all the time before this record began."""
     is_confirmed: bool = False
     """Whether the time was confirmed since the node started, and since its clock was last set."""
-    steady_since_ms: int = _ALWAYS
+    steady_since_ms: int = _SINCE_EVER
 
     @classmethod
     def begin(cls, now: Instant, certain_date_ms: int, latest_ms: int) -> TrustedTime:
@@ -110,7 +110,7 @@ class TrustedTime:
     def ages(self, now: Instant) -> Ages:
         """Judge ages at this instant. A step that `follow` has not seen yet does not count either."""
         now_ms = now.unix_ms - max(0, self.step_ms(now))
-        steady_since_ms = _ALWAYS if self.is_confirmed else self.steady_since_ms
+        steady_since_ms = _SINCE_EVER if self.is_confirmed else self.steady_since_ms
         return Ages(now_ms, self.gaps, steady_since_ms)
 
     def certain_date_ms(self, now: Instant) -> int:

@@ -20,7 +20,7 @@ from ralnode.namespace.sync.delta import FRAME_ROWS, FULL_FORM, SHORT_FORM, Writ
 from ralnode.util.folders import joined
 
 _WITH_CHANGES: Final = f"SELECT {COLUMNS}, (SELECT group_concat(writer || ' ' || number, ' ') FROM changes WHERE row_writer = r.writer AND row_number = r.number) "
-"""Selects `COLUMNS`, and then the writer's local id and the number of each change to the row, separated by spaces."""
+"""Selects `COLUMNS`, and then one text with a pair `local_id number` for each change to the row."""
 _BORN: Final = f"{_WITH_CHANGES} FROM rows r WHERE r.writer = ? AND r.number > ?"
 _SINCE: Final = "FROM changes c CROSS JOIN rows r ON r.writer = c.row_writer AND r.number = c.row_number WHERE c.writer = ? AND c.number > ?"
 _CHANGED: Final = f"{_WITH_CHANGES} {_SINCE}"
@@ -91,7 +91,8 @@ class _Encoder:
         """The writers that only the peer has seen."""
         self._newer: list[_NewerWriter] = []
         for writer, counters in self._vector.changes_from(peer_vector).items():
-            if counters.seen:
+            is_known_here = counters.seen > 0
+            if is_known_here:
                 self._add_differing(writer)
             else:
                 self._unknown.append(WriterRecord(writer, machine="", seen=0, gone=0))

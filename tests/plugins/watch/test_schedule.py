@@ -3,7 +3,7 @@
 import pytest
 
 from ralnode_watch.backlog import BATCH_FILES, RETRY_SECONDS, SETTLE_SECONDS
-from ralnode_watch.schedule import MOUNT_SECONDS, POLL_SECONDS, RESCAN_SECONDS, Schedule
+from ralnode_watch.schedule import CONFIRMATION_SECONDS, POLL_SECONDS, RESCAN_SECONDS, Schedule
 
 YEAR_SECONDS = 365 * 86_400
 
@@ -43,7 +43,7 @@ def test_files_that_leave_just_after_the_start_are_confirmed_only_once_the_peers
 def test_confirmations_go_on_until_all_files_are_confirmed_and_begin_again_when_one_leaves():
     schedule = Schedule(0)
     schedule.note_confirmation(100, unconfirmed_count=100)
-    assert_falls_due_at(100 + 2 * MOUNT_SECONDS, schedule.is_confirmation_due)
+    assert_falls_due_at(100 + 2 * CONFIRMATION_SECONDS, schedule.is_confirmation_due)
     schedule.note_confirmation(200, unconfirmed_count=0)
     assert not schedule.is_confirmation_due(YEAR_SECONDS)
     schedule.note_files_gone(300)
@@ -64,5 +64,5 @@ def test_healing_waits_for_the_lists_of_blocks_but_not_for_ever():
 def test_the_checks_of_replicas_can_be_postponed():
     schedule = Schedule(0)
     schedule.postpone_checks_of_replicas(1000)
-    assert_falls_due_at(1000 + MOUNT_SECONDS, schedule.is_confirmation_due)
-    assert_falls_due_at(1000 + MOUNT_SECONDS, lambda now: schedule.is_healing_due(now, are_blocks_listed=True))
+    assert_falls_due_at(1000 + CONFIRMATION_SECONDS, schedule.is_confirmation_due)
+    assert_falls_due_at(1000 + CONFIRMATION_SECONDS, lambda now: schedule.is_healing_due(now, are_blocks_listed=True))

@@ -136,7 +136,7 @@ class NumberedInodes(Inodes):
 
     def ino_for(self, parent: Inode, name: str) -> int:
         path = f"{self._folder}/{parent.path(name)}"
-        return _hashed(f"@{parent.time_ms}/{path}") if parent.is_snapshot else self._numbers.number_of(path)
+        return _hashed(f"@{parent.time_ms}/{path}") if parent.is_in_snapshots else self._numbers.number_of(path)
 
     def add(self, parent: Inode, entry: MountEntry, time_ms: int | None = None) -> Inode:
         (parent.children or {}).pop(entry.name, None)  # the earlier version's number may have moved to another name

@@ -74,7 +74,7 @@ class FileHandlers:
 
     async def open(self, request: Request, flags: int) -> bytes:
         inode, is_writing = self._inodes[request.inode_id], flags & (os.O_ACCMODE | os.O_TRUNC) != os.O_RDONLY
-        if is_writing and inode.is_snapshot:
+        if is_writing and inode.is_in_snapshots:
             raise refusal(errno.EROFS)
         await self.check_is_current(inode, request.pid)
         if is_writing:

@@ -75,7 +75,7 @@ def _check_source(source: Inode) -> None:
     """Raise OSError unless a copy would have all that programs have written to a file, or can still write to it."""
     edits = source.editable()
     edits.check()
-    if source.is_snapshot:
+    if source.is_in_snapshots:
         raise OSError(errno.EXDEV, "a file in a snapshot cannot be linked")
     if edits.writer_count:
         raise OSError(errno.EPERM, "a file that is open for writing cannot be linked")

@@ -139,7 +139,7 @@ class Inode:
         """The monotonic time of the last request whose answer confirmed `entry`."""
 
     @property
-    def is_snapshot(self) -> bool:
+    def is_in_snapshots(self) -> bool:
         """Tell whether this is the folder `.snapshots` or lies in it, and is therefore read-only."""
         return self.time_ms != PRESENT
 

@@ -21,6 +21,7 @@ from ralnode.control.protocol.jsonable import to_jsonable
 from ralnode.core.clock import seconds_since_boot
 from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeConnection
+from ralnode_command_mount.client.inodes import PRESENT
 from ralnode_command_mount.client.known_paths import KnownPaths
 from ralnode_command_mount.frames import FrameParser, encode_frame
 from ralnode_command_mount.messages import MountEntry
@@ -30,7 +31,7 @@ TRUST_SECONDS: Final = 3.0
 
 
 class Lookups:
-    """The lookups of one mount. A `time_ms` other than 0 selects an earlier state, which is never remembered."""
+    """The lookups of one mount. A `time_ms` other than `PRESENT` selects an earlier state, which is never remembered."""
 
     def __init__(self, node: NodeConnection) -> None:
         self._node = node
@@ -44,11 +45,11 @@ class Lookups:
         self._change_count = 0
         """The number of notices that have named a change. An answer that such a notice has overtaken may be outdated."""
 
-    async def stat(self, path: str, time_ms: int = 0) -> MountEntry | None:
+    async def stat(self, path: str, time_ms: int = PRESENT) -> MountEntry | None:
         """Return the entry at a path, or None. Raise OSError."""
         self._read_notices()
         is_node_awake = seconds_since_boot() - self._answered_at < TRUST_SECONDS
-        if self._is_current and is_node_awake and not time_ms and self._is_possible(path):
+        if self._is_current and is_node_awake and time_ms == PRESENT and self._is_possible(path):
             with suppress(KeyError):
                 return self._known[path]
         change_count = self._change_count
@@ -60,7 +61,9 @@ class Lookups:
             self._known.note_entry(path, entry)
         return entry
 
-    async def list_page(self, folder: str, start: str = "", time_ms: int = 0) -> tuple[list[MountEntry], str | None]:
+    async def list_page(
+        self, folder: str, start: str = "", time_ms: int = PRESENT
+    ) -> tuple[list[MountEntry], str | None]:
         """Ask for a page of a folder, and return it with the start of the next page, if there is one. Raise OSError."""
         self._read_notices()
         change_count = self._change_count
@@ -72,7 +75,7 @@ class Lookups:
         return entries, next_start
 
     def _may_remember(self, change_count: int, time_ms: int) -> bool:
-        return self._notices is not None and change_count == self._change_count and not time_ms
+        return self._notices is not None and change_count == self._change_count and time_ms == PRESENT
 
     def _is_possible(self, path: str) -> bool:
         """Tell whether the pool could have a path. The node answers any other with an error."""

@@ -50,7 +50,7 @@ class MetadataHandlers:
         reached without its name, so a folder is checked here.
         """
         inode = self.inodes[request.inode_id]
-        is_due = inode.is_folder and not inode.is_snapshot and time.monotonic() - inode.checked_at > CACHE_SECONDS
+        is_due = inode.is_folder and not inode.is_in_snapshots and time.monotonic() - inode.checked_at > CACHE_SECONDS
         return self._checked_attributes(inode) if is_due and inode.is_current else self.presentation.attr_out(inode)
 
     async def _checked_attributes(self, folder: Inode) -> bytes:
@@ -108,7 +108,7 @@ class MetadataHandlers:
         return self.presentation.with_fixed_owner(attributes)
 
     def _writable(self, request: Request) -> Inode:
-        if (inode := self.inodes[request.inode_id]).is_snapshot:
+        if (inode := self.inodes[request.inode_id]).is_in_snapshots:
             raise refusal(errno.EROFS)
         return inode
 

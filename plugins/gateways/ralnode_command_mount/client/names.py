@@ -135,7 +135,7 @@ class NameHandlers:
         return inode
 
     def _writable_folder(self, inode_id: int) -> Inode:
-        if (folder := self.inodes[inode_id]).is_snapshot:
+        if (folder := self.inodes[inode_id]).is_in_snapshots:
             raise refusal(errno.EROFS)
         return folder
 
@@ -143,7 +143,7 @@ class NameHandlers:
         """Return the inode of a name that is to be removed or renamed."""
         if (inode := (parent.children or {}).get(name) or await self.find(parent, name)) is None:
             raise refusal(errno.ENOENT)
-        if inode.is_snapshot:
+        if inode.is_in_snapshots:
             raise refusal(errno.EROFS)
         return inode
 
@@ -155,9 +155,9 @@ class NameHandlers:
             draft = _NO_DRAFT
             if edits.content is not None and edits.content.is_new:
                 draft = edits.content.leaves.draft
-            is_stored = draft == _NO_DRAFT
-            may_be_stored = self.editor.has_failed(inode) and messages.RESERVATIONS in self.node.features
-            if is_stored or may_be_stored:
+            is_known_to_node = draft == _NO_DRAFT
+            may_be_known_to_node = self.editor.has_failed(inode) and messages.RESERVATIONS in self.node.features
+            if is_known_to_node or may_be_known_to_node:
                 is_fresh = time.monotonic() - edits.created_at < BRIEF_SECONDS
                 async with self.inodes.paths:
                     path = parent.path(escape_name(name))
@@ -176,7 +176,7 @@ class NameHandlers:
             self.editor.discard(inode)
 
     async def rename(self, request: Request, new_parent_id: int, name: bytes, new_name: bytes) -> None:
-        await self.rename2(request, new_parent_id, 0, name, new_name)
+        await self.rename2(request, new_parent_id, flags=0, raw_name=name, raw_new_name=new_name)
 
     async def rename2(
         self, request: Request, new_parent_id: int, flags: int, raw_name: bytes, raw_new_name: bytes
@@ -187,7 +187,7 @@ class NameHandlers:
         parent, new_parent = self._writable_folder(request.inode_id), self._writable_folder(new_parent_id)
         name, new_name = escape_name(raw_name), escape_name(raw_new_name)
         source, target = await self._existing(parent, name), (new_parent.children or {}).get(new_name)
-        if target is not None and target.is_snapshot:
+        if target is not None and target.is_in_snapshots:
             raise refusal(errno.EROFS)
         if source.is_folder and new_parent is not parent:  # a quota at the new place must count open files too
             await self.editor.commit_all(source.path())

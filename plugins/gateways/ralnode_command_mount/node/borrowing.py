@@ -70,8 +70,8 @@ async def _hold(node: NodeAccess, transaction: DraftTransaction, root: Root) -> 
     source, destination = node.engine.content_set.get(root), transaction.destination
     spill = node.writes.spiller.spills[transaction.id]
     are_blocks_known = root in node.engine.table
-    outlasts_restart = bool(spill.owner)
-    if source is None or not are_blocks_known or not outlasts_restart:
+    draft_outlasts_restart = bool(spill.owner)
+    if source is None or not are_blocks_known or not draft_outlasts_restart:
         return []
     # Under `sync`, only the commit would find a damaged source. Further copies need room, which a write reserves.
     needs_all_copies = node.writes.room.needs_all_copies(destination.policy)
