@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 import pytest
-from waits import LIMIT_SECONDS
+from waits import LIMIT_SECONDS, is_settled
 
 if TYPE_CHECKING:
     from command_line.cli_process import Cli, CliNode
@@ -104,7 +104,7 @@ def test_these_commands_are_for_the_machine_itself(new_node: Callable[..., CliNo
         assert refused.code == 77 and "run it on one itself" in refused.err
     (two.folder / "f").write_bytes(b"x" * 3_000_000)
     two.cli.ok("add", "f")
-    one.wait_for(lambda: bool(one.ask("entries")["entries"]))
+    two.wait_for(lambda: is_settled([one.ask("status"), two.ask("status")], entry_count=1))
     refused = one.cli("drain", "--node", "two")
     assert refused.code == 77 and "would be on one machine only" in refused.err and "--one-copy" in refused.err
     refused = one.cli("drain", "--node", "two", "--one-copy")
