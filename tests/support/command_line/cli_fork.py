@@ -35,6 +35,7 @@ _SERVER_ENVIRONMENT = dict(os.environ)
 _PREFIXES_READ_AT_START = ("LD_", "PYTHON", "LANG", "LC_", "TZ", "TMPDIR")
 """The beginnings of the variables that the loader, the interpreter or an import reads only once."""
 _SUPPORTED_OPTIONS = {"cwd", "env", "stdin", "stdout", "stderr", "text", "encoding", "errors", "start_new_session"}
+_ENTRY_POINT_GROUPS = ("ralnode.plugins", "ralnode.extensions", "ralnode.commands")
 _PR_SET_CHILD_SUBREAPER = 36
 _REQUEST_BYTES_MAX = 1 << 17
 _REQUEST_LOCK = threading.Lock()
@@ -175,7 +176,8 @@ def _import_product():
 
     os.environ.update([main.ONE_THREAD, main.SMALL_PAGES])
     gc.disable()
-    plugins = {point.module.partition(".")[0] for point in entry_points(group="ralnode.plugins")}
+    points = [point for group in _ENTRY_POINT_GROUPS for point in entry_points(group=group)]
+    plugins = {point.module.partition(".")[0] for point in points}
     for package in map(importlib.import_module, ["ralnode", *sorted(plugins)]):
         _import_submodules(package)
     gc.freeze()
