@@ -131,8 +131,8 @@ def test_every_entrance_names_an_unsuitable_file_system(
     assert remedy in cli("run", "--config", config).err, "also for a node that was copied there"
 
 
-@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("how", ["mergerfs", "private NTFS", "image on exFAT"])
+@pytest.mark.release(reason="it is expensive, no data or access depends on it, and CI tests the feature")
 def test_a_node_works_on(how: str, disks: Disks, node_on: Any) -> None:
     place = {
         "mergerfs": disks.mount_mergerfs,

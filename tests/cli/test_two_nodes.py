@@ -38,7 +38,7 @@ def test_the_manual_maps_every_variable_of_the_proof_of_concept():
 @pytest.mark.slow
 @pytest.mark.needs_plugin("watch")
 @pytest.mark.parametrize("uses_variables", [False, True])
-@pytest.mark.release_cases(spare=1, reason="the cases run the same recipe")
+@pytest.mark.release(reason="it is expensive, no data or access depends on it, and CI tests the feature")
 def test_the_recipe_stores_the_sources_on_two_nodes(program, uses_variables):
     try:
         socket.create_server(("127.0.0.1", 10090)).close()

@@ -291,9 +291,9 @@ def test_run_refuses_a_wrong_option_before_anything_is_made(cli: Cli) -> None:
 
 
 @pytest.mark.executable
-@pytest.mark.release_cases(spare=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
+@pytest.mark.release(reason="it is expensive, no data or access depends on it, and CI tests the feature")
 def test_completion_is_offered(cli: Cli, shell: str) -> None:
     cli.env["_RALNODE_COMPLETE"] = f"complete_{shell}"
     cli.env |= {"COMP_WORDS": "ralnode sta", "COMP_CWORD": "1", "_TYPER_COMPLETE_ARGS": "ralnode sta",

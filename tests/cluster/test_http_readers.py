@@ -147,6 +147,7 @@ async def test_the_files_of_the_page_itself_are_checked_by_their_content(attic):
     assert (await attic.page.get(url, If_None_Match=script.headers["etag"])).status == 304
 
 
+@pytest.mark.release(reason="it is expensive, no data or access depends on it, and CI tests the feature")
 async def test_paused_films_go_on_after_the_machine_with_their_blocks_has_restarted(tmp_path, monkeypatch):
     film, home = random.Random(1).randbytes(24 << 20), Home(tmp_path)
     ports = {"node.transport_port": str(free_port()), "node.gossip_port": str(free_port())}

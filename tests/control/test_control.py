@@ -412,6 +412,7 @@ async def test_a_malformed_upload_is_refused_and_publishes_nothing(
     assert list(node.engine.content_set.all()) == before
 
 
+@pytest.mark.release(reason="it is expensive, no data or access depends on it, and CI tests the feature")
 async def test_a_slow_disk_slows_the_client(client: NodeClient, node: ControlNode, tmp_path: Path) -> None:
     node.storage.capacity_bytes = 10**9
     release, put, sent = asyncio.Event(), node.storage.put, 0

@@ -156,6 +156,7 @@ def test_the_links_of_a_document_of_any_size_are_found() -> None:
     "block",
     [b"\x81" * (1 << 21), b"\x9b\x00\x00" + b"\xff" * 6, b"\xbb" + b"\xff" * 8 + bytes(1 << 20), bytes(9), b"\xf7"],
 )
+@pytest.mark.release(reason="it is expensive, no data or access depends on it, and CI tests the feature")
 def test_a_scan_for_links_ends_with_the_block(block: bytes) -> None:
     with pytest.raises(DagError):
         list(dagcbor.links(block))

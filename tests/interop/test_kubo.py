@@ -97,8 +97,8 @@ def awkward(folder: Path) -> list[Path]:
     return paths
 
 
-@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("profile", PROFILES)
+@pytest.mark.release(reason="it is expensive, no data or access depends on it, and CI tests the feature")
 def test_ipfs_add_gives_our_cids(ipfs: Path, tmp_path: Path, profile: str) -> None:
     (tmp_path / "kubo").mkdir()
     (tmp_path / "made").mkdir()

@@ -138,6 +138,7 @@ def test_the_status_is_true_during_a_burst_and_green_soon_after_it(light_parts):
 
 
 @pytest.mark.parametrize("change", ["add", "rename"])
+@pytest.mark.release(reason="it is expensive, no data or access depends on it, and CI tests the feature")
 def test_an_endless_burst_does_not_hold_back_the_rows_of_a_writer_that_went_offline(light_parts, change):
     burst = Burst(light_parts, node_count=4)
     burst.start(getattr(burst, change))
@@ -159,6 +160,7 @@ def test_a_write_on_another_machine_is_seen_during_a_burst(light_parts):
 
 
 @pytest.mark.parametrize("change", ["add", "rename"])
+@pytest.mark.release(reason="it is expensive, no data or access depends on it, and CI tests the feature")
 def test_surplus_replicas_make_room_during_a_burst(light_parts, change):
     burst = Burst(light_parts)
     burst.start(getattr(burst, change))

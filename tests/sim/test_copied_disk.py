@@ -67,7 +67,7 @@ def test_of_two_that_were_switched_on_together_none_stops_and_every_status_says_
         assert len([text for text in told if what in text]) == 1, "said once"
 
 
-@pytest.mark.release_cases(spare=1)
+@pytest.mark.release(reason="it is expensive, no data or access depends on it, and CI tests the feature")
 def test_the_copy_of_an_old_disk_finds_the_node_that_has_moved_since(four: Cluster) -> None:
     node = four["n1"]
     older = node.disk.state()

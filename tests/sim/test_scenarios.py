@@ -528,6 +528,7 @@ def test_a_power_cut_that_sets_all_clocks_loses_no_file(then_ms: int, later_ms: 
 
 @pytest.mark.parametrize("skew_ms", [-START_UNIX_MS, -3 * HOUR_MS])
 @pytest.mark.parametrize("both_start", [False, True])
+@pytest.mark.release(reason="it is expensive, no data or access depends on it, and CI tests the feature")
 def test_a_neighbour_that_starts_with_a_wrong_clock_does_not_stop_the_only_other_node(
     skew_ms: int, both_start: bool, parts: Parts
 ) -> None:
@@ -562,7 +563,7 @@ def test_bad_weather_delays_and_breaks_nothing(parts: Parts) -> None:
     assert min(copies(c, "film")) >= 2
 
 
-@pytest.mark.release_cases(spare=1)
+@pytest.mark.release(reason="it is expensive, no data or access depends on it, and CI tests the feature")
 def test_who_leaves_for_good_is_replaced_without_a_grace(six: Cluster) -> None:
     six.settle()
     six["n1"].leave()
@@ -597,6 +598,7 @@ def test_other_planners_keep_to_the_rules_too(other_parts: Parts) -> None:
     assert min(copies(c, "film")) >= 1
 
 
+@pytest.mark.release(reason="it is expensive, no data or access depends on it, and CI tests the feature")
 def test_nodes_with_different_planners_live_together(parts: Parts, other_parts: Parts) -> None:
     c = cluster(1, EQUAL, parts)
     c.join(NodeSpec(512 * MIB), planner=other_parts.planner)

@@ -262,6 +262,7 @@ async def test_the_share_of_a_full_peer_goes_to_another(tmp_path):
 
 @pytest.mark.usefixtures("no_fetches")
 @pytest.mark.parametrize("limited", [0, 1], ids=["writer", "peer"])
+@pytest.mark.release(reason="it is expensive, no data or access depends on it, and CI tests the feature")
 async def test_pushes_stay_within_a_bandwidth_limit(tmp_path, limited, monkeypatch):
     monkeypatch.setattr(preloader, "_DELAY_WITHOUT_SYNC_SECONDS", 0)
     settings = [{}, {}]

@@ -178,6 +178,7 @@ async def test_the_engine_hears_of_contents_that_waited_on_the_disk(sides, monke
     "change", [lambda batch: batch.set_options("d", 3, 0, ""), lambda batch: batch.set_policy("d", {"copies": 3})]
 )
 @pytest.mark.parametrize("is_joining", [True, False])
+@pytest.mark.release(reason="it is expensive, no data or access depends on it, and CI tests the feature")
 async def test_options_do_not_bring_all_contents_into_memory(sides, monkeypatch, change, is_joining: bool) -> None:
     one, two = sides
     await fill(two, monkeypatch)

@@ -101,6 +101,7 @@ async def measured(node: Node) -> Usage:
     return node.engine.usage
 
 
+@pytest.mark.release(reason="it is expensive, no data or access depends on it, and CI tests the feature")
 async def test_a_lone_node_that_its_names_fill_says_so(home: Home, tmp_path: Path) -> None:
     (tmp_path / "note").write_text("note")
     async with home.node("a", "20 MB") as a:

@@ -259,6 +259,7 @@ def test_with_no_plugin_at_all_it_starts_says_what_it_cannot_do_and_stops_cleanl
 # --- systemd ----------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.release(reason="it is expensive, no data or access depends on it, and CI tests the feature")
 def test_the_watchdog_is_pinged_until_the_store_no_longer_answers(lab: Lab) -> None:
     process = lab.start(WATCHDOG_USEC="200000")
     messages = lab.until("READY=1")

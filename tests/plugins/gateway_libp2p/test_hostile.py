@@ -228,6 +228,7 @@ async def test_silent_strangers_hold_up_no_other_handshake(lab: Lab) -> None:
         writer.close()
 
 
+@pytest.mark.release(reason="it is expensive, no data or access depends on it, and CI tests the feature")
 async def test_who_pings_and_never_reads_gets_no_more_than_fits_the_buffer(
     lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -79,8 +79,8 @@ def test_large_partition_heals_within_a_minute(lab):
     assert lab.clock.run_until_true(lab.everyone_agrees, 60)
 
 
-@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize("asks", [True, False])
+@pytest.mark.release(reason="it is expensive, no data or access depends on it, and CI tests the feature")
 def test_a_dead_node_that_is_met_hears_of_its_death_at_once(lab, asks):
     """Else it could not refute, and those who have not met it would go on holding it for dead."""
     lone = lab.nodes[11]

@@ -53,9 +53,9 @@ def test_where_there_is_room_the_sample_and_the_exact_solution_agree() -> None:
     assert (sampled.mine[np.isin(both.blocks.keys, few.keys)] == exact.mine).all()
 
 
-@pytest.mark.release_cases(spare=1)
 @pytest.mark.parametrize(("room", "ratio_max"), [(2.7, 1.05), (2.1, 2.5)])
 @pytest.mark.parametrize("dead", [0, 5])
+@pytest.mark.release(reason="it is expensive, no data or access depends on it, and CI tests the feature")
 def test_a_death_moves_little_more_than_it_must(dead: int, room: float, ratio_max: float) -> None:
     """`room` is what the others have."""
     whole = sum(SHARES) / (sum(SHARES) - SHARES[dead])
@@ -77,6 +77,7 @@ def test_a_few_blocks_more_move_hardly_any_in_a_full_pool() -> None:
     assert np.count_nonzero(changed) < 2000
 
 
+@pytest.mark.release(reason="it is expensive, no data or access depends on it, and CI tests the feature")
 def test_few_blocks_beside_many_keep_their_priority() -> None:
     blocks = joined(make_blocks(1, MANY), make_blocks(2, 40, priority=5, copies=3), make_blocks(3, 7, priority=-5))
     copies = sum(mine > 0 for mine in shares_in(make_view(SHARES, blocks, 1.5)).values())

@@ -153,6 +153,7 @@ async def test_what_the_pool_has_is_not_fetched(world: World, node: Node) -> Non
     assert await whole(node, "films/again") == content
 
 
+@pytest.mark.release(reason="it is expensive, no data or access depends on it, and CI tests the feature")
 async def test_a_gateway_is_asked_first_once_nobody_else_has_had_some_files(
     world: World, node: Node, serve: Callable[[Callable[[BaseHTTPRequestHandler], None]], str]
 ) -> None:
