@@ -15,7 +15,7 @@ from threading import Thread
 from typing import Any, Final, TypeVar
 from urllib.parse import quote, urlencode
 
-from ralnode.api.errors import PeerError, RalnodeError, RefusedError, UnavailableError
+from ralnode.api.errors import LocalError, PeerError, RalnodeError, RefusedError, UnavailableError
 from ralnode.api.filenames import escape_typed
 from ralnode.cli.connection import Connection, Response
 from ralnode.cli.fd_passing import FdSender
@@ -140,14 +140,12 @@ class NodeClient:
 
     def advice_if_stopped(self) -> str:
         """Say how to start the node. For a service that has failed, also say why."""
-        from subprocess import TimeoutExpired
-
         from ralnode.cli import systemd_service
 
         if SYSTEM_SOCKET not in self._sockets or not systemd_service.is_installed():
             return "Start one: ralnode run"
         if self._may_diagnose:
-            with suppress(OSError, TimeoutExpired):
+            with suppress(OSError, LocalError):
                 return systemd_service.advice_if_stopped()
         return "See: systemctl status ralnode"
 

@@ -9,6 +9,10 @@ from collections.abc import MutableMapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from ralnode.api.errors import LocalError
+
+QUERY_SECONDS_MAX: Final = 30.0
+"""The longest wait for systemd to answer a query. It is a little more than systemctl's own limit for one call."""
 CA_BUNDLES: Final = (
     Path("/etc/ssl/certs/ca-certificates.crt"),  # Debian, Ubuntu, Arch
     Path("/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem"),  # Fedora, RHEL
@@ -22,6 +26,18 @@ def run(command: Sequence[str | Path], **options: Any) -> subprocess.CompletedPr
     return subprocess.run(
         command, env=environment(), capture_output=True, text=True, errors="replace", check=False, **options
     )
+
+
+def systemctl(*arguments: str) -> subprocess.CompletedProcess[str]:
+    """Run `systemctl`. Raise LocalError if it does not answer a query in time. A start or stop has its unit's own limit."""
+    is_query = arguments[0].startswith(("show", "list-", "is-"))
+    try:
+        return run(["systemctl", *arguments], timeout=QUERY_SECONDS_MAX if is_query else None)
+    except subprocess.TimeoutExpired:
+        raise LocalError(
+            f"systemd has not answered `systemctl {arguments[0]}` within {QUERY_SECONDS_MAX:.0f} s. Try again; if that "
+            "does not help, restart this machine"
+        ) from None
 
 
 def program() -> list[str]:

@@ -13,14 +13,16 @@ from ralnode.api import LocalError
 from ralnode.cli import system
 
 UNIT: Final = "ralnode.service"
-_OVERRIDES: Final = ("RALNODE_CONFIG", "RALNODE_DATA_DIR", "RALNODE_SOCKET", "STATE_DIRECTORY")
+OVERRIDES: Final = ("RALNODE_CONFIG", "RALNODE_DATA_DIR", "RALNODE_SOCKET", "STATE_DIRECTORY")
 """The environment variables with which a command means another node than the service's."""
 
 _SYSTEMD_RUNS: Final = Path("/run/systemd/system")
-_START_SECONDS_MAX: Final = 100.0
 _UNIT_FILES: Final = (f"/etc/systemd/system/{UNIT}", f"/lib/systemd/system/{UNIT}")
 """The service's unit, as `ralnode install` and the Debian package install it."""
-_START_COMMAND: Final = "sudo systemctl enable --now ralnode"
+WAITS_FOR_ADDRESS: Final = "waiting for the address"
+"""The beginning of the status line of a service that cannot start yet; see node/address_wait.py."""
+_SANDBOX_EXIT_CODES: Final = ("217", "226")
+"""The codes with which systemd fails to set up a unit's user namespace, and its mount namespace."""
 
 
 def restart_command(unit: str) -> str:
@@ -38,7 +40,7 @@ def is_installed() -> bool:
 
 def is_default_node(environ: Mapping[str, str]) -> bool:
     """Tell whether systemd has the service, and the environment names no other node."""
-    if any(environ.get(name) for name in _OVERRIDES) or not _SYSTEMD_RUNS.is_dir():
+    if any(environ.get(name) for name in OVERRIDES) or not _SYSTEMD_RUNS.is_dir():
         return False
     return _show("LoadState") == "loaded"
 
@@ -66,28 +68,50 @@ def enable() -> None:
         raise LocalError(f"the pool's secret is saved, but the service cannot be enabled: {done.stderr.strip()}")
 
 
-def advice_if_stopped() -> str:
-    """Say how to start the installed service, and why its last start has failed if it has."""
+def advice_if_stopped(unit: str = "ralnode") -> str:
+    """Say how to start an installed service that does not answer, and why its last start has failed if it has."""
+    start_command = f"sudo systemctl enable --now {unit}"
     if not _SYSTEMD_RUNS.is_dir():
-        return f"Start the service: {_START_COMMAND}"
-    run_id = _show("InvocationID")  # Read the ID first: a retry's log would not explain this failure.
-    result = _show("Result")
-    if result not in ("", "success"):
-        has_exited_itself = _show("ExecMainCode") == str(os.CLD_EXITED) and _show("ExecMainStatus") != "0"
-        last_words = _last_log_line(run_id) if has_exited_itself else ""
-        reason = last_words or f"systemd reports {result}; see `sudo journalctl -u ralnode -n 20`"
-        return f"The service has failed: {reason}. To start it again: {restart_command('ralnode')}"
-    has_retried = _show("NRestarts") not in ("", "0")
-    if _show("ActiveState") == "activating":
+        return f"Start the service: {start_command}"
+    run_id = _show("InvocationID", unit)  # Read the ID first: a retry's log would not explain this failure.
+    if has_failed(unit):
+        return _describe_failure(unit, run_id)
+    state = _show("ActiveState", unit)
+    has_retried = _show("NRestarts", unit) not in ("", "0")
+    if state == "activating":
         if has_retried:
-            return "The service is starting again after a failure. To see why: sudo journalctl -u ralnode -n 20"
+            return f"The service is starting again after a failure. To see why: sudo journalctl -u {unit} -n 20"
         return "The service is starting; try again in a moment"
-    command = restart_command("ralnode") if has_retried else _START_COMMAND
-    for unit in _show("Requires").split():
-        name = unit.strip('"').replace("\\\\", "\\")  # systemd quotes a name that has an escaped character
+    if state == "active" and (status_line := _show("StatusText", unit)).startswith(WAITS_FOR_ADDRESS):
+        return (
+            f"The service is {status_line}. It starts by itself once the address is there. If the setting is wrong, "
+            f"correct it, and run: sudo systemctl restart {unit}"
+        )
+    command = restart_command(unit) if has_retried or state == "active" else start_command
+    for required in _show("Requires", unit).split():
+        name = required.strip('"').replace("\\\\", "\\")  # systemd quotes a name that has an escaped character
         if name.endswith(".mount") and _show("ActiveState", name) != "active":
             return f"The service needs {_show('Where', name)}, which is not mounted. Connect that disk, then run: {command}"
     return f"Start the service: {command}"
+
+
+def has_failed(unit: str) -> bool:
+    """Tell whether the last run of a unit has failed."""
+    return _show("Result", unit) not in ("", "success")
+
+
+def _describe_failure(unit: str, run_id: str) -> str:
+    exit_code = _show("ExecMainStatus", unit) if _show("ExecMainCode", unit) == str(os.CLD_EXITED) else "0"
+    journal = f"sudo journalctl -u {unit} -n 20"
+    if exit_code in _SANDBOX_EXIT_CODES:
+        return (
+            f"The service has failed, because systemd could not set up its sandbox (code {exit_code}); see `{journal}`. "
+            "In a container, allow nesting, or see: ralnode manual install#in-a-container. "
+            f"To start it again: {restart_command(unit)}"
+        )
+    last_words = _last_log_line(run_id) if exit_code != "0" else ""
+    reason = last_words or f"systemd reports {_show('Result', unit)}; see `{journal}`"
+    return f"The service has failed: {reason}. To start it again: {restart_command(unit)}"
 
 
 def _last_log_line(run_id: str) -> str:
@@ -115,4 +139,4 @@ def chown_to_folder_owner(folder: Path) -> None:
 
 
 def _systemctl(*arguments: str) -> subprocess.CompletedProcess[str]:
-    return system.run(["systemctl", *arguments], timeout=_START_SECONDS_MAX)
+    return system.systemctl(*arguments)

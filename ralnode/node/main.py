@@ -34,6 +34,7 @@ from ralnode.core.plugins.host import PluginSet
 from ralnode.core.process import logs
 from ralnode.core.process.memory import freeze_gc, keep_buffers
 from ralnode.identity.disk.stalls import StartWatch
+from ralnode.node.address_wait import wait_for_address
 from ralnode.node.assembly import OnOpen
 from ralnode.node.node import Node
 
@@ -68,6 +69,7 @@ class NodeProcess:
         """
         logs.set_up(self.config.node.log_level, self.environ)
         faulthandler.enable()  # systemd's watchdog ends us with SIGABRT: say where we hung
+        wait_for_address(self.config.node.listen_host, self.environ)
         keep_buffers()
         freeze_gc()
         log, deadline = logs.logger("node"), ShutdownDeadline()

@@ -61,7 +61,7 @@ def hung_systemctl(monkeypatch, tmp_path):
     monkeypatch.setattr(client, "SYSTEM_SOCKET", tmp_path / "system")
     monkeypatch.setattr(systemd_service, "_UNIT_FILES", [tmp_path])
     monkeypatch.setattr(systemd_service, "_SYSTEMD_RUNS", tmp_path)
-    monkeypatch.setattr(systemd_service, "_systemctl", systemctl)
+    monkeypatch.setattr("ralnode.cli.system.run", systemctl)
     return systemctl
 
 

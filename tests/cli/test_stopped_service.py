@@ -11,6 +11,7 @@ from ralnode.api import LocalError, UnavailableError
 from ralnode.api.checks import Level
 from ralnode.cli import client, system, systemd_service
 from ralnode.identity import data_dir
+from ralnode.internal.system import units
 from ralnode_doctor import command, disk
 from ralnode_install import disk_add_steps, disk_remove_steps, disks
 
@@ -113,3 +114,25 @@ def test_a_read_only_disk_is_not_blamed_on_permissions(monkeypatch, tmp_path):
     monkeypatch.setattr(disk.tempfile, "NamedTemporaryFile", Mock(side_effect=error))
     assert disk.writable(tmp_path).remedy.endswith("mount it read-write")
     assert "mount it read-write" in data_dir._remedy(error)
+
+
+@pytest.mark.parametrize("code", ["217", "226"])
+def test_a_sandbox_that_cannot_be_set_up_is_named_with_a_remedy(properties, code):
+    properties["ExecMainStatus"] = code
+    advice = systemd_service.advice_if_stopped()
+    assert "could not set up its sandbox" in advice
+    assert "ralnode manual install#in-a-container" in advice
+
+
+def test_a_service_that_waits_for_its_address_says_so(properties):
+    properties |= {"ActiveState": "active", "Result": "success", "StatusText": "waiting for the address 10.0.0.9"}
+    assert systemd_service.advice_if_stopped().startswith("The service is waiting for the address 10.0.0.9.")
+
+
+def test_a_query_that_systemd_does_not_answer_is_an_error_and_no_empty_answer(monkeypatch):
+    def hang(line, *, timeout):
+        raise TimeoutExpired(line, timeout)
+
+    monkeypatch.setattr(system, "run", hang)
+    with pytest.raises(LocalError, match="has not answered `systemctl show` within 30 s"):
+        units.show("ralnode", "ActiveState")

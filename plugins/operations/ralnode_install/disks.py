@@ -15,7 +15,7 @@ from typing import Final
 
 from ralnode.api import Liveness, NodeStatus, NotFoundError, RefusedError, UnavailableError
 from ralnode.cli.client import NodeClient
-from ralnode.cli.systemd_service import restart_command
+from ralnode.cli.systemd_service import advice_if_stopped
 from ralnode.control.protocol.answers import NodesAnswer
 from ralnode.core.config.effective import load as load_config
 from ralnode.core.config.schema import NodeOptions
@@ -133,10 +133,7 @@ def describe(disk: Disk, main: NodeStatus | None) -> DiskLine:
     state = states.get(units.show(disk.unit, "ActiveState"), "stopped")
     if node_units.missing_mount(disk.folder):
         state = "not mounted"
-    warning = ""
-    if state == "failed":
-        warning = f"see why: sudo journalctl -u {disk.unit} -n 20. To start it again: {restart_command(disk.unit)}"
-    return DiskLine(disk.name, disk.options.name, *place, state, False, None, None, warning)
+    return DiskLine(disk.name, disk.options.name, *place, state, False, None, None, advice_if_stopped(disk.unit))
 
 
 def wait_until(condition: Callable[[], bool], failure: str) -> None:

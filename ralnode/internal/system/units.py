@@ -51,7 +51,7 @@ def systemctl(*arguments: str, may_fail: bool = False, journal: str = "") -> str
 
     The error tells the user to read a unit's journal. `journal` names that unit if the arguments do not.
     """
-    done = system.run(["systemctl", *arguments])
+    done = system.systemctl(*arguments)
     if done.returncode and not may_fail:
         message = " ".join(done.stderr.split()).removesuffix(".")
         unit = journal or _unit_among(arguments)

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api import LocalError, PeerError
+from ralnode.cli import system
 from ralnode.cliapi import process
 from ralnode.control.protocol.jsonable import from_jsonable
 from ralnode.control.protocol.socket_path import SYSTEM_SOCKET
@@ -145,4 +146,4 @@ def installed_shares(places: Places) -> list[Share]:
 
 def is_active(*units: str) -> bool:
     """Tell whether any of these units is running."""
-    return process.run(["systemctl", "is-active", *units]).returncode == 0
+    return system.systemctl("is-active", *units).returncode == 0
