@@ -96,7 +96,7 @@ _TEXTS: Final = {
     CLOCK_WRONG: ("clock is wrong", "clocks are wrong", "set it right on that machine: timedatectl set-ntp true"),
     MOUNT_DOWN: ("mount is down", "mounts are down", "on that machine, see `sudo journalctl -u UNIT` and run `sudo systemctl restart UNIT`; disable the unit if you no longer need it"),
     ADDRESS_FAILING: ("address of the pool needs attention", "addresses of the pool need attention", "run `ralnode address` on that machine; if another device has the name, rename that device or the pool"),
-    SMB_CLOSED: ("SMB server has closed the users' shares", "SMB servers have closed the users' shares", "`sudo ralnode smb list` on that machine says why; they open again once the cause is gone"),
+    SMB_CLOSED: ("SMB server has closed shares", "SMB servers have closed shares", "`sudo ralnode smb list` on that machine says why; they open again once the cause is gone"),
     STRAY_FILES: ("folder has files that were written while a mount was down", "folders have files that were written while a mount was down", "they are not in the pool; move them into the mount, and delete that folder"),
     SERVICE_FAILING: ("service cannot report its problems", "services cannot report their problems", "fix its plugin, or remove it"),
     UNSTORED: ("file is not in the pool yet", "files are not in the pool yet", "connect that laptop to the pool, and keep it on until `ralnode status` shows it as all stored"),

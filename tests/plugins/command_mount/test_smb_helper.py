@@ -2,6 +2,7 @@
 
 import pwd
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 from samples.typed_names import TWINS
@@ -12,6 +13,7 @@ from ralnode.api import ConfigError, LocalError, OccupiedError, PeerError
 from ralnode.internal.system.mount_units import MountUnit
 from ralnode_command_mount.node.unit_monitor import UnitMonitor, find_smb_fault
 from ralnode_command_mount.smb import accounts, enabling, samba, user_shares
+from ralnode_command_mount.smb.machine import write_shares_config
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.state import Report, write_report
 from ralnode_command_mount.smb.user_plan import make_plan
@@ -130,10 +132,10 @@ def test_the_status_reports_shares_that_stay_closed(tmp_path):
     units = [MountUnit(places.pool_unit.name, places.pool_mount_point, tmp_path, is_up=True, is_outdated=False)]
 
     def look():
-        monitor.update(units, [], 0, find_smb_fault(places, units))
+        monitor.update(units, [], 0, find_smb_fault(places, units, tmp_path))
         return [problem.text for problem in monitor.problems]
 
-    assert not find_smb_fault(places, [])
+    assert not find_smb_fault(places, [], tmp_path)
     assert (look(), look()) == ([], ["ralnode-smb-root-helper is not running (to start it: sudo ralnode smb enable)"])
     write_report(places, Report("pdbedit failed"), tmp_path)
     assert look() == ["pdbedit failed"]
@@ -158,3 +160,22 @@ def test_smb_enable_does_not_advise_itself_if_the_helper_never_reports(tmp_path,
     monkeypatch.setattr(enabling, "_HELPER_SECONDS_MAX", 0)
     with pytest.raises(LocalError, match="the helper has not reported within 0 s"):
         enabling._wait_for_helper(Places(tmp_path))
+
+
+def test_the_status_reports_an_enable_that_was_interrupted_before_its_unit_was_enabled(tmp_path):
+    places = Places(tmp_path)
+    places.units_dir.mkdir(parents=True)
+    places.pool_unit.write_text("[Service]\nExecStart=/usr/bin/ralnode --socket=/run/a.sock mount /mnt\n")
+    assert "sudo ralnode smb enable" in find_smb_fault(places, [], Path("/run/a.sock"))
+    assert not find_smb_fault(places, [], Path("/run/another.sock"))
+
+
+def test_the_status_reports_a_share_that_samba_no_longer_reads(tmp_path):
+    places = Places(tmp_path)
+    places.samba_config.parent.mkdir(parents=True)
+    places.samba_config.write_text("[global]\n")
+    write_shares_config(places, "[photos]\n")
+    units = [MountUnit("ralnode-smb-photos.service", places.mounts_dir / "photos", tmp_path, True, False)]
+    assert not find_smb_fault(places, units, tmp_path)
+    places.samba_config.write_text("[global]\n")
+    assert "sudo ralnode smb mend" in find_smb_fault(places, units, tmp_path)

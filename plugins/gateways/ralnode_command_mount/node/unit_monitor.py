@@ -20,8 +20,10 @@ from ralnode.internal.extension import NodeAccess
 from ralnode.internal.system.mount_units import MountUnit, enabled_mounts
 from ralnode.localfs.walk import text_of
 from ralnode_command_mount.guard import stray_folders
+from ralnode_command_mount.smb.machine import why_samba_ignores_shares
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.state import read_report
+from ralnode_command_mount.smb.units import socket_of
 
 _POLL_SECONDS: Final = 10.0
 GRACE_SECONDS: Final = 30.0
@@ -47,7 +49,7 @@ class UnitMonitor:
             await asyncio.sleep(_POLL_SECONDS)
             try:
                 units, strays = await asyncio.to_thread(_survey, socket)
-                smb_fault = await asyncio.to_thread(find_smb_fault, Places(), units)
+                smb_fault = await asyncio.to_thread(find_smb_fault, Places(), units, socket)
                 self.update(units, strays, time.monotonic(), smb_fault)
             except (LocalError, OSError) as error:
                 if not has_warned:
@@ -78,9 +80,15 @@ class UnitMonitor:
         return [unit for unit in down if now_seconds - self._down_since[unit.name] >= GRACE_SECONDS]
 
 
-def find_smb_fault(places: Places, units: Sequence[MountUnit]) -> str:
-    """Return why the SMB shares of the pool's users are closed, or "" if they are open or not among these units."""
-    if not any(unit.name == places.pool_unit.name for unit in units):
+def find_smb_fault(places: Places, units: Sequence[MountUnit], socket: Path) -> str:
+    """Return why SMB shares of the node at `socket` are closed, or "" if none is. `units` are its enabled mounts."""
+    serves_users = any(unit.name == places.pool_unit.name for unit in units)
+    if not serves_users and places.pool_unit.exists() and socket_of(places.pool_unit) == socket:
+        return "`ralnode smb enable` has not finished, or its unit was disabled (to finish it: sudo ralnode smb enable)"
+    has_shares = any(unit.mount_point.is_relative_to(places.mounts_dir) for unit in units)
+    if has_shares and (reason := why_samba_ignores_shares(places)):
+        return reason
+    if not serves_users:
         return ""
     try:
         return read_report(places).closed_because

@@ -17,7 +17,7 @@ from ralnode.api.policy_text import parse_setting
 from ralnode.cliapi.node import node_client
 from ralnode.cliapi.terminal import grid, plain, refuse_given, show
 from ralnode_command_mount.fuse import device
-from ralnode_command_mount.smb import enabling, folders, helper, samba, sharing, state
+from ralnode_command_mount.smb import enabling, folders, helper, machine, samba, sharing, state
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.share import Share, check_name, comparable, default_name, find_account
 from ralnode_command_mount.smb.units import installed_shares, is_active
@@ -177,7 +177,10 @@ def list_shares(ctx: typer.Context) -> None:
     parts = [_format_report(report)] if report else []
     if shares or not report:
         parts.append(_format_shares(shares))
-    show(ctx, {"shares": shares, "users": report}, lambda _: Group(*parts))
+    fault = machine.why_samba_ignores_shares(PLACES)
+    if fault:
+        parts.append(plain(f"Samba serves none of these shares: {fault}"))
+    show(ctx, {"shares": shares, "users": report, "fault": fault}, lambda _: Group(*parts))
 
 
 @app.command("remove")
@@ -243,7 +246,7 @@ def run_helper(
 def mend(ctx: typer.Context) -> None:
     """Bring the shares' units and options up to date.
 
-    Run this after installing a module of Samba. An upgrade of ralnode runs it by itself.
+    Run this after installing a module of Samba, or after smb.conf was replaced. An upgrade of ralnode runs it by itself.
 
     \b
     Example:

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from ralnode.api import LocalError, OccupiedError, RefusedError, UnavailableError
+from ralnode.api import LocalError, OccupiedError, RalnodeError, RefusedError, UnavailableError
 from ralnode.api.files import atomic_write
 from ralnode.internal.system.units import start_now_and_at_boot, systemctl
 from ralnode_command_mount import guard
@@ -56,6 +56,17 @@ def write_shares_config(places: Places, text: str) -> None:
     else:
         replace_text(places.samba_config, configuration.without_include(main_text, places.shares_config))
         places.shares_config.unlink(missing_ok=True)
+
+
+def why_samba_ignores_shares(places: Places) -> str:
+    """Return why Samba does not read the shares' file, or "" if it does or if this user cannot tell."""
+    try:
+        main_text = read_text(places.samba_config)
+    except (OSError, RalnodeError):
+        return ""
+    if not places.shares_config.exists() or configuration.with_include(main_text, places.shares_config) == main_text:
+        return ""
+    return f"{places.samba_config} no longer includes {places.shares_config} (to restore that: sudo ralnode smb mend)"
 
 
 def make_mounts_dir(places: Places) -> None:

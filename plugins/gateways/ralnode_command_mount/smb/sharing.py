@@ -93,6 +93,18 @@ def mend_shares(places: Places) -> None:
             replace_text(unit, units.refreshed(places, read_text(unit), units.socket_of(unit)))
         machine.update_helper(places)
         _refresh_sections(places)
+        _restore_include(places)
+
+
+def _restore_include(places: Places) -> None:
+    """Include the shares' file again if smb.conf was replaced, as by an upgrade of Samba."""
+    if not machine.why_samba_ignores_shares(places):
+        return
+    samba.check_installed(places.samba_config)
+    main_text = configuration.with_include(read_text(places.samba_config), places.shares_config)
+    try_out(places, main_text, read_text(places.shares_config), "the configuration with the shares")
+    replace_text(places.samba_config, main_text)
+    samba.tell_server(places.samba_config, "reload-config")
 
 
 def drop_missing_module(places: Places) -> None:
