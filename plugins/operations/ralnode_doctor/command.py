@@ -148,7 +148,8 @@ def _check_configuration(target: Target) -> list[Finding]:
     if target.status is not None:
         findings.append(ok("node", "running; the configuration below is the one it uses"))
     else:
-        findings.append(warning("node", "no node runs on this machine", target.client.advice_if_stopped()))
+        finding = bad if service.has_failed(target) else warning
+        findings.append(finding("node", "no node runs on this machine", target.client.advice_if_stopped()))
     return findings
 
 
