@@ -100,7 +100,7 @@ def members() -> dict[str, tuple[str, str]]:
 @pytest.mark.parametrize(
     "path",
     [
-        "/usr/lib/ralnode/ralnode", "/usr/bin/ralnode", "/etc/ralnode/ralnode.toml", "/etc/ralnode/plugins/",
+        "/usr/lib/ralnode/ralnode", "/usr/bin/ralnode", "/usr/lib/ralnode/_internal/share/ralnode.toml",
         "/lib/systemd/system/ralnode.service", "/lib/systemd/system/ralnode@.service", "/usr/lib/sysusers.d/ralnode.conf",
         "/usr/lib/tmpfiles.d/ralnode.conf", "/usr/share/man/man1/ralnode.1.gz", "/usr/share/doc/ralnode/copyright",
         "/usr/share/bash-completion/completions/ralnode", "/usr/share/zsh/vendor-completions/_ralnode",
@@ -133,12 +133,10 @@ def test_everything_in_the_package_belongs_to_root_and_nobody_else_may_write_it(
 
 @pytest.mark.slow
 def test_the_configuration_is_not_overwritten_by_an_upgrade(members: dict[str, tuple[str, str]]) -> None:
-    done = subprocess.run(["dpkg-deb", "--info", BUILT[-1], "conffiles"], capture_output=True, text=True, check=True)
-    assert done.stdout.split() == ["/etc/ralnode/ralnode.toml"]
-    assert members["/etc/ralnode/ralnode.toml"]
+    assert [path for path in members if path.startswith("/etc/")] == []
 
 
-@pytest.mark.parametrize("script", ["postinst", "prerm", "postrm"])
+@pytest.mark.parametrize("script", ["preinst", "postinst", "prerm", "postrm"])
 def test_the_maintainer_scripts_are_shell(script: str) -> None:
     subprocess.run(["sh", "-n", ROOT / "packaging/debian" / script], check=True)
 
