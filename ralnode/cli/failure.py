@@ -5,6 +5,7 @@ only after a failure. The error's notes follow on lines of their own. The traceb
 from __future__ import annotations
 
 import json
+import re
 import sys
 import traceback
 from typing import Final
@@ -19,6 +20,7 @@ from ralnode.cli.text import clean
 
 SOFTWARE_FAULT: Final = 70
 """The exit code for a bug in ralnode (EX_SOFTWARE)."""
+_JOIN_CODE: Final = re.compile(r"\bral1[a-z2-7]{20,}", re.IGNORECASE)
 
 
 def report(error: Exception, line: CommandLine) -> int:
@@ -45,7 +47,7 @@ def describe(error: Exception, word: str | None) -> tuple[str, int, str]:
         return str(error), error.exit_code, type(error).__name__
     explain = getattr(error, "format_message", None)
     if callable(explain):  # typer's own complaints about the command line
-        text = str(explain())
+        text = _JOIN_CODE.sub("CODE", str(explain()))
         help_of = f"ralnode {word} --help" if _is_known(word) else "ralnode --help"
         return f"{text}{'' if text[-1:] in '.?!' else '.'} See: {help_of}", UsageError.exit_code, UsageError.__name__
     if isinstance(error, OSError):

@@ -378,6 +378,26 @@ class DataDir:
             ) from error
 
 
+def is_unused(folder: Path) -> bool:
+    """Tell whether no node has run in a folder, and none has been given a capacity or any other state there."""
+    return not any(os.path.lexists(folder / name) for name in (KEY_FILE, BOOT_FILE, NODE_FILE))
+
+
+def preset_capacity(folder: Path, capacity_bytes: int) -> Path:
+    """Store the capacity for the first start of a node in an unused folder, and return the file. Raises OSError."""
+    file = folder / NODE_FILE
+    atomic_write(file, json.dumps({"capacity_bytes": capacity_bytes}).encode(), 0o644, may_replace=False)
+    return file
+
+
+def has_only_preset_capacity(folder: Path) -> bool:
+    """Tell whether the node.json in a folder is that of `preset_capacity`."""
+    try:
+        return list(json.loads((folder / NODE_FILE).read_bytes())) == ["capacity_bytes"]
+    except (OSError, ValueError, TypeError):
+        return False
+
+
 def read_standing(folder: Path) -> Standing | None:
     """Return the standing of a node that may be running, or None if its node.json names none."""
     try:

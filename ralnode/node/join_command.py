@@ -69,7 +69,7 @@ def command(
         typer.Option(
             metavar="SIZE",
             help="How much space this machine shares, such as 500GB; less while its disk lacks the room.",
-            show_default="half of what is free; at most 10 GB with --no-storage",
+            show_default="what `install` has chosen, else half of what is free; at most 10 GB with --no-storage",
         ),
     ] = "",
     run: Annotated[

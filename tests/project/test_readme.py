@@ -8,12 +8,16 @@ from typing import Any
 import pytest
 
 from ralnode.api import Planner
+from ralnode.api.limits import GIB
+from ralnode.api.quantities import parse_size
 from ralnode.cli.main import main
 from ralnode.testing.planner_contract import PlannerContract
 from ralnode.testing.planner_views import grouped, make_blocks, make_view
 
 ROOT = Path(__file__).parents[2]
 README = (ROOT / "README.md").read_text()
+EXT4_FREE_SHARE = 0.933
+"""The part of a disk that is free after mkfs.ext4, which takes 1.6 % for inodes and keeps 5 % for root."""
 
 
 def planner_code() -> str:
@@ -51,12 +55,16 @@ class TestThePlannerOfTheGuideWithGroups(TestThePlannerOfTheGuide):
         assert len(set(blocks.groups[are_kept]) & set(blocks.groups[~are_kept])) <= 1
 
 
+@pytest.mark.needs_plugin("install")
 @pytest.mark.parametrize(("disks", "storable"), re.findall(r"^\| (\d.*?B) \| ([\d.]+) TB \|$", README, re.MULTILINE))
 def test_the_disks_of_the_readme_hold_what_it_says(
     disks: str, storable: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    from ralnode_install.disk_settings import choose_capacity  # noqa: PLC0415
+
     monkeypatch.setenv("HOME", str(tmp_path))
-    nodes = disks.replace(" + ", ",").replace(" ", "")
+    rooms = [round(parse_size(size) * EXT4_FREE_SHARE) - GIB for size in disks.split(" + ")]
+    nodes = ",".join(f"{choose_capacity(room_bytes, None, is_whole_disk=True)}B" for room_bytes in rooms)
 
     def files_with_too_few_copies(gigabytes: float) -> int:
         line = ["plan", "simulate", "--planner", "rendezvous", "--nodes", nodes, "--files", f"{gigabytes:.0f}GB"]
@@ -64,5 +72,5 @@ def test_the_disks_of_the_readme_hold_what_it_says(
         (figures,) = json.loads(capsys.readouterr().out)["figures"]
         return int(figures["below_count"])
 
-    assert files_with_too_few_copies(980 * float(storable)) == 0
-    assert files_with_too_few_copies(1020 * float(storable)) > 0
+    assert files_with_too_few_copies(1010 * float(storable)) == 0
+    assert files_with_too_few_copies(1080 * float(storable)) > 0

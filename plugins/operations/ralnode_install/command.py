@@ -19,11 +19,15 @@ from ralnode.cli.context import global_options
 from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import show_json
 from ralnode.cli.path_arguments import file_path
+from ralnode.cli.secret_arguments import read_secret
 from ralnode.cli.text import clean
+from ralnode.identity.join_code import JoinCode
 from ralnode.identity.move_marker import is_occupied
 from ralnode.internal.system import account
+from ralnode.internal.system.host_warnings import find_host_warnings
 from ralnode.internal.system.layout import Layout
 from ralnode.internal.system.node_room import NodeRoom, describe_room, describe_shortage
+from ralnode_install import joining, restarts
 from ralnode_install.findings import describe_disk, describe_services_off, find_rooms, next_step, was_uninstalled
 from ralnode_install.install_steps import RELOAD, check, install_steps, packaged_install_steps
 from ralnode_install.node_migration import Choice, hold_service, plan_nodes
@@ -46,6 +50,8 @@ class Installed:
     """The folder and room of each node. A dry run lists none."""
     ports: list[Port]
     """The ports of the main node. A dry run lists none."""
+    outcome: str
+    """A sentence on whom the machine has joined, or on whether the pool is ready for the next upgrade. It may be empty."""
 
 
 def command(
@@ -82,25 +88,37 @@ def command(
             help="Start an empty node, as on a cloned machine. Asks before it sets the service's nodes aside; deletes nothing.",
         ),
     ] = False,
+    join: Annotated[
+        str | None,
+        typer.Option(
+            metavar="CODE",
+            help="Join the pool of this code, as `ralnode join` does, and start the service; - reads standard input.",
+        ),
+    ] = None,
     yes: Yes = False,
     postinst: Annotated[bool, typer.Option("--postinst", hidden=True, help="For the Debian package.")] = False,
 ) -> None:
     """Copies it to /opt/ralnode and creates the user ralnode, systemd units, the command in /usr/local/bin, a commented
     configuration file, a man page and shell completions. The node that you have run so far becomes the service; stop it
     first. Run this again after changing data_dir or sources_dir; a new data_dir moves the node. With the Debian package,
-    it only sets up the node. Run it from a newer executable to upgrade: nodes restart, configuration and data are kept. An upgrade that would
-    lose a drop-in plugin is refused. To undo: ralnode uninstall.
+    it only sets up the node. Run it from a newer executable to upgrade: nodes announce their restart, and configuration
+    and data are kept. An upgrade that would lose a drop-in plugin is refused. Repeating the command finishes an
+    interrupted run, and replaces a damaged program. To undo: ralnode uninstall.
 
     \b
     Examples:
       sudo ./ralnode install --now --disk /mnt/disk1
+      sudo ./ralnode install --now --disk /mnt/disk1 --join CODE
       ./ralnode install --dry-run
       sudo ralnode install --new-node    on the copy of a machine
     """
     refuse_given(ctx, "--node", "--socket", "--config", because="this installs the service of this machine")
+    code = None if join is None else JoinCode.decode(read_secret(join))
     layout, program, is_json = Layout(root.absolute()), this_program(), global_options(ctx).json
     if source and (new_node or layout != Layout()):
         raise UsageError("--from cannot be combined with --new-node or --root. Nothing was changed")
+    if code and not layout.is_running_system:
+        raise UsageError("--join needs a running systemd, and cannot be combined with --root. Nothing was changed")
     if disk and layout != Layout():
         raise UsageError("--disk cannot be combined with --root. Nothing was changed")
     if new_node and layout != Layout() and is_occupied(layout.state_dir("ralnode")):
@@ -134,6 +152,9 @@ def command(
         may_replace=may_replace,
     )
     nodes = _plan(layout, choice)
+    if code:
+        _check_main_node_is_found(nodes)
+        now = True
     if nodes.set_aside:
         now = now or is_service_in_use(layout)
     if nodes.set_aside and not (yes or dry_run):
@@ -142,10 +163,13 @@ def command(
         typer.echo(WARNING, err=True)
         confirm("set this machine's nodes aside, and start an empty one", yes=False)
     nodes.notes += plugin_notes
+    nodes.notes += [f"{warning.found}. To mend that, {warning.remedy}" for warning in find_host_warnings(layout)]
+    may_found_pool = now and not code and _gets_new_node(nodes)
+    join_step = joining.join_step(code, nodes) if code else None
     if is_packaged:
-        steps = packaged_install_steps(layout, nodes, start=now)
+        steps = packaged_install_steps(layout, nodes, start=now, join=join_step)
     else:
-        steps = install_steps(layout, program, nodes, start=now)
+        steps = install_steps(layout, program, nodes, start=now, join=join_step)
     reports = []
     try:
         for report in carry_out(steps, dry_run=dry_run):
@@ -159,6 +183,10 @@ def command(
     if layout == Layout() and os.geteuid() == 0 and account.exists(layout):
         nodes.notes += unreadable_notes(layout)
     nodes.notes += describe_services_off(layout, is_reinstall=is_reinstall)
+    if layout.is_running_system and not dry_run:
+        if nodes.restarted:
+            nodes.outcome = restarts.describe_readiness(layout) or nodes.outcome
+        nodes.notes += restarts.describe_old_mounts()
     rooms = {} if dry_run else find_rooms(layout, nodes)
     for config, room in rooms.items():
         if shortage := describe_shortage(room, config):
@@ -167,7 +195,7 @@ def command(
     if has_main_node and layout.is_running_system and any(map(_is_change, reports)):
         nodes.notes += describe_disk(layout, rooms[layout.config])
     ports = ports_of(layout) if has_main_node and layout.config.exists() else []
-    installed = Installed(program.build, reports, nodes.notes, list(rooms.values()), ports)
+    installed = Installed(program.build, reports, nodes.notes, list(rooms.values()), ports, nodes.outcome)
     if is_json:
         show_json(installed)
     else:
@@ -175,20 +203,34 @@ def command(
     if nodes.faults:
         raise LocalError("; ".join(f"{unit} keeps its earlier folders: {why}" for unit, why in nodes.faults.items()))
     if not (dry_run or is_json):
-        typer.echo(next_step(layout))
+        shows_code = may_found_pool and sys.stdout.isatty()
+        typer.echo(clean(nodes.outcome) or next_step(layout, disk, shows_code=shows_code))
+
+
+def _check_main_node_is_found(nodes: Plan) -> None:
+    """Raise the main node's fault, since no node could join."""
+    if fault := nodes.faults.get("ralnode"):
+        raise fault
+
+
+def _gets_new_node(nodes: Plan) -> bool:
+    """Tell whether the main service will start a node that has no pool yet."""
+    if nodes.main_folder is None or "ralnode" in nodes.moved:
+        return False
+    return bool(nodes.set_aside) or not is_occupied(nodes.main_folder)
 
 
 def _describe_interruption(*, should_start: bool) -> str:
     """Say how to finish `--new-node`. Its first step disables the service, so a repetition needs `--now` to start it."""
-    words = list(sys.argv)
+    words = joining.typed_words()
     if should_start and "--now" not in words:
         words.append("--now")
     return f"interrupted. The nodes may be stopped, but nothing was deleted. To finish: sudo {shlex.join(words)}"
 
 
 def _is_change(report: StepReport) -> bool:
-    """Tell whether a step is worth printing. Every run reloads systemd, in case an earlier run was interrupted."""
-    return report.state != "kept" and report.what != RELOAD
+    """Tell whether a step is worth printing. Every run repeats two steps, in case an earlier run was interrupted."""
+    return report.state != "kept" and report.what not in (RELOAD, restarts.UPDATE_SHARES)
 
 
 def _print_findings(installed: Installed, version: str, *, has_faults: bool) -> None:
@@ -227,5 +269,5 @@ def refuse_without_root(doing: str) -> None:
     if os.geteuid() != 0:
         raise RefusedError(
             f"{doing} needs root. Nothing was changed. To see what it would do, add --dry-run. To do it: "
-            f"sudo {shlex.join(sys.argv)}"
+            f"sudo {shlex.join(joining.typed_words())}"
         )

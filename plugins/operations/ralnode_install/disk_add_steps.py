@@ -24,7 +24,6 @@ from ralnode.identity.move_marker import is_occupied, node_id, refuse_if_moved
 from ralnode.identity.secret_file import read_secret
 from ralnode.internal.system import account, data_folder_dropin, units
 from ralnode.internal.system.config_file import Key, read_settings
-from ralnode.internal.system.devices import mount_of
 from ralnode.internal.system.held_folder import hold_folder
 from ralnode.internal.system.step import Step
 from ralnode.status.joining import join_fault
@@ -170,8 +169,7 @@ def _location(pool: _Pool) -> dict[Key, str]:
 
 def _capacity(main: Disk, folder: Path, request: Request) -> int:
     """Choose a new node's capacity in bytes from the disk's free space above `disk_floor`."""
-    point = mount_of(folder).point
-    is_whole_disk = all(each == folder or each.name == "lost+found" for each in point.iterdir())
+    is_whole_disk = disk_settings.is_alone_on_its_disk(folder)
     room_bytes = disk_settings.free_bytes(request.place) - main.options.disk_floor_bytes
     return disk_settings.choose_capacity(room_bytes, request.capacity_bytes, is_whole_disk=is_whole_disk)
 

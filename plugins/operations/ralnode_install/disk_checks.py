@@ -7,6 +7,7 @@ from pathlib import Path
 
 from ralnode.api import LocalError, RefusedError, UsageError
 from ralnode.api.filesystem import file_system_type
+from ralnode.identity.data_dir import NODE_FILE, has_only_preset_capacity
 from ralnode.identity.move_marker import is_occupied
 from ralnode.identity.suitability import find_flaw, flaw_of_type
 from ralnode.internal.system import account, units
@@ -57,7 +58,9 @@ def check_disk(layout: Layout, place: Path, other_folders: Sequence[Path], *, sa
 
 def check_no_other_files(folder: Path) -> None:
     """Raise RefusedError if a folder that is to get a new node is not empty."""
-    harmless = ("lost+found", ".ralnode-", "before-join-")
+    harmless: tuple[str, ...] = ("lost+found", ".ralnode-", "before-join-")
+    if has_only_preset_capacity(folder):  # an earlier `install` has prepared the folder
+        harmless += (NODE_FILE,)
     if folder.exists() and any(not each.name.startswith(harmless) for each in folder.iterdir()):
         raise RefusedError(f"{folder} has other files. Nothing was changed. Name another folder on this disk")
 

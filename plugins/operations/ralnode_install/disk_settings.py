@@ -19,6 +19,7 @@ from ralnode.api.peer_text import GOSSIP_PORT, TRANSPORT_PORT
 from ralnode.api.quantities import format_size
 from ralnode.core.config.disk_host import DISK_HEAD, mark_host_as_set
 from ralnode.internal.system.config_file import Key, read_settings
+from ralnode.internal.system.devices import mount_of
 from ralnode.internal.system.layout import Layout
 from ralnode_install.config_editor import canonical, with_settings
 
@@ -100,6 +101,12 @@ def choose_capacity(room_bytes: int, requested_bytes: int | None, *, is_whole_di
             f"{format_size(requested_bytes or CAPACITY_BYTES_MIN)}. Nothing was changed"
         )
     return requested_bytes or max(CAPACITY_BYTES_MIN, room_bytes * 9 // 10 if is_whole_disk else room_bytes // 2)
+
+
+def is_alone_on_its_disk(folder: Path) -> bool:
+    """Tell whether the file system of a data folder holds nothing else."""
+    point = mount_of(folder).point
+    return all(each == folder or each.name == "lost+found" for each in point.iterdir())
 
 
 def free_bytes(place: Path) -> int:

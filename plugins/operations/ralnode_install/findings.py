@@ -9,6 +9,7 @@ from typing import Final
 
 from ralnode.api import ClusterStatus, ConfigError, LocalError, RalnodeError
 from ralnode.cli.client import NodeClient
+from ralnode.cli.systemd_service import advice_if_stopped
 from ralnode.internal.system.devices import mount_of
 from ralnode.internal.system.layout import Layout
 from ralnode.internal.system.node_room import NodeRoom, ask_room, measure_room
@@ -16,6 +17,7 @@ from ralnode.status.joining import join_fault
 from ralnode_install import node_units
 from ralnode_install.disk_checks import fstab_notes
 from ralnode_install.disks import Disk
+from ralnode_install.joining import describe_invitation
 from ralnode_install.plan import Plan
 
 _CHECK_STATUS: Final = "The service is running. To see whether your files are safe: sudo ralnode status"
@@ -73,8 +75,11 @@ def describe_disk(layout: Layout, room: NodeRoom) -> list[str]:
     return fstab_notes(folder)
 
 
-def next_step(layout: Layout) -> str:
-    """Say what the owner should do next, judging by the state of the service."""
+def next_step(layout: Layout, disk: Path | None, *, shows_code: bool) -> str:
+    """Say what the owner should do next, judging by the state of the service.
+
+    With `shows_code`, a machine that is alone prints the command for the others, with its own `disk` and the join code.
+    """
     if not layout.is_running_system:
         return "to start it now and at every boot: systemctl enable --now ralnode"
     if not node_units.runs_now_and_at_boot("ralnode"):
@@ -82,9 +87,10 @@ def next_step(layout: Layout) -> str:
     try:
         status = NodeClient([layout.control_socket(layout.config)]).ask(ClusterStatus, "status")
     except RalnodeError:
+        return advice_if_stopped()
+    if len(status.nodes) > 1 or join_fault(status) is not None:
         return _CHECK_STATUS
-    is_alone = len(status.nodes) == 1 and join_fault(status) is None
-    return _SET_UP_POOL if is_alone else _CHECK_STATUS
+    return describe_invitation(layout, disk) if shows_code else _SET_UP_POOL
 
 
 def was_uninstalled(layout: Layout) -> bool:

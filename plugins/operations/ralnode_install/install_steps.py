@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import partial
 from pathlib import Path
 
@@ -15,11 +15,13 @@ from ralnode.cli import system
 from ralnode.internal.system import account, data_folder_dropin, units
 from ralnode.internal.system.layout import USER, Layout
 from ralnode.internal.system.step import Step, write_step
-from ralnode_install import node_units
+from ralnode_install import node_units, restarts
 from ralnode_install.config_editor import write_config
+from ralnode_install.first_capacity import capacity_steps
 from ralnode_install.plan import Plan
 from ralnode_install.ports import gateway_port_steps
 from ralnode_install.program import Program, build_of
+from ralnode_install.program_steps import check_room, program_steps
 
 PACKAGED_PROGRAM = "/usr/bin/ralnode"
 PROGRAM = "/opt/ralnode/ralnode"
@@ -27,8 +29,8 @@ RELOAD = "reload systemd"
 
 
 def check(layout: Layout, program: Program) -> None:
-    """Raise RefusedError if the Debian package or a foreign `ralnode` command is in the way, or the executable lacks
-    its share files.
+    """Raise RefusedError if the Debian package or a foreign `ralnode` command is in the way, the executable lacks its
+    share files, or the disk lacks room for the program.
     """
     if layout.debian_program.exists():
         raise RefusedError(
@@ -40,18 +42,20 @@ def check(layout: Layout, program: Program) -> None:
         raise RefusedError(f"{layout.link} is not from `ralnode install`; nothing was changed. Move it away first")
     if not program.build:
         raise RefusedError(f"{program.executable} was not made by packaging/build: it lacks what an installation needs")
+    check_room(layout, program)
 
 
 def _is_installed_link(link: Path) -> bool:
     return link.is_symlink() and str(link.readlink()) == PROGRAM
 
 
-def install_steps(layout: Layout, program: Program, nodes: Plan, *, start: bool) -> Iterator[Step]:
+def install_steps(
+    layout: Layout, program: Program, nodes: Plan, *, start: bool, join: Step | None = None
+) -> Iterator[Step]:
     """Yield the steps of an installation. Carry out each step before taking the next, since later steps depend on the
     machine's state.
     """
     share_dir = program.share_dir
-    is_same = build_of(layout.installed_share_dir) == program.build and layout.program.exists()
     running = node_units.running() if layout.is_running_system else []
     is_new_config = not layout.config.exists() and not running
     yield from [
@@ -60,25 +64,28 @@ def install_steps(layout: Layout, program: Program, nodes: Plan, *, start: bool)
         Step(f"create {layout.plugins_dir} for plugins, writable by root only",
              lambda: _make_folder(layout.plugins_dir), layout.plugins_dir.is_dir),
         _configuration(layout, share_dir / "ralnode.toml"),
-        *nodes.steps,  # before there is a unit that could start without its node
-        Step(f"copy ralnode {program.build} to {layout.program_dir}", lambda: _put_program(layout, program),
-             lambda: is_same),
-        Step(f"create the command {layout.link}", lambda: _put_link(layout.link), lambda: _is_installed_link(layout.link)),
     ]  # fmt: skip
+    yield from nodes.steps  # before there is a unit that could start without its node
+    yield from capacity_steps(layout, nodes)
+    yield from program_steps(layout, program)
+    link = layout.link
+    yield Step(f"create the command {link}", lambda: _put_link(link), lambda: _is_installed_link(link))
     if is_new_config and layout == Layout():
         yield from gateway_port_steps(layout)
     texts = {
         name: write_step(place, (share_dir / name).read_text(encoding="utf-8").replace(PACKAGED_PROGRAM, PROGRAM))
         for name, place in layout.texts().items()
     }
-    is_reader_outdated = not (is_same and texts[node_units.READER].is_done())
+    has_new_reader_unit = not texts[node_units.READER].is_done()
     yield from texts.values()
-    yield from _unit_steps(
-        layout, nodes, running, is_upgrade=not is_same, is_reader_outdated=is_reader_outdated, start=start
+    is_program_pending = layout.is_running_system and not program.is_copied_to(layout.program_dir)
+    restart_steps = restarts.restart_steps(
+        layout, nodes, is_program_pending=is_program_pending, has_new_reader_unit=has_new_reader_unit
     )
+    yield from _unit_steps(layout, nodes, running, restart_steps, start=start, join=join)
 
 
-def packaged_install_steps(layout: Layout, nodes: Plan, *, start: bool) -> Iterator[Step]:
+def packaged_install_steps(layout: Layout, nodes: Plan, *, start: bool, join: Step | None = None) -> Iterator[Step]:
     """Yield the steps that the Debian package leaves to `install`: moving nodes and opening their folders."""
     if nodes.steps or start or any(data_folder_dropin.steps(layout)):
         running = node_units.running() if layout.is_running_system else []
@@ -86,16 +93,17 @@ def packaged_install_steps(layout: Layout, nodes: Plan, *, start: bool) -> Itera
             not layout.data_dirs and layout.is_running_system
         )  # the package has written it, and no node has run
         yield from nodes.steps
+        yield from capacity_steps(layout, nodes)
         if is_new_config:
             yield from gateway_port_steps(layout)
-        yield from _unit_steps(layout, nodes, running, is_upgrade=False, is_reader_outdated=False, start=start)
+        yield from _unit_steps(layout, nodes, running, (), start=start, join=join)
 
 
 def _unit_steps(
-    layout: Layout, nodes: Plan, running: list[str], *, is_upgrade: bool, is_reader_outdated: bool, start: bool
+    layout: Layout, nodes: Plan, running: list[str], restart_steps: Iterable[Step], *, start: bool, join: Step | None
 ) -> Iterator[Step]:
-    """Yield the steps that write the drop-ins, restart the `running` units whose program or folders have changed, and
-    start the units if `start` is set.
+    """Yield the steps that write the drop-ins, restart the `running` units whose program or folders have changed, join
+    a pool, and start the units if `start` is set.
     """
     changed = set(nodes.moved)
     for unit, step in data_folder_dropin.steps(layout):
@@ -109,16 +117,13 @@ def _unit_steps(
             nodes.notes.append("systemd does not run here, so nothing was started: systemctl enable --now ralnode")
         return
     yield Step(RELOAD, units.reload_units)
-    if is_reader_outdated and units.show(node_units.READER, "ActiveState") == "active":  # it outlives the nodes
-        yield Step("restart the reader of watched folders", node_units.restart_reader)
-    if is_upgrade:
-        what = f"restart running nodes ({', '.join(running) or 'none'})"
-        yield Step(what, node_units.restart_running, lambda: not running)
-        if any(layout.at("/etc/systemd/system").glob(node_units.SHARES)):
-            yield Step("update and restart the SMB shares", node_units.upgrade_shares)
+    earlier_runs = {unit: units.show(unit, "InvocationID") for unit in changed}
+    yield from restart_steps
+    if join:  # before any step that starts a new node, which would found a pool
+        yield join
     for unit in sorted(changed - set(nodes.set_aside)):
         was_interrupted = unit in nodes.moved and units.show(unit, "UnitFileState") == "enabled"
-        has_restarted = is_upgrade and units.show(unit, "ActiveState") == "active"
+        has_restarted = units.show(unit, "InvocationID") not in ("", earlier_runs[unit])
         if (f"{unit}.service" in running or was_interrupted) and not has_restarted:
             yield Step(f"restart {unit} with its new folders", partial(units.restart, unit))
     for unit in map(layout.unit_of, [layout.config, *layout.disk_configs] if start else ()):
@@ -127,23 +132,6 @@ def _unit_steps(
             what = f"start {unit}.service, now and at every boot"
             start_unit = partial(units.start_now_and_at_boot, f"{unit}.service")
             yield Step(what, start_unit, partial(node_units.runs_now_and_at_boot, unit))
-
-
-def _put_program(layout: Layout, program: Program) -> None:
-    """Copy the program beside the old installation, then swap the folders, so that it is missing only between two
-    renames.
-    """
-    place = layout.program_dir
-    new, old = place.with_name(".ralnode-new"), place.with_name(".ralnode-old")
-    for left in (new, old):
-        shutil.rmtree(left, ignore_errors=True)
-    new.parent.mkdir(parents=True, exist_ok=True)
-    new.mkdir(mode=0o755)
-    program.copy_to(new)
-    if place.exists():
-        place.rename(old)
-    new.rename(place)
-    shutil.rmtree(old, ignore_errors=True)
 
 
 def _put_link(link: Path) -> None:

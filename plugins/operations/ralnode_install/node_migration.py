@@ -103,6 +103,8 @@ def _plan_unit(layout: Layout, config: Path, choice: Choice, plan: Plan) -> None
         if choice.disk is None and access.configured_path(config, "data_dir") is None and not _is_in_home(node):
             target = found  # the user has chosen that disk
         carry_settings(layout, node, target, plan)
+    if is_main:
+        plan.main_folder = target
     if found is None:
         _plan_new_folder(layout, unit, target, plan)
     elif found != target or not _is_service_owned(layout, found):
@@ -138,7 +140,8 @@ def _plan_location(layout: Layout, config: Path, choice: Choice, plan: Plan) -> 
             raise
     if choice.disk:
         found = _check_chosen_disk(layout, choice, choice.disk, found, plan)
-    elif found and config == layout.config and has_lost_data_dir(layout, found):
+    elif found and found != target.resolve() and has_lost_data_dir(layout, config, found):
+        _note_lost_data_dir(layout, config, found, plan)
         target = found
     if target.resolve() != configured.resolve():
         head = chosen_disk_comment(target) if choice.disk else ""
@@ -158,11 +161,18 @@ def _is_recorded_node(layout: Layout, configured: Path, folder: Path) -> bool:
     return read_marker(folder) is None and bool(record.files()) and not record.files(except_node=node_id(folder))
 
 
-def has_lost_data_dir(layout: Layout, found: Path) -> bool:
-    """Tell whether both `data_dir` and its drop-in are gone, as after a purge of the package. That asks for no move."""
-    is_configured = access.configured_path(layout.config, "data_dir") is not None
-    has_drop_in = bool(data_folder_dropin.allowed_folders(layout, "ralnode"))
-    return not is_configured and not has_drop_in and _is_service_owned(layout, found)
+def has_lost_data_dir(layout: Layout, config: Path, found: Path) -> bool:
+    """Tell whether a service's node is in `found`, while its settings name no `data_dir`. That asks for no move."""
+    return access.configured_path(config, "data_dir") is None and _is_service_owned(layout, found)
+
+
+def _note_lost_data_dir(layout: Layout, config: Path, found: Path, plan: Plan) -> None:
+    """Say how to move the node on purpose. Raise ConfigError for a further disk, whose setting the owner must restore."""
+    usual = layout.state_dir(layout.unit_of(config))
+    to_move = f'To move the node to {usual} instead, set data_dir = "{usual}", and run: sudo ralnode install'
+    if config != layout.config:
+        raise ConfigError(f'data_dir has vanished from {config}. Put data_dir = "{found}" back under [node]. {to_move}')
+    plan.notes.append(f"data_dir had vanished from {config}, so the node stays in {found}. {to_move}")
 
 
 def _check_chosen_disk(layout: Layout, choice: Choice, place: Path, found: Path | None, plan: Plan) -> Path | None:

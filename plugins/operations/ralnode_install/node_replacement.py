@@ -182,7 +182,7 @@ def _plan_new_folder(layout: Layout, choice: Choice, former: Path, disk_folders:
     target = former
     if choice.disk:
         target = data_folder(choice.disk)
-    elif not node_migration.has_lost_data_dir(layout, former):
+    elif not node_migration.has_lost_data_dir(layout, layout.config, former):
         target = configured
     if choice.disk and target != former:
         check_disk(layout, choice.disk, [], same_disk=choice.same_disk, dry_run=choice.dry_run)
@@ -199,6 +199,7 @@ def _plan_new_folder(layout: Layout, choice: Choice, former: Path, disk_folders:
         node_migration.check_reachable(layout, target)
         make_data_folder(target, account.owner(layout))
 
+    plan.main_folder = target
     plan.steps.append(Step(f"create the data folder {target}", create))
 
 

@@ -7,9 +7,6 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-import typer
-
-from ralnode.cli import system
 from ralnode.internal.system.devices import is_in_fstab
 from ralnode.internal.system.units import WATCH_UPGRADE, show, systemctl
 
@@ -22,25 +19,6 @@ def running() -> list[str]:
     """List the node units that are active, starting, reloading or failed."""
     listing = systemctl("list-units", "--plain", "--no-legend", "--state=active,activating,reloading,failed", *NODES)
     return [line.split()[0] for line in listing.splitlines() if line.strip()]
-
-
-def restart_reader() -> None:
-    """Restart the reader if it runs. A failure is ignored; the reader logs the reason itself."""
-    systemctl("try-restart", READER, may_fail=True)
-
-
-def restart_running() -> None:
-    """Restart the running nodes. A failure is ignored; each logs the reason itself."""
-    for unit in running():
-        systemctl("try-restart", unit, may_fail=True)
-
-
-def upgrade_shares() -> None:
-    """Bring the shares up to date, and restart their units. A failure is only a warning, since the upgrade must go on."""
-    done = system.run(["env", "RALNODE_PLUGINS=", *system.program(), "smb", "mend"])
-    if done.returncode:
-        typer.echo(f"! `ralnode smb mend` failed: {' '.join(done.stderr.split())}", err=True)
-    systemctl("try-restart", SHARES, may_fail=True)
 
 
 def missing_mount(folder: Path) -> Path | None:

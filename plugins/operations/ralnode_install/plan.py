@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Final
 
 import typer
@@ -28,10 +29,16 @@ class Plan:
     """Units whose node the steps move."""
     set_aside: list[str] = field(default_factory=list)
     """Units whose node the steps stop and set aside."""
+    restarted: list[str] = field(default_factory=list)
+    """Units whose node the steps have restarted with a new program."""
     faults: dict[str, RalnodeError] = field(default_factory=dict)
     """Units whose node cannot be found or moved. Their drop-ins stay as they are, while an upgrade goes on."""
     can_see_nodes: bool = True
     """False in a dry run without root, which may be unable to read the settings that name the nodes' folders."""
+    main_folder: Path | None = None
+    """The folder in which the main node is once the steps are done, or None if that is not known."""
+    outcome: str = ""
+    """A sentence that ends the command's output in place of the usual advice."""
     notes: list[str] = field(default_factory=list)
     """Remarks that are shown to the user after the steps."""
 

@@ -1,9 +1,10 @@
-"""Describes the running PyInstaller executable, and copies it into an installation as a folder. install_steps.py
+"""Describes the running PyInstaller executable, and copies it into an installation as a folder. program_steps.py
 installs the `Program` that `this_program` returns.
 """
 
 from __future__ import annotations
 
+import filecmp
 import os
 import shutil
 import sys
@@ -42,17 +43,50 @@ class Program:
 
     def copy_to(self, folder: Path) -> None:
         """Copy the executable and its contents into `folder`, readable by all users and writable only by their
-        owner.
+        owner. Raises the OSError of the first file that fails.
         """
-        shutil.copytree(self.contents, folder / CONTENTS, symlinks=True, copy_function=shutil.copyfile)
+        (folder / CONTENTS).mkdir()
+        for source in sorted(self.contents.rglob("*")):
+            copy = folder / CONTENTS / source.relative_to(self.contents)
+            if source.is_symlink():
+                copy.symlink_to(source.readlink())
+            elif source.is_dir():
+                copy.mkdir()
+            else:
+                shutil.copyfile(source, copy)
         for each in (folder, *folder.rglob("*")):
             if not each.is_symlink():
                 each.chmod(0o755 if each.is_dir() else 0o644)
-        copy = folder / "ralnode"
+        (folder / "ralnode").write_bytes(self._installed_executable())
+        (folder / "ralnode").chmod(0o755)
+
+    def is_copied_to(self, folder: Path) -> bool:
+        """Tell whether `folder` has every file of this program, byte for byte."""
+        executable = folder / "ralnode"
+        try:
+            if not os.access(executable, os.X_OK) or executable.read_bytes() != self._installed_executable():
+                return False
+            for source in self.contents.rglob("*"):
+                if not _is_equal(source, folder / CONTENTS / source.relative_to(self.contents)):
+                    return False
+        except OSError:
+            return False
+        return True
+
+    def _installed_executable(self) -> bytes:
+        """Return the executable of the one-folder form."""
         whole = self.executable.read_bytes()
         is_one_folder = self.contents == self.executable.with_name(CONTENTS)
-        copy.write_bytes(whole if is_one_folder else without_files(whole))
-        copy.chmod(0o755)
+        return whole if is_one_folder else without_files(whole)
+
+
+def _is_equal(source: Path, copy: Path) -> bool:
+    if source.is_symlink():
+        return copy.readlink() == source.readlink()
+    if source.is_dir():
+        return copy.is_dir()
+    filecmp.clear_cache()  # it would judge by size and date after the first comparison
+    return filecmp.cmp(source, copy, shallow=False)
 
 
 def build_of(share_dir: Path) -> str:

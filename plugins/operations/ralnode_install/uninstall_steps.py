@@ -20,6 +20,7 @@ from ralnode.internal.system.service_grants import Service
 from ralnode.internal.system.step import Step
 from ralnode_install import node_units
 from ralnode_install.config_editor import chosen_disk_comment
+from ralnode_install.program_steps import leftovers_step
 
 
 def check(layout: Layout) -> None:
@@ -58,7 +59,7 @@ def uninstall_steps(layout: Layout, *, purge_data: bool) -> list[Step]:
         steps.append(_folder(layout.smart_dir))
         steps.append(_folder(layout.record_dir))
     # The program is removed last, because it may be the executable that runs these steps.
-    return [*steps, _folder(layout.program_dir)]
+    return [*steps, leftovers_step(layout), _folder(layout.program_dir)]
 
 
 def _remove_shares() -> None:

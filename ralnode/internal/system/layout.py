@@ -107,6 +107,9 @@ class Layout:
     def unit_of(self, config: Path) -> str:
         return "ralnode" if config == self.config else f"ralnode@{config.stem}"
 
+    def config_of(self, unit: str) -> Path:
+        return self.config_dir / f"{unit.removeprefix('ralnode@')}.toml"
+
     def state_dir(self, unit: str) -> Path:
         return self.at("/var/lib") / unit.replace("@", "-", 1)
 

@@ -63,5 +63,5 @@ def _make_laptop(data: DataDir, *, is_leaving: bool) -> None:
     if has_run and not is_leaving:
         raise RefusedError(STORES_ALREADY)
     data.declare_laptop(True)
-    if has_run and (data.wanted_capacity(None) or 0) > LAPTOP_CAPACITY_BYTES and not data.is_capacity_configured():
-        data.declare_capacity(LAPTOP_CAPACITY_BYTES)  # the empty service had taken half of the disk
+    if (data.wanted_capacity(None) or 0) > LAPTOP_CAPACITY_BYTES and not data.is_capacity_configured():
+        data.declare_capacity(LAPTOP_CAPACITY_BYTES)  # the empty service had been given its share of the disk

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import importlib.util
 import os
 import shutil
@@ -13,7 +14,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from ralnode.api import RefusedError
+from ralnode.api import LocalError, RefusedError
 from ralnode.internal.system.layout import Layout
 from ralnode_install import uninstall_steps
 from ralnode_install.install_steps import check, create_user, install_steps, packaged_install_steps
@@ -61,7 +62,8 @@ def files(layout: Layout) -> dict[str, bytes | str]:
 def test_an_installation_is_whole(layout: Layout, program: Program) -> None:
     reports = install(layout, program)
     assert states(reports) == {"done", "kept"}
-    assert [report.what for report in reports if report.state == "kept"] == ["create the system user ralnode"]
+    kept = [report.what for report in reports if report.state == "kept"]
+    assert kept == ["create the system user ralnode", "remove what an interrupted installation has left"]
     assert layout.program.read_bytes() == program.executable.read_bytes()
     assert os.access(layout.program, os.X_OK)
     assert (layout.program_dir / "_internal/lib.so").readlink() == Path("lib.so.1")
@@ -121,6 +123,81 @@ def test_an_upgrade_replaces_the_program_and_what_nobody_changed(
     assert "9.9.1" in (layout.installed_share_dir / "build").read_text()
     assert "9.9.1" in layout.texts()["ralnode.1"].read_text()
     assert not (layout.program_dir / "_internal/gone-in-the-next").exists()
+
+
+@pytest.mark.parametrize(
+    ("name", "damage"),
+    [
+        ("_internal/lib.so.1", lambda path: path.write_bytes(b"")),
+        ("_internal/lib.so.1", lambda path: path.write_bytes(b"LIBRARY")),
+        ("_internal/lib.so", Path.unlink),
+        ("ralnode", lambda path: path.write_bytes(b"")),
+        ("ralnode", lambda path: path.chmod(0o644)),
+    ],
+)
+def test_a_damaged_program_is_replaced_by_the_same_build(layout, program, name, damage):
+    install(layout, program)
+    before = files(layout)
+    damage(layout.program_dir / name)
+    install(layout, program)
+    assert files(layout) == before
+    assert os.access(layout.program, os.X_OK)
+
+
+def test_every_new_file_is_synced_before_the_swap_and_the_swap_before_the_old_program_goes(
+    layout, program, another, monkeypatch
+):
+    install(layout, program)
+    opt, synced, fsync = layout.program_dir.parent, [], os.fsync
+
+    def record(descriptor):
+        builds = [
+            (folder / "_internal/share/build").read_text()[:5] for folder in (layout.program_dir, *opt.glob(".*"))
+        ]
+        synced.append((Path(f"/proc/self/fd/{descriptor}").readlink(), builds))
+        fsync(descriptor)
+
+    monkeypatch.setattr(os, "fsync", record)
+    install(layout, another("9.9.1 2026-12-01T20:00:00Z"))
+    paths = [layout.program_dir, *(path for path in layout.program_dir.rglob("*") if not path.is_symlink())]
+    for path in paths:
+        assert (opt / ".ralnode-new" / path.relative_to(layout.program_dir), ["9.9.0", "9.9.1"]) in synced
+    assert (opt, ["9.9.1", "9.9.0"]) in synced
+
+
+def test_the_program_never_leaves_its_place_during_an_upgrade(layout, program, another, monkeypatch):
+    install(layout, program)
+    monkeypatch.setattr(Path, "rename", Mock(side_effect=AssertionError("two renames leave a gap")))
+    install(layout, another("9.9.1 2026-12-01T20:00:00Z"))
+    assert "9.9.1" in (layout.installed_share_dir / "build").read_text()
+
+
+def test_a_file_system_that_cannot_exchange_folders_is_upgraded_too(layout, program, another, monkeypatch):
+    install(layout, program)
+    monkeypatch.setattr("ralnode_install.program_steps._exchange", Mock(return_value=False))
+    install(layout, another("9.9.1 2026-12-01T20:00:00Z"))
+    assert "9.9.1" in (layout.installed_share_dir / "build").read_text()
+    assert [path.name for path in layout.program_dir.parent.iterdir()] == ["ralnode"]
+
+
+def test_an_upgrade_that_does_not_fit_is_refused_before_any_change(layout, program, another, monkeypatch):
+    install(layout, program)
+    before = files(layout)
+    monkeypatch.setattr(os, "statvfs", Mock(return_value=Mock(f_bfree=100, f_frsize=4096, f_blocks=1000)))
+    with pytest.raises(RefusedError, match=r"needs 8\.\d MB in .*opt, where only 410 kB are free"):
+        install(layout, another("9.9.1 2026-12-01T20:00:00Z", config="[node]\n# new\n"))
+    assert files(layout) == before
+    assert states(install(layout, program)) == {"kept"}, "the same program needs no room"
+
+
+def test_a_copy_that_fails_is_removed_and_named_in_one_sentence(layout, program, another, monkeypatch):
+    install(layout, program)
+    before = files(layout)
+    monkeypatch.setattr(shutil, "copyfile", Mock(side_effect=OSError(errno.ENOSPC, "No space left on device")))
+    with pytest.raises(LocalError, match=r"^cannot copy the program to \S+: No space left on device\. Any installed"):
+        install(layout, another("9.9.1 2026-12-01T20:00:00Z"))
+    assert files(layout) == before
+    assert [path.name for path in layout.program_dir.parent.iterdir()] == ["ralnode"]
 
 
 def test_an_upgrade_keeps_a_configuration_that_was_changed(layout: Layout, program: Program, another: Make) -> None:

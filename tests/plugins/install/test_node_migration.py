@@ -369,6 +369,17 @@ def test_the_node_stays_on_its_disk_after_a_purge_of_the_configuration(machine):
     assert machine.service_node() == stored_id(machine.disk) == me
 
 
+def test_a_vanished_data_dir_is_restored_and_only_an_explicit_one_moves_the_node_to_the_system_disk(machine):
+    machine.install(on_disk(machine))
+    me = machine.start_service()
+    machine.configure("")
+    assert "data_dir had vanished" in machine.install()
+    assert machine.service_node() == stored_id(machine.disk) == me
+    machine.configure(f'data_dir = "{machine.state}"')
+    machine.install()
+    assert stored_id(machine.state) == me
+
+
 @pytest.mark.parametrize("is_by_option", [True, False])
 def test_a_purge_deletes_only_a_data_folder_that_the_option_has_chosen(machine, monkeypatch, is_by_option):
     machine.configure("" if is_by_option else f'data_dir = "{machine.disk}"')

@@ -178,7 +178,7 @@ def install(copy, program, monkeypatch):
     monkeypatch.setattr(command, "this_program", lambda: program)
     for name in ("check_upgrade", "unreadable_notes"):
         monkeypatch.setattr(command, name, lambda *_: [])
-    monkeypatch.setattr(command, "install_steps", lambda _layout, _program, plan, start: plan.steps)
+    monkeypatch.setattr(command, "install_steps", lambda _layout, _program, plan, **_options: plan.steps)
 
     def run(*options, answer=None, user_id=0):
         words = ["install", "--new-node", *options]

@@ -73,14 +73,16 @@ def readme_lines(introduction):
     block = re.search(rf"{introduction}.*?```sh\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)[1]
     lines = []
     for command, comment in re.findall(r"^(.*?) +# (.*)$", block, re.MULTILINE):
-        machines = {"on every machine": MACHINES, "on each of the others": [ATTIC]}.get(comment, [NAS])
-        lines += [Line(machine, command) for machine in machines]
+        lines.append(Line(ATTIC if comment == "on each of the others" else NAS, command))
     return lines
 
 
 WAY_IN = readme_lines("For real use")
 *SWAP_PLANNER, SWAP_BACK = readme_lines("Swap the planner")
-INSTALL_NAS, INSTALL_ATTIC, INVITE, JOIN, WATCH, ADD_USER, *_ = WAY_IN
+INSTALL_NAS, INSTALL_AND_JOIN, WATCH, ADD_USER, *_ = WAY_IN
+INSTALL_ATTIC = INSTALL_AND_JOIN.replacing(" --join CODE", "")
+INVITE, JOIN = Line(NAS, "sudo ralnode invite"), Line(ATTIC, "sudo ralnode join CODE")
+"""The commands for a machine that was installed without the code."""
 
 
 def all_cases():
@@ -91,9 +93,12 @@ def all_cases():
     without_disk = install.partition(" --disk")[0]
     rotate = Line(NAS, "sudo ralnode rotate --all >/dev/null; sleep 3; until sudo ralnode status; do sleep 1; done")
     cases = {
-        "no mistake": Case([*WAY_IN, *SWAP_PLANNER], "has joined nas"),
+        "no mistake": Case([*WAY_IN, *SWAP_PLANNER], "has reached nas"),
         "firewall": Case(on_attic(install, join), "192.168.1.20 does not answer on TCP 10090", has_firewall=True),
         "files before joining": Case(on_attic(install, "sudo ralnode add Pictures", join), "cannot be merged"),
+        "files before install --join": Case(
+            on_attic(install, "sudo ralnode add Pictures", INSTALL_AND_JOIN.command), "cannot be merged"
+        ),
         "files before joining, default folder": Case(
             on_attic(without_disk, "sudo ralnode add Pictures", join), "merged"
         ),
@@ -167,9 +172,9 @@ class Owner:
         """Run a command, and return its exit code and its screen."""
         exit_code, screen = run_in_terminal([self.lab.entrance(machine), command.replace("CODE", self._code)])
         self.transcript += f"{machine}$ {command}\n{screen}"
-        if command == INVITE.command and exit_code == 0:
-            self._code = screen.strip()
-        if Line(machine, command) == JOIN and exit_code == 0:
+        if machine == NAS and (found := re.search(r"\bral1\w{20,}", screen)):
+            self._code = found[0]
+        if Line(machine, command) in (JOIN, INSTALL_AND_JOIN) and exit_code == 0:
             self._has_attic_code = True
         return exit_code, screen
 

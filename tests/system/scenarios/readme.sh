@@ -52,13 +52,12 @@ follow_readme() { # SUITE
         umask 077; echo private >private.jpg; mkdir "Our holiday"; head -c 5000000 /dev/urandom >"Our holiday/film.mp4"'
 
     readme_commands >"$place/commands" || true
-    for word in 'install --now' invite join 'watch add' 'user add' 'address set' status; do
+    for word in 'install --now' 'install .* --join' 'watch add' 'user add' 'address set' status; do
         must "README.md gives \`ralnode $word\`" grep -q "ralnode $word" "$place/commands"
     done
     code=CODE
     while IFS= read -r line; do
         case $line in
-        *'# on every machine'*) targets="$first $second" ;;
         *'# on each of the others'*) targets=$second ;;
         *) targets=$first ;;
         esac
@@ -70,7 +69,8 @@ follow_readme() { # SUITE
         code=$(grep -oE '\bral1\w{20,}' "$place/screen" || echo "$code")
     done <"$place/commands"
 
-    for room in "first-$1 .* /mnt/disk1/ralnode and shares 1.1 TB" "second-$1 .* /mnt/disk1/ralnode and shares 1.1 TB"; do
+    must "the first command has printed the second" grep -qF "$(sed -n "2{s/  *# .*//; s/CODE/$code/; p}" "$place/commands")" "$place/screens"
+    for room in "first-$1 .* /mnt/disk1/ralnode and shares 2.0 TB" "second-$1 .* /mnt/disk1/ralnode and shares 2.0 TB"; do
         must "the commands have said: $room" grep -q "$room" "$place/screens"
     done
     must "the second machine reads the folder back, with its private files" until_true "$patience" is_read_back "$first" "$second"

@@ -1,0 +1,72 @@
+"""The step of `install --join`, and the command line with which further machines join a new pool."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+import sys
+from pathlib import Path
+
+from ralnode import api
+from ralnode.api import LocalError, RalnodeError
+from ralnode.cli import system, systemd_service
+from ralnode.cli.client import NodeClient
+from ralnode.identity.join_code import JoinCode
+from ralnode.internal.system.layout import Layout
+from ralnode.internal.system.step import Step
+from ralnode.util.phrases import join_words
+from ralnode_install.plan import Plan
+
+
+def join_step(code: JoinCode, plan: Plan) -> Step:
+    """Return the step that runs `ralnode join`, which saves the secret before it starts the service."""
+
+    def join() -> None:
+        unset = [f"--unset={name}" for name in systemd_service.OVERRIDES]
+        done = system.run(["env", *unset, *system.program(), "--json", "join", "-"], input=code.encode())
+        if done.returncode:
+            raise _error_in(done.stderr)
+        joined = json.loads(done.stdout)
+        if joined["fault"]:
+            plan.notes.append(joined["fault"])
+        if joined["has_left_pool"]:
+            plan.notes.append("any users, keys and settings that this machine had before joining no longer apply")
+        if joined["reached"]:
+            plan.outcome = f"This machine is a member of the pool, and has reached {join_words(joined['reached'])}."
+
+    return Step("join the pool", join)
+
+
+def _error_in(error_output: str) -> RalnodeError:
+    """Return the error that `ralnode --json join` has printed, with its class and therefore its exit code."""
+    try:
+        report = json.loads(error_output.splitlines()[-1])
+    except (IndexError, ValueError):
+        report = {"class": "", "error": error_output.strip()}
+    message, *notes = report["error"].splitlines() or [""]
+    error_class = getattr(api, report["class"], LocalError)
+    error: RalnodeError = error_class(f"ralnode is installed, but `ralnode join` says: {message}")
+    for note in notes:
+        error.add_note(note)
+    return error
+
+
+def describe_invitation(layout: Layout, disk: Path | None) -> str:
+    """Return the command that makes a further machine a member. It holds the pool's secret, so show it only to a person."""
+    code = NodeClient([layout.control_socket(layout.config)]).command("invite")["code"]
+    disk_option = ["--disk", str(disk)] if disk else []
+    command = shlex.join(["sudo", "./ralnode", "install", "--now", *disk_option, "--join", code])
+    return (
+        f"\nThis machine has founded a pool. On each further machine, before it stores files:\n  {command}\n"
+        "Treat that code like a password. To open the page to your other devices:\n  sudo ralnode user add NAME --admin"
+    )
+
+
+def typed_words() -> list[str]:
+    """Return this command's words as they were typed, but with CODE in place of a join code."""
+    words = [re.sub(r"(?s)^--join=(?!-$).*", "--join=CODE", word) for word in sys.argv]
+    for position, word in enumerate(words[:-1]):
+        if word == "--join" and words[position + 1] != "-":
+            words[position + 1] = "CODE"
+    return words

@@ -1,0 +1,146 @@
+"""Restarts the nodes, the reader and the SMB shares that run a replaced program, and tells when the pool has recovered.
+
+The processes themselves show which code they run. So a repeated `install` finds the restarts that an interrupted one
+has missed, and restarts nothing twice.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import typer
+
+from ralnode.api import ClusterStatus, RalnodeError
+from ralnode.api.safety import is_safe
+from ralnode.cli import system
+from ralnode.cli.client import NodeClient, without_diagnosis
+from ralnode.internal.system import units
+from ralnode.internal.system.layout import Layout
+from ralnode.internal.system.step import Step
+from ralnode_install import node_units
+from ralnode_install.plan import Plan
+
+UPDATE_SHARES: Final = "update the SMB shares"
+_AWAY_MINUTES: Final = 10
+"""The time for which the pool waits for a restarting node before it replaces that node's copies."""
+_STOP_SECONDS_MAX: Final = 20
+"""The longest wait for a node to announce its absence and stop. A node that hangs is restarted all the same."""
+_RECOVERY_SECONDS_MAX: Final = 40.0
+"""The longest wait for the pool's health. A node that has started checks its files for about half a minute."""
+_POLL_SECONDS: Final = 0.5
+_DELETED: Final = " (deleted)"
+
+
+def runs_old_code(unit: str) -> bool:
+    """Tell whether the main process of a unit runs an executable that has been replaced or removed."""
+    return _executable_of(units.show(unit, "MainPID")).endswith(_DELETED)
+
+
+def restart_steps(layout: Layout, plan: Plan, *, is_program_pending: bool, has_new_reader_unit: bool) -> Iterator[Step]:
+    """Yield the restarts that are due. `is_program_pending` says that a dry run has left the old program in place."""
+
+    def is_due(unit: str) -> bool:
+        return runs_old_code(unit) or (is_program_pending and _is_active(unit))
+
+    if is_due(node_units.READER) or (has_new_reader_unit and _is_active(node_units.READER)):
+        yield Step("restart the reader of watched folders", partial(_try_restart, node_units.READER))
+    for unit in filter(is_due, node_units.running()):
+        yield Step(f"restart {unit} with the new program", partial(_restart_node, layout, unit))
+        plan.restarted.append(unit)
+    shares = sorted(file.name for file in layout.at("/etc/systemd/system").glob(node_units.SHARES))
+    if shares:
+        yield Step(UPDATE_SHARES, _update_shares)
+    if outdated := list(filter(is_due, shares)):
+        yield Step("restart the SMB shares", partial(_try_restart, *outdated))
+
+
+def _is_active(unit: str) -> bool:
+    return units.show(unit, "ActiveState") == "active"
+
+
+def _try_restart(*names: str) -> None:
+    """Restart the units that run. A failure is ignored, because each unit logs the reason, and the status reports it."""
+    units.systemctl("try-restart", *names, may_fail=True)
+
+
+def _restart_node(layout: Layout, unit: str) -> None:
+    """Let a node announce its absence and stop, and start it again.
+
+    systemd does both in a unit of its own, so the node starts even if this command is killed in between.
+    """
+    socket = layout.control_socket(layout.config_of(unit.removesuffix(".service")))
+    units.systemctl("reset-failed", unit, may_fail=True)
+    options = ["--quiet", "--collect", "--service-type=oneshot", f"--description=Restart of {unit}"]
+    options.append(f"--property=TimeoutStartSec={_STOP_SECONDS_MAX}")
+    options.append(f"--property=ExecStopPost=systemctl restart {unit}")
+    stop = [str(layout.program), "--socket", str(socket), "stop", "--away", str(_AWAY_MINUTES)]
+    with suppress(FileNotFoundError):
+        system.run(["systemd-run", *options, *stop])
+    if runs_old_code(unit):
+        _try_restart(unit)
+
+
+def _update_shares() -> None:
+    """Bring the shares' units and options up to date. A failure is only a warning, since the upgrade must go on."""
+    done = system.run(["env", "RALNODE_PLUGINS=", *system.program(), "smb", "mend"])
+    if done.returncode:
+        typer.echo(f"! `ralnode smb mend` failed: {' '.join(done.stderr.split())}", err=True)
+
+
+def describe_readiness(layout: Layout) -> str:
+    """Wait briefly for the pool to be safe again, and say whether the next machine can be upgraded."""
+    client = without_diagnosis(NodeClient([layout.control_socket(layout.config)]))
+    deadline = time.monotonic() + _RECOVERY_SECONDS_MAX
+    while True:
+        try:
+            status = client.ask(ClusterStatus, "status")
+        except RalnodeError:
+            return "The node does not answer, so upgrade no other machine yet. To see why: sudo ralnode status"
+        if len({node.host for node in status.nodes}) == 1:
+            return ""
+        if is_safe(status.health):
+            return "The pool is ready for the upgrade of the next machine."
+        if time.monotonic() >= deadline:
+            return (
+                f"The pool is not ready for the upgrade of the next machine: {status.sentence} "
+                "Wait until this says healthy: sudo ralnode status"
+            )
+        time.sleep(_POLL_SECONDS)
+
+
+def describe_old_mounts() -> list[str]:
+    """Return a note for each mount that runs a replaced program. Restarting a mount would cut off its open files."""
+    notes = []
+    for process in sorted(Path("/proc").glob("[0-9]*")):
+        executable = _executable_of(process.name)
+        if not (executable.endswith(f"/ralnode{_DELETED}") and executable.startswith(("/opt/", "/usr/lib/"))):
+            continue
+        with suppress(OSError):  # the process has ended
+            words = (process / "cmdline").read_bytes().decode(errors="replace").rstrip("\0").split("\0")
+            if "mount" in words:
+                notes.append(_describe_old_mount(words, (process / "cgroup").read_text()))
+    return list(dict.fromkeys(notes))
+
+
+def _describe_old_mount(words: list[str], control_groups: str) -> str:
+    command = " ".join(["ralnode", *words[1:]])
+    unit = control_groups.rpartition("/")[2].strip()
+    remedy = "unmount it and mount it again"
+    if unit.endswith(".service") and "/system.slice/" in control_groups:
+        is_its_own_unit = units.show(unit, "Type") == "notify" and "ralnode" in units.show(unit, "ExecStart")
+        if is_its_own_unit:
+            remedy = f"run: sudo systemctl restart {unit}"
+    return f"`{command}` still runs the old program. When none of its files is open, {remedy}"
+
+
+def _executable_of(pid: str) -> str:
+    """Return the path of a process's executable as the kernel shows it, or "" if there is no such process."""
+    try:
+        return str(Path("/proc", pid, "exe").readlink())
+    except OSError:
+        return ""

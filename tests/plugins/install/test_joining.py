@@ -1,0 +1,57 @@
+"""`install --join` keeps the code secret. tests/system/scenarios/installing.sh joins real services."""
+
+import json
+import os
+import sys
+from subprocess import CompletedProcess
+from unittest.mock import Mock
+
+import pytest
+
+from ralnode.api import RefusedError
+from ralnode.cli import system
+from ralnode.cli.main import main
+from ralnode.identity.join_code import JoinCode
+from ralnode_install import command, joining
+from ralnode_install.plan import Plan
+
+CODE = JoinCode(bytes(range(32)))
+TEXT = CODE.encode()
+
+
+@pytest.mark.parametrize("option", [["--join", TEXT], [f"--join={TEXT}"]])
+def test_the_advice_to_use_sudo_leaves_the_code_out(monkeypatch, option):
+    monkeypatch.setattr(os, "geteuid", lambda: 1000)
+    monkeypatch.setattr(sys, "argv", ["./ralnode", "install", *option, "--now"])
+    with pytest.raises(RefusedError, match=r"sudo \./ralnode install --join[ =]CODE --now$"):
+        command.refuse_without_root("installing")
+
+
+@pytest.mark.parametrize("form", [[], ["--json"]])
+@pytest.mark.parametrize(
+    ("arguments", "reason"),
+    [
+        ([TEXT], "unexpected extra argument"),
+        (["--join", TEXT[:-3]], "not a usable join code"),
+        (["--join", TEXT, "--root", "image"], "cannot be combined with --root"),
+    ],
+)
+def test_a_wrong_line_is_refused_without_the_code(program, monkeypatch, tmp_path, capsys, form, arguments, reason):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(command, "this_program", lambda: program)
+    assert main([*form, "install", *arguments]) == 64
+    printed = "".join(capsys.readouterr())
+    assert reason in printed
+    assert TEXT[4:20] not in printed
+    assert not (tmp_path / "image").exists()
+
+
+def test_join_gets_the_code_on_its_input_and_its_refusal_keeps_its_exit_code_and_steps(monkeypatch):
+    refusal = json.dumps({"error": "it has files\n1. Save them", "exit_code": 77, "class": "RefusedError"})
+    run = Mock(return_value=CompletedProcess([], 77, "", refusal))
+    monkeypatch.setattr(system, "run", run)
+    with pytest.raises(RefusedError, match=r"ralnode is installed, but .* it has files") as refused:
+        joining.join_step(CODE, Plan()).do()
+    assert refused.value.__notes__ == ["1. Save them"]
+    assert run.call_args.kwargs["input"] == TEXT
+    assert TEXT not in str(run.call_args.args)
