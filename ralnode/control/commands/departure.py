@@ -25,12 +25,15 @@ from ralnode.control.protocol.wire import decode_answer, encode
 from ralnode.dag import cid
 from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.cluster.hosts import disks_in_use_beside
+from ralnode.engine.placement.plan_scheduler import ActivePlan
 from ralnode.engine.placement.space_offer import estimate_offer, within_disk
 from ralnode.engine.pool_view import PoolView
 from ralnode.status.room import RoomBalance, bytes_by_copies
 
 _PLAN_WAIT_SECONDS: Final = 10.0
 """The longest time that `replace` waits for the old machine to plan with a new one that has only just joined."""
+_OFFER_WAIT_SECONDS: Final = 3.0
+"""The longest time that a refusal for lack of room waits for a plan that counts a new offer."""
 _PLAN_POLL_SECONDS: Final = 0.25
 
 
@@ -49,7 +52,7 @@ async def capacity(node: ControlAccess, params: parameters.CapacityParams) -> an
             f"cannot set the capacity of {name} to {format_size(new_bytes)}: {reason}. Nothing was changed"
         )
     if new_bytes < before.capacity_bytes:
-        check_room(node.engine, estimate_room(node.engine, before, new_bytes), one_copy=params.one_copy)
+        await check_room(node.engine, estimate_room(node.engine, before, new_bytes), one_copy=params.one_copy)
     if params.one_copy or not node.engine.me.draining:
         await node.admin.accept_one_copy(params.one_copy)
     await node.admin.set_capacity(new_bytes)
@@ -67,7 +70,7 @@ async def drain(node: ControlAccess, params: parameters.DrainParams) -> answers.
     if params.draining and not engine.me.draining:
         if reason := why_not_drainable(engine):
             raise RefusedError(f"cannot drain {engine.me.name}: {reason}. Nothing was changed")
-        check_room(engine, 0, one_copy=params.one_copy)
+        await check_room(engine, 0, one_copy=params.one_copy)
         await node.admin.accept_one_copy(params.one_copy)
         await node.admin.set_draining(True)
     elif params.draining and params.one_copy:
@@ -88,7 +91,7 @@ async def storage(node: ControlAccess, params: parameters.StorageParams) -> answ
     if params.is_storing is False and not engine.me.laptop:
         if reason := why_not_drainable(engine):
             raise RefusedError(f"{engine.me.name} cannot give up its storage: {reason}. Nothing was changed")
-        check_room(engine, 0, one_copy=params.one_copy)
+        await check_room(engine, 0, one_copy=params.one_copy)
         await node.admin.set_laptop(True, one_copy=params.one_copy)
     elif params.is_storing is False:
         await node.admin.accept_one_copy(params.one_copy)
@@ -163,14 +166,32 @@ def estimate_gain(node: ControlAccess, usage: Usage, capacity_bytes: int) -> Gai
     return gain_by_offer(node, before_bytes, estimate_offer(usage, interior_bytes, capacity_bytes))
 
 
-def check_room(engine: PoolView, room_bytes: int, *, one_copy: bool) -> None:
+async def check_room(engine: PoolView, room_bytes: int, *, one_copy: bool) -> None:
     """Raise RefusedError if replicas that have a place now would lose it when this node offers only `room_bytes`. With
     `one_copy`, it is enough that one replica of every block still fits.
+
+    Room that another node has only just offered is not in the plan yet, so a refusal waits briefly for the next plan.
     """
-    reason, is_one_left = describe_shortfall(engine, room_bytes)
-    if reason and not (one_copy and is_one_left):
-        way = ", or say --one-copy" if is_one_left else ""
-        raise RefusedError(f"{reason}. Add a machine or a disk{way}. Nothing was changed")
+    deadline = time.monotonic() + _OFFER_WAIT_SECONDS
+    while True:
+        reason, is_one_left = describe_shortfall(engine, room_bytes)
+        if not reason or (one_copy and is_one_left):
+            return
+        if not _has_unplanned_room(engine) or time.monotonic() >= deadline:
+            way = ", or say --one-copy" if is_one_left else ""
+            raise RefusedError(f"{reason}. Add a machine or a disk{way}. Nothing was changed")
+        await asyncio.sleep(_PLAN_POLL_SECONDS)
+
+
+def _planned_rooms(plan: ActivePlan) -> dict[NodeId, int]:
+    return {holder: node.room_bytes for holder, node in zip(plan.holders, plan.view.nodes, strict=True)}
+
+
+def _has_unplanned_room(engine: PoolView) -> bool:
+    """Tell whether another node that is online offers more room than the plan in force counts for it."""
+    planned = _planned_rooms(engine.active_plan) if engine.active_plan else {}
+    others = (info for info in map(engine.node, engine.live_others()) if info is not None and info.takes_copies)
+    return any(info.room_bytes > planned.get(info.id, 0) for info in others)
 
 
 def describe_shortfall(engine: PoolView, room_bytes: int) -> tuple[str, bool]:
@@ -184,7 +205,7 @@ def describe_shortfall(engine: PoolView, room_bytes: int) -> tuple[str, bool]:
         )
     if active_plan is None:
         return "", True
-    rooms = {holder: node.room_bytes for holder, node in zip(active_plan.holders, active_plan.view.nodes, strict=True)}
+    rooms = _planned_rooms(active_plan)
     before, after = map(engine.machines().rooms, (rooms, rooms | {engine.me.id: room_bytes}))
     first_two_copies = Counter[int]()
     for copies, size_bytes in bytes_by_copies(engine.table.demand).items():

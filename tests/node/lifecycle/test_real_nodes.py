@@ -176,6 +176,16 @@ async def test_a_new_machine_takes_over_from_an_old_one(home: Home, tmp_path: Pa
             assert states(a, film) == {COPY}
 
 
+async def test_a_drain_counts_the_room_of_a_machine_that_has_only_just_joined(home: Home, tmp_path: Path) -> None:
+    async with home.node("a") as a, home.node("b") as b:
+        await until(lambda: know_each_other(a, b))
+        await add(a, tmp_path / "film", SIZE_BYTES)
+        await until(lambda: "film" in b.engine.content_set.entries and are_healthy(a, b))
+        async with home.node("c") as c:
+            await until(lambda: b.engine.node(c.engine.me.id) is not None and c.engine.me.id in b.engine.live())
+            assert (await dispatch(b, "drain", {"draining": True}, None))["draining"]
+
+
 async def test_a_new_machine_that_is_too_small_for_the_second_copies_does_not_take_over(
     home: Home, tmp_path: Path
 ) -> None:
