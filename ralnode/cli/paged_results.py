@@ -17,6 +17,7 @@ from ralnode.api import NotFoundError, PeerError, UnavailableError
 from ralnode.api.finding import FoundPage, Search, UsagePage
 from ralnode.api.quantities import format_size
 from ralnode.api.tree_answers import ListingLine
+from ralnode.cli.advice import advice
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.text import argument, clean, format_time
@@ -66,7 +67,9 @@ def show_found(ctx: typer.Context, path: str, search: Search, form: Callable[[Li
         unopened += page.unopened if is_json else ()
         for folder in page.unopened:
             typer.echo(
-                f"left out what is in {clean(folder)}, which came by its CID. See: ralnode ls {argument(folder)}",
+                advice(
+                    f"left out what is in {clean(folder)}, which came by its CID. See: ralnode ls {argument(folder)}"
+                ),
                 err=True,
             )
     if is_json:

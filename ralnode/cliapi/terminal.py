@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ralnode.cli.advice import advice
 from ralnode.cli.console import TextConsole, plain
 from ralnode.cli.context import global_options
 from ralnode.cli.option_checks import refuse_given
@@ -15,6 +16,7 @@ from ralnode.control.protocol.jsonable import to_jsonable
 __all__ = [
     "Meter",
     "TextConsole",
+    "advice",
     "bar",
     "clean",
     "count",

@@ -1,5 +1,7 @@
 """What a command tells people to type or paste must work when they do so."""
 
+import ast
+import json
 import re
 import subprocess
 import sys
@@ -12,6 +14,7 @@ from rich.text import Text
 
 from ralnode.api import UnavailableError
 from ralnode.cli import client, systemd_service
+from ralnode.cli.advice import advice
 from ralnode.cli.output import show_text
 from ralnode_command_mount import command as mount_command
 
@@ -96,3 +99,74 @@ def test_every_advice_to_read_the_journal_has_sudo():
     sources = [*root.glob("ralnode/**/*.py"), *root.glob("plugins/**/*.py")]
     assert sources
     assert [source for source in sources if re.search(r"(?<!sudo )journalctl -", source.read_text())] == []
+
+
+@pytest.mark.parametrize(
+    "typed",
+    [
+        "Raise it (sudo ralnode capacity), or run `sudo ralnode capacity 390MB --node garage`.",
+        "take 2 MB: sudo ralnode du lists them, sudo ralnode rm --uploads ends them.",
+        "  sudo ralnode set photos --keep 30d",
+        "run sudo ralnode doctor again",
+        "To bring it back: sudo ralnode undelete 'notes (ralnode status).txt'",
+        """To bring it back: sudo ralnode undelete 'Anna'"'"' (ralnode ls)'""",
+        "ralnode is installed; upgrade ralnode there. Start one: ralnode run. See: ralnode manual install",
+        "docker compose run --rm ralnode join CODE",
+    ],
+)
+def test_advice_has_sudo_only_for_an_owner_who_has_used_it(monkeypatch, typed):
+    bare = typed.replace("sudo ", "")
+    monkeypatch.delenv("SUDO_USER", raising=False)
+    assert advice(bare) == bare
+    monkeypatch.setenv("SUDO_USER", "owner")
+    assert advice(bare) == advice(typed) == typed
+
+
+def test_a_name_on_the_command_line_is_no_advice(monkeypatch):
+    monkeypatch.setenv("SUDO_USER", "owner")
+    monkeypatch.setattr(sys, "argv", ["ralnode", "get", "notes (ralnode status).txt"])
+    error = "there is no notes (ralnode status).txt. See: "
+    assert advice(error + "ralnode ls") == error + "sudo ralnode ls"
+
+
+@pytest.mark.slow
+def test_the_hints_of_commands_and_errors_get_sudo_but_json_and_names_do_not(new_node, cli):
+    node, name = new_node("--name", "nas"), "notes (ralnode status).txt"
+    (cli.home / name).write_text("text")
+
+    cli.env["SUDO_USER"] = "owner"
+
+    def sudo(*words):
+        return cli("--socket", node.socket, *words)
+
+    assert sudo("add", cli.home / name).code == 0
+    assert name in sudo("ls").out
+    assert "To add a machine: sudo ralnode invite" in sudo("status").out
+    assert "sudo ralnode invite" not in sudo("status", "--json").out
+    assert f"sudo ralnode undelete '{name}'" in sudo("rm", name, "--yes").out
+    assert "`sudo ralnode ls`" in sudo("cat", name).err
+    assert "sudo" not in json.loads(sudo("--json", "cat", name).err)["error"]
+
+
+def bare_hints(node):
+    """Yield the lines of a function's strings that suggest a command, outside of `advice`, errors and docstrings."""
+    is_docstring = isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)
+    is_typed = isinstance(node, ast.Call) and getattr(node.func, "id", "") == "advice"
+    if is_docstring or is_typed or isinstance(node, ast.Raise | ast.arguments):
+        return
+    if isinstance(node, ast.Constant) and re.search(r"([`(]|: )ralnode (?!run|manual)[a-z]", str(node.value)):
+        yield node.lineno
+    for child in ast.iter_child_nodes(node):
+        yield from bare_hints(child)
+
+
+def test_every_hint_of_a_core_command_goes_through_advice():
+    folder = Path(client.__file__).parent
+    found = [
+        f"{file.name}:{line}"
+        for file in (*folder.glob("commands/*.py"), *folder.glob("render/*.py"))
+        for function in ast.parse(file.read_text()).body
+        if isinstance(function, ast.FunctionDef)
+        for line in bare_hints(function)
+    ]
+    assert not found

@@ -14,6 +14,7 @@ from typing import Annotated
 import typer
 
 from ralnode.api import LocalError, RefusedError, UsageError
+from ralnode.cli.advice import advice
 from ralnode.cli.confirmation import Yes, confirm
 from ralnode.cli.context import global_options
 from ralnode.cli.option_checks import refuse_given
@@ -242,7 +243,7 @@ def _print_findings(installed: Installed, version: str, *, has_faults: bool) -> 
     if has_changed and installed.ports:
         typer.echo(clean(describe_ports(installed.ports)))
     for note in installed.notes:
-        typer.echo(f"! {clean(note)}")
+        typer.echo(f"! {advice(clean(note))}")
 
 
 def _plan(layout: Layout, choice: Choice) -> Plan:

@@ -9,6 +9,7 @@ import shlex
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from ralnode.cli.advice import as_typed
 from ralnode.core.clock import clock
 from ralnode.core.plugins.planners import DEFAULT_PLANNER
 from ralnode_offsite.configuration import Configuration, Household, LocalSetup, SavedMachine, SavedWatch
@@ -30,12 +31,6 @@ def remaining_steps(configuration: Configuration, files: SetupFiles) -> list[str
     if any(machine.makes_offsite_copy for machine in saved.machines):
         steps.append(_timer_step(files))
     return [*steps, *_pool_steps(saved), *_link_steps(saved, clock().unix_ms)]
-
-
-def as_typed(command: str, *, needs_root: bool = False) -> str:
-    """Return a command with `sudo` if the owner has used that for this command, or will need it."""
-    needs_sudo = "SUDO_USER" in os.environ or (needs_root and os.geteuid() != 0)
-    return f"sudo {command}" if needs_sudo else command
 
 
 def _timer_step(files: SetupFiles) -> str:

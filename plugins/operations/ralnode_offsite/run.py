@@ -29,6 +29,7 @@ from ralnode.api import (
     UnavailableError,
 )
 from ralnode.cli import system
+from ralnode.cli.advice import as_typed
 from ralnode.cli.client import NodeClient
 from ralnode.util.phrases import join_words
 from ralnode.util.wall_clock import wall_ms
@@ -38,7 +39,6 @@ from ralnode_offsite.configuration import HOUSEHOLD_NAME, Household, encode_hous
 from ralnode_offsite.folder_settings import SCRIPT_NAME, settings_script
 from ralnode_offsite.pool_ids import ask_pool_ids
 from ralnode_offsite.record import REPORT_SECONDS
-from ralnode_offsite.remaining import as_typed
 from ralnode_offsite.restore.repository import SavedSnapshot, list_snapshots
 from ralnode_offsite.variables import SetupFiles, check_variables, load_variables
 

@@ -11,6 +11,7 @@ from rich.text import Text
 
 from ralnode.api import UsageError
 from ralnode.cli import confirmation
+from ralnode.cli.advice import advice
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
 from ralnode.cli.text import clean, count
@@ -60,7 +61,10 @@ def _consequences(answer: ClockAnswer) -> list[str]:
 
 
 def _format(answer: ClockAnswer) -> RenderableType:
-    lines = [f"On {clean(answer.node)} it is {_date(answer)}.", clean(answer.sentence or _STATES.get(answer.state, ""))]
+    lines = [
+        f"On {clean(answer.node)} it is {_date(answer)}.",
+        advice(clean(answer.sentence or _STATES.get(answer.state, ""))),
+    ]
     if answer.state != "confirmed" and answer.can_confirm and (consequences := _consequences(answer)):
         lines.append(f"Confirming it would {', and '.join(consequences)}.")
     return Text("\n".join(lines))

@@ -9,6 +9,7 @@ from typing import Annotated
 import typer
 from rich.text import Text
 
+from ralnode.cli.advice import advice
 from ralnode.cli.confirmation import OneCopy
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
@@ -37,8 +38,12 @@ def _format(answer: ReplacedAnswer) -> Text:
     new, old = clean(answer.node), clean(answer.old)
     if answer.was_live:
         return Text(
-            f"{new} takes over from {old}. Leave {old} on until `ralnode status` says that you can switch it off"
+            advice(
+                f"{new} takes over from {old}. Leave {old} on until `ralnode status` says that you can switch it off"
+            )
         )
     return Text(
-        f"{new} takes over from {old}. The copies that were there are made again from the other machines, as far as there is room; `ralnode status` shows that"
+        advice(
+            f"{new} takes over from {old}. The copies that were there are made again from the other machines, as far as there is room; `ralnode status` shows that"
+        )
     )

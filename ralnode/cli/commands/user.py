@@ -10,6 +10,7 @@ import typer
 from rich.console import Group, RenderableType
 
 from ralnode.api import UsageError
+from ralnode.cli.advice import advice
 from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.console import plain
 from ralnode.cli.context import node_client
@@ -93,23 +94,23 @@ def _new_password(ctx: typer.Context, name: str, *, from_stdin: bool) -> str:
 
 
 def _format_change(answer: UserAnswer, verb: str) -> RenderableType:
-    return Group(plain(f"{verb} the user {answer.user.name}."), _format_users([answer.user]), *map(plain, answer.notes))
+    return Group(plain(f"{verb} the user {answer.user.name}."), _format_users([answer.user]), *_format_notes(answer))
 
 
 def _format_reset_link(answer: ResetLinkAnswer) -> RenderableType:
     """Print the notes to standard error, and return only the link, which scripts read."""
     for note in answer.notes:
-        typer.echo(clean(note), err=True)
+        typer.echo(advice(clean(note)), err=True)
     return plain(answer.url)
 
 
 def _format_removal(answer: UserAnswer) -> RenderableType:
-    return Group(plain(f"Removed the user {answer.user.name}."), *map(plain, answer.notes))
+    return Group(plain(f"Removed the user {answer.user.name}."), *_format_notes(answer))
 
 
 def _format_users(users: Sequence[UserLine]) -> RenderableType:
     if not users:
-        return plain("no users yet; create one: ralnode user add NAME --write FOLDER")
+        return plain(advice("no users yet; create one: ralnode user add NAME --write FOLDER"))
     table = grid("USER", "RIGHT", "FOLDER")
     for user in users:
         rights = [*(("write", each) for each in user.write), *(("read", each) for each in user.read)]
@@ -122,3 +123,7 @@ def _format_users(users: Sequence[UserLine]) -> RenderableType:
         if user.reset_link_expires_unix_ms
     ]
     return Group(table, *links)
+
+
+def _format_notes(answer: UserAnswer) -> list[RenderableType]:
+    return [plain(advice(note)) for note in answer.notes]

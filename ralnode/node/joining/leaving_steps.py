@@ -16,6 +16,7 @@ from pathlib import Path
 
 from ralnode.api import ClusterStatus, RefusedError
 from ralnode.api.machines import by_host, unit_of_copies
+from ralnode.cli.advice import has_used_sudo
 from ralnode.cli.text import count, files
 from ralnode.identity.data_dir_record import DataDirRecord
 from ralnode.internal.system.layout import Layout
@@ -81,7 +82,7 @@ def refusal(status: ClusterStatus, invocation: Invocation) -> RefusedError:
 
 
 def _commands(invocation: Invocation, machine: str, disks: Sequence[str], *, saves_files: bool) -> list[str]:
-    sudo = "sudo " if invocation.is_service or "SUDO_USER" in os.environ else ""
+    sudo = "sudo " if invocation.is_service or has_used_sudo() else ""
     ralnode = sudo + shlex.join(["ralnode", *invocation.global_options])
     stamp = time.strftime("%Y%m%d-%H%M%S")
     saved = "-".join(["from", *re.findall(r"\w+", machine), stamp])

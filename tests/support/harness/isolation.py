@@ -50,7 +50,7 @@ def _forget_user_settings():
     settings = [*effective.NOT_OPTIONS, *(field.name for field in fields(NodeOptions))]
     settings += [setting.removesuffix("_bytes").removesuffix("_seconds") for setting in settings]
     names = [effective.PREFIX + setting.upper() for setting in settings]
-    names += [name for name in os.environ if name.startswith("RALNODE_USE_")]
+    names += [name for name in os.environ if name.startswith(("RALNODE_USE_", "SUDO_USER"))]
     for name in (*names, *effective.ALIASES, "XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME"):
         os.environ.pop(name, None)
 

@@ -6,7 +6,7 @@ import shlex
 from dataclasses import dataclass
 from pathlib import Path
 
-from ralnode_offsite.remaining import as_typed
+from ralnode.cli.advice import as_typed
 from ralnode_offsite.variables import hide_secrets
 
 
