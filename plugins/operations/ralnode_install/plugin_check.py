@@ -17,8 +17,9 @@ from typing import Final
 
 from ralnode.api import LocalError, RefusedError
 from ralnode.internal.system.layout import Layout
+from ralnode.internal.system.unit_copy import service_settings
 from ralnode_install.program import Program, build_of
-from ralnode_install.sandbox import run_confined, service_settings
+from ralnode_install.sandbox import run_confined
 
 _FOLDER_OPTION: Final = re.compile(r"""--plugins-dir[=\s\\]+(?:"([^"]+)"|'([^']+)'|([^\s"']+))""")
 _MAY_NAME_FOLDERS: Final = re.compile("--plugins-dir|RALNODE_PLUGINS_DIR|XDG_CONFIG_HOME|EnvironmentFile")
