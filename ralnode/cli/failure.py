@@ -48,13 +48,21 @@ def describe(error: Exception, word: str | None) -> tuple[str, int, str]:
         return str(error), error.exit_code, type(error).__name__
     explain = getattr(error, "format_message", None)
     if callable(explain):  # typer's own complaints about the command line
-        text = _JOIN_CODE.sub("CODE", str(explain()))
+        text = _without_join_code(str(explain()))
         help_of = f"ralnode {word} --help" if _is_known(word) else "ralnode --help"
         return f"{text}{'' if text[-1:] in '.?!' else '.'} See: {help_of}", UsageError.exit_code, UsageError.__name__
     if isinstance(error, OSError):
         return f"{error.strerror or error}: {error.filename or 'no file named'}", LocalError.exit_code, "LocalError"
     message = f"this is a bug in ralnode: {type(error).__name__}: {error}. Please run it again with --debug and report the output"
     return message, SOFTWARE_FAULT, type(error).__name__
+
+
+def _without_join_code(complaint: str) -> str:
+    """Hide a join code in a complaint about the command line, also one that a line break has split into arguments."""
+    has_code = any(map(_JOIN_CODE.search, sys.argv))
+    if has_code and "extra argument" in complaint:
+        return "Got an unexpected extra argument. A join code is one word, and `install` takes it after --join"
+    return _JOIN_CODE.sub("CODE", complaint)
 
 
 def _is_known(word: str | None) -> bool:

@@ -95,10 +95,9 @@ def check_data_dir(config: Config, environ: Mapping[str, str]) -> None:
     if not is_service and _is_of_service(earlier):
         advice = "It runs as a service: sudo ralnode status"
     elif is_service and _is_of_service(earlier) and config.provenance.get("node.data_dir", "").startswith("default"):
-        advice = (
-            f'The setting data_dir has vanished. Put data_dir = "{earlier}" back under [node], or let this command do '
-            "that: sudo ralnode install --now"
-        )
+        advice = f'The setting data_dir has vanished. Put data_dir = "{earlier}" back under [node]'
+        if state.name == "ralnode":  # `install` restores the setting of the main service only
+            advice += ", or let this command do that: sudo ralnode install --now"
     else:
         advice = f"To move it here: {move_command(earlier, folder, is_service=is_service)}"
     if not is_service:

@@ -23,7 +23,7 @@ def wait_for_address(host: str, environ: Mapping[str, str]) -> None:
     if not (host and environ.get("NOTIFY_SOCKET") and _is_missing(host)):
         return
     notifier, log = Notifier(environ), logger("node")
-    reason = f"{WAITS_FOR_ADDRESS} {host}, which [node] listen_host names, and which this machine does not have"
+    reason = f"{WAITS_FOR_ADDRESS} {host} ([node] listen_host), which this machine does not have yet"
     log.warning("%s", reason)
     notifier.status(reason)
     notifier.ready()

@@ -18,6 +18,7 @@ from ralnode.api.checks import Finding
 from ralnode.api.lan import usable
 from ralnode.cli.text import clean, count
 from ralnode.identity.identity import NodeIdentity
+from ralnode_doctor import service
 from ralnode_doctor.finding import Target, ok, warning
 from ralnode_doctor.peers import identity_of
 
@@ -36,12 +37,15 @@ def check(target: Target) -> Iterator[Finding]:
     chosen = target.config.use.discovery
     if chosen is not None and "mdns" not in chosen:
         return
+    identity = identity_of(target)
+    if identity is None and service.has_failed(target):  # its own pool would look like another one
+        return
     try:
         announced = listen()
     except OSError as error:
         yield warning("mDNS", f"does not work on this machine: {error.strerror or error}", _REMEDY)
         return
-    yield from judge_announcements(announced, identity_of(target), is_running=target.status is not None)
+    yield from judge_announcements(announced, identity, is_running=target.status is not None)
 
 
 def tag_of(identity: NodeIdentity) -> bytes:

@@ -18,7 +18,9 @@ from ralnode.identity import secret_file
 from ralnode.identity.data_dir import NODE_FILE, READ_ONLY_REMEDY
 from ralnode.identity.identity import KEY_FILE, SECRET_BYTES, SECRET_FILE
 from ralnode.identity.last_start import check_data_dir
+from ralnode.identity.move_marker import is_occupied
 from ralnode.identity.suitability import find_flaw
+from ralnode_doctor import service
 from ralnode_doctor.finding import Target, bad, ok, warning
 
 
@@ -39,7 +41,8 @@ def check(target: Target) -> Iterator[Finding]:
         yield writable(node.data_dir)
         yield from kind(_existing(node.data_dir))
         yield _check_free_space(target, _existing(node.data_dir))
-        yield from _check_key_files(node.data_dir)
+        if is_occupied(node.data_dir) or not service.has_failed(target):  # a failed service's node may be elsewhere
+            yield from _check_key_files(node.data_dir)
     if node.sources_dir is not None and not os.access(node.sources_dir, os.R_OK | os.X_OK):
         remedy = "set [node] sources_dir to a folder that this user may read"
         yield bad("sources", f"{node.sources_dir} cannot be read", remedy)

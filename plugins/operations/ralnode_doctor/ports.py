@@ -4,6 +4,8 @@ repeats the node's own warning.
 
 from __future__ import annotations
 
+import errno
+import os
 import re
 import socket
 from collections.abc import Iterator
@@ -43,6 +45,8 @@ def check(target: Target) -> Iterator[Finding]:
     for kind, host, port, option, use in wanted:
         if error := bind_error(kind, host, port):
             remedy = f"stop the program that uses it (ss -lntup shows which), or set [node] {option}"
+            if error == os.strerror(errno.EADDRNOTAVAIL):
+                remedy = f"give this machine the address {host}, or correct [node] listen_host"
             yield bad("ports", f"{port} ({use}) cannot be used: {error}", remedy)
         else:
             yield ok("ports", f"{port} ({use}) is free")

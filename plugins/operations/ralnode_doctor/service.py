@@ -63,10 +63,14 @@ def _check_disk(layout: Layout, config: Path, status: ClusterStatus | None) -> I
     name = read_settings(config).get(("node", "name"))
     nodes = status.nodes if status else ()
     is_announced = any(node.name == name and node.away_until_ms > wall_ms() for node in nodes)
-    if is_announced and not systemd_service.has_failed(unit):
+    is_failed = systemd_service.has_failed(unit)
+    if is_announced and not is_failed:
         yield ok("disk", f"{config.stem} is stopped, as was announced")
     else:
-        yield bad("disk", f"the node of the disk {config.stem} does not run", systemd_service.advice_if_stopped(unit))
+        finding = bad if status or is_failed else warning  # only a running main node knows what was announced
+        yield finding(
+            "disk", f"the node of the disk {config.stem} does not run", systemd_service.advice_if_stopped(unit)
+        )
 
 
 def judge_boot(unit: str, unit_file_state: str) -> Finding:

@@ -52,7 +52,7 @@ class Installed:
     ports: list[Port]
     """The ports of the main node. A dry run lists none."""
     outcome: str
-    """A sentence on whom the machine has joined, or on whether the pool is ready for the next upgrade. It may be empty."""
+    """The closing sentence, if there is one: the machines that were reached, or the pool's readiness for an upgrade."""
 
 
 def command(
@@ -104,7 +104,7 @@ def command(
     first. Run this again after changing data_dir or sources_dir; a new data_dir moves the node. With the Debian package,
     it only sets up the node. Run it from a newer executable to upgrade: nodes announce their restart, and configuration
     and data are kept. An upgrade that would lose a drop-in plugin is refused. Repeating the command finishes an
-    interrupted run, and replaces a damaged program. To undo: ralnode uninstall.
+    interrupted run. A downloaded executable also replaces a damaged program. To undo: ralnode uninstall.
 
     \b
     Examples:
@@ -186,7 +186,9 @@ def command(
     nodes.notes += describe_services_off(layout, is_reinstall=is_reinstall)
     if layout.is_running_system and not dry_run:
         if nodes.restarted:
-            nodes.outcome = restarts.describe_readiness(layout) or nodes.outcome
+            if sys.stderr.isatty() and not is_json:
+                typer.echo("waiting briefly for the pool to be healthy again", err=True)
+            nodes.outcome = restarts.wait_for_pool(layout) or nodes.outcome
         nodes.notes += restarts.describe_old_mounts()
     rooms = {} if dry_run else find_rooms(layout, nodes)
     for config, room in rooms.items():
@@ -203,13 +205,15 @@ def command(
         _print_findings(installed, program.version, has_faults=bool(nodes.faults))
     if nodes.faults:
         raise LocalError("; ".join(f"{unit} keeps its earlier folders: {why}" for unit, why in nodes.faults.items()))
+    if not dry_run:
+        restarts.check_restarted(nodes.restarted)
     if not (dry_run or is_json):
         shows_code = may_found_pool and sys.stdout.isatty()
-        typer.echo(clean(nodes.outcome) or next_step(layout, disk, shows_code=shows_code))
+        typer.echo(clean(nodes.outcome) or next_step(layout, place, shows_code=shows_code))
 
 
 def _check_main_node_is_found(nodes: Plan) -> None:
-    """Raise the main node's fault, since no node could join."""
+    """Raise the error that kept the main node from being found, because joining needs that node."""
     if fault := nodes.faults.get("ralnode"):
         raise fault
 
@@ -230,7 +234,7 @@ def _describe_interruption(*, should_start: bool) -> str:
 
 
 def _is_change(report: StepReport) -> bool:
-    """Tell whether a step is worth printing. Every run repeats two steps, in case an earlier run was interrupted."""
+    """Tell whether a step is worth printing. Every run reloads systemd and updates the SMB shares, so those are not."""
     return report.state != "kept" and report.what not in (RELOAD, restarts.UPDATE_SHARES)
 
 

@@ -104,9 +104,10 @@ def choose_capacity(room_bytes: int, requested_bytes: int | None, *, is_whole_di
 
 
 def is_alone_on_its_disk(folder: Path) -> bool:
-    """Tell whether the file system of a data folder holds nothing else."""
+    """Tell whether the file system of a data folder holds nothing else, apart from nodes that were set aside."""
     point = mount_of(folder).point
-    return all(each == folder or each.name == "lost+found" for each in point.iterdir())
+    harmless = ("lost+found", f"old-{folder.name}-")
+    return all(each == folder or each.name.startswith(harmless) for each in point.iterdir())
 
 
 def free_bytes(place: Path) -> int:

@@ -24,7 +24,7 @@ _CHECK_STATUS: Final = "The service is running. To see whether your files are sa
 _SET_UP_POOL: Final = """
 The service is running. Next, make a pool. Let each further machine join before it stores files:
   sudo ralnode invite                  on the first machine: prints the join code
-  sudo ralnode join CODE               on each of the others
+  sudo ralnode join CODE               on each of the others; or add --join CODE to its install
   sudo ralnode user add NAME --admin   then opens the page to your other devices"""
 _SMB_IS_OFF: Final = (
     "SMB is off, since uninstalling removes all shares. To serve the pool's users: sudo ralnode smb enable (with "
@@ -78,7 +78,7 @@ def describe_disk(layout: Layout, room: NodeRoom) -> list[str]:
 def next_step(layout: Layout, disk: Path | None, *, shows_code: bool) -> str:
     """Say what the owner should do next, judging by the state of the service.
 
-    With `shows_code`, a machine that is alone prints the command for the others, with its own `disk` and the join code.
+    With `shows_code`, return the command for further machines if this one is alone. It names `disk` and the join code.
     """
     if not layout.is_running_system:
         return "to start it now and at every boot: systemctl enable --now ralnode"

@@ -78,9 +78,9 @@ def install_steps(
     }
     has_new_reader_unit = not texts[node_units.READER].is_done()
     yield from texts.values()
-    is_program_pending = layout.is_running_system and not program.is_copied_to(layout.program_dir)
+    would_replace_program = layout.is_running_system and not program.is_copied_to(layout.program_dir)
     restart_steps = restarts.restart_steps(
-        layout, nodes, is_program_pending=is_program_pending, has_new_reader_unit=has_new_reader_unit
+        layout, nodes, would_replace_program=would_replace_program, has_new_reader_unit=has_new_reader_unit
     )
     yield from _unit_steps(layout, nodes, running, restart_steps, start=start, join=join)
 

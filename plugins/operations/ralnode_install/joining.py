@@ -32,10 +32,12 @@ def join_step(code: JoinCode, plan: Plan) -> Step:
             plan.notes.append(joined["fault"])
         if joined["has_left_pool"]:
             plan.notes.append("any users, keys and settings that this machine had before joining no longer apply")
-        if joined["reached"]:
+        if not joined["reached"]:
+            plan.outcome = "This machine has not reached another member yet. To see its state: sudo ralnode status"
+        else:
             plan.outcome = f"This machine is a member of the pool, and has reached {join_words(joined['reached'])}."
 
-    return Step("join the pool", join)
+    return Step("give the service the join code", join)
 
 
 def _error_in(error_output: str) -> RalnodeError:
@@ -46,7 +48,9 @@ def _error_in(error_output: str) -> RalnodeError:
         report = {"class": "", "error": error_output.strip()}
     message, *notes = report["error"].splitlines() or [""]
     error_class = getattr(api, report["class"], LocalError)
-    error: RalnodeError = error_class(f"ralnode is installed, but `ralnode join` says: {message}")
+    message = message.replace("Nothing was changed", "Its node was not changed")
+    message = message.replace("add --again", "run `sudo ralnode join CODE --again`")  # `install` has no such option
+    error: RalnodeError = error_class(f"ralnode is installed, but joining has failed: {message}")
     for note in notes:
         error.add_note(note)
     return error
@@ -56,10 +60,11 @@ def describe_invitation(layout: Layout, disk: Path | None) -> str:
     """Return the command that makes a further machine a member. It holds the pool's secret, so show it only to a person."""
     code = NodeClient([layout.control_socket(layout.config)]).command("invite")["code"]
     disk_option = ["--disk", str(disk)] if disk else []
-    command = shlex.join(["sudo", "./ralnode", "install", "--now", *disk_option, "--join", code])
+    program = "ralnode" if layout.debian_program.exists() else "./ralnode"
+    command = shlex.join(["sudo", program, "install", "--now", *disk_option, "--join", code])
     return (
         f"\nThis machine has founded a pool. On each further machine, before it stores files:\n  {command}\n"
-        "Treat that code like a password. To open the page to your other devices:\n  sudo ralnode user add NAME --admin"
+        "Treat that code like a password. To use the web page from other devices, add a user:\n  sudo ralnode user add NAME --admin"
     )
 
 

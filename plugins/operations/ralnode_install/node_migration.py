@@ -162,7 +162,9 @@ def _is_recorded_node(layout: Layout, configured: Path, folder: Path) -> bool:
 
 
 def has_lost_data_dir(layout: Layout, config: Path, found: Path) -> bool:
-    """Tell whether a service's node is in `found`, while its settings name no `data_dir`. That asks for no move."""
+    """Tell whether a service's node is in `found`, while its settings name no `data_dir`. A missing setting is
+    not a request to move the node.
+    """
     return access.configured_path(config, "data_dir") is None and _is_service_owned(layout, found)
 
 

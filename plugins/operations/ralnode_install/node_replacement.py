@@ -79,7 +79,7 @@ def plan_replacement(layout: Layout, choice: Choice) -> Plan | None:
     _plan_new_folder(layout, choice, folder, list(filter(None, disk_folders.values())), plan)
     plan.notes.append(
         "nothing was deleted, and the old folders may have files of their own. If this machine still has the original's "
-        f"name, change its host name or the name in {layout.config}, and restart the service before it joins"
+        f"name, change its host name or the name in {layout.config}, and restart the service"
     )
     return plan
 

@@ -7,7 +7,7 @@ has missed, and restarts nothing twice.
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -15,9 +15,9 @@ from typing import Final
 
 import typer
 
-from ralnode.api import ClusterStatus, RalnodeError
+from ralnode.api import ClusterStatus, LocalError, RalnodeError
 from ralnode.api.safety import is_safe
-from ralnode.cli import system
+from ralnode.cli import system, systemd_service
 from ralnode.cli.client import NodeClient, without_diagnosis
 from ralnode.internal.system import units
 from ralnode.internal.system.layout import Layout
@@ -41,11 +41,13 @@ def runs_old_code(unit: str) -> bool:
     return _executable_of(units.show(unit, "MainPID")).endswith(_DELETED)
 
 
-def restart_steps(layout: Layout, plan: Plan, *, is_program_pending: bool, has_new_reader_unit: bool) -> Iterator[Step]:
-    """Yield the restarts that are due. `is_program_pending` says that a dry run has left the old program in place."""
+def restart_steps(
+    layout: Layout, plan: Plan, *, would_replace_program: bool, has_new_reader_unit: bool
+) -> Iterator[Step]:
+    """Yield the restarts that are due. `would_replace_program` says that a dry run has left the old program in place."""
 
     def is_due(unit: str) -> bool:
-        return runs_old_code(unit) or (is_program_pending and _is_active(unit))
+        return runs_old_code(unit) or (would_replace_program and _is_active(unit))
 
     if is_due(node_units.READER) or (has_new_reader_unit and _is_active(node_units.READER)):
         yield Step("restart the reader of watched folders", partial(_try_restart, node_units.READER))
@@ -92,7 +94,15 @@ def _update_shares() -> None:
         typer.echo(f"! `ralnode smb mend` failed: {' '.join(done.stderr.split())}", err=True)
 
 
-def describe_readiness(layout: Layout) -> str:
+def check_restarted(names: Iterable[str]) -> None:
+    """Raise LocalError if one of these nodes' units has failed since its restart."""
+    for name in names:
+        unit = name.removesuffix(".service")
+        if systemd_service.has_failed(unit):
+            raise LocalError(f"{unit} does not run with the new program. {systemd_service.advice_if_stopped(unit)}")
+
+
+def wait_for_pool(layout: Layout) -> str:
     """Wait briefly for the pool to be safe again, and say whether the next machine can be upgraded."""
     client = without_diagnosis(NodeClient([layout.control_socket(layout.config)]))
     deadline = time.monotonic() + _RECOVERY_SECONDS_MAX
@@ -107,8 +117,8 @@ def describe_readiness(layout: Layout) -> str:
             return "The pool is ready for the upgrade of the next machine."
         if time.monotonic() >= deadline:
             return (
-                f"The pool is not ready for the upgrade of the next machine: {status.sentence} "
-                "Wait until this says healthy: sudo ralnode status"
+                f"The pool is not ready for the upgrade of the next machine. {status.sentence} "
+                "Go on once this says healthy: sudo ralnode status"
             )
         time.sleep(_POLL_SECONDS)
 

@@ -1,4 +1,4 @@
-"""Finds the traps on a machine of which both `install` and `doctor` warn."""
+"""Finds problems in a machine's setup. Both `install` and `doctor` report them."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ def find_host_warnings(layout: Layout) -> Iterator[HostWarning]:
     if _has_harmful_package(layout):
         yield HostWarning(
             "an older Debian package of ralnode is removed but not purged. A plain purge would delete this "
-            "installation's settings, and its start at boot",
+            "installation's settings, and keep its service from starting at boot",
             f"purge it safely: sudo rm -f {_PACKAGE_FILES}.postrm && sudo truncate --size=0 {_PACKAGE_FILES}.list && "
             "sudo dpkg --purge ralnode",
         )
     if os.path.lexists(layout.at(_CREDENTIAL)) and layout.is_running_system and _is_systemd_without_credstore():
         yield HostWarning(
             f"this systemd is older than version {_FIRST_SYSTEMD_WITH_CREDSTORE}, and ignores {_CREDENTIAL}",
-            f"join with that code: sudo cat {_CREDENTIAL} | sudo ralnode join -",
+            f"join with that code: sudo cat {_CREDENTIAL} | sudo ralnode join - && sudo rm {_CREDENTIAL}",
         )
 
 

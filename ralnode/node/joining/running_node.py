@@ -9,6 +9,7 @@ from typing import Final
 from ralnode.api import ClusterStatus, Liveness, RefusedError, UnavailableError
 from ralnode.cli.client import NodeClient
 from ralnode.cli.commands.stop import wait_until_gone
+from ralnode.cli.systemd_service import WAITS_FOR_ADDRESS
 from ralnode.identity.data_dir import LOCK_FILE, Standing, read_standing
 from ralnode.identity.join_code import JoinCode
 from ralnode.identity.move_marker import node_id
@@ -65,6 +66,8 @@ def check_inviter_is_no_clone(client: NodeClient, code: JoinCode) -> None:
                 return
             time.sleep(_POLL_SECONDS)
     except UnavailableError as error:
+        if WAITS_FOR_ADDRESS in str(error):
+            raise
         raise RefusedError(
             "this machine has not joined, because its node has stopped. A node does that when it meets an older clone of "
             f"itself, and its log then has the remedy. For a service, run `sudo ralnode install --new-node` {ON_THE_COPY}. "

@@ -63,3 +63,8 @@ def test_the_limit_of_a_laptop_wins(layout, folder):
 def test_a_node_that_has_run_and_a_disk_with_other_files_are_left_alone(layout, folder, other):
     (folder.parent / other).touch()
     assert install(layout, folder) == []
+
+
+def test_a_node_that_was_set_aside_does_not_halve_its_successor(layout, folder):
+    (folder.parent / "old-ralnode-20270104-120000").mkdir()
+    assert install(layout, folder) == ["let the new node share 1.8 TB"]

@@ -16,7 +16,7 @@ import pytest
 
 from ralnode.api import LocalError, RefusedError
 from ralnode.internal.system.layout import Layout
-from ralnode_install import uninstall_steps
+from ralnode_install import restarts, uninstall_steps
 from ralnode_install.install_steps import check, create_user, install_steps, packaged_install_steps
 from ralnode_install.plan import Plan, StepReport, carry_out
 from ralnode_install.program import Program
@@ -350,3 +350,11 @@ def test_beside_the_debian_package_only_the_data_folder_is_left_to_do(layout: La
     layout.config.write_text("[node]\n")
     list(carry_out(packaged_install_steps(layout, Plan(), start=False), dry_run=False))
     assert set(files(layout)) == before
+
+
+def test_a_node_that_fails_after_its_restart_is_an_error(monkeypatch):
+    monkeypatch.setattr(restarts.systemd_service, "has_failed", lambda unit: unit == "ralnode@red")
+    monkeypatch.setattr(restarts.systemd_service, "advice_if_stopped", lambda unit: f"See {unit}")
+    restarts.check_restarted(["ralnode.service"])
+    with pytest.raises(LocalError, match=r"ralnode@red does not run with the new program\. See ralnode@red"):
+        restarts.check_restarted(["ralnode.service", "ralnode@red.service"])

@@ -8,10 +8,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from ralnode.api import RefusedError
+from ralnode.api import RefusedError, UnavailableError
 from ralnode.cli import system
 from ralnode.cli.main import main
+from ralnode.cli.systemd_service import WAITS_FOR_ADDRESS
 from ralnode.identity.join_code import JoinCode
+from ralnode.node.joining.running_node import check_inviter_is_no_clone
 from ralnode_install import command, joining
 from ralnode_install.plan import Plan
 
@@ -32,17 +34,19 @@ def test_the_advice_to_use_sudo_leaves_the_code_out(monkeypatch, option):
     ("arguments", "reason"),
     [
         ([TEXT], "unexpected extra argument"),
+        (["--join", TEXT[:30], TEXT[30:]], "A join code is one word"),
         (["--join", TEXT[:-3]], "not a usable join code"),
         (["--join", TEXT, "--root", "image"], "cannot be combined with --root"),
     ],
 )
 def test_a_wrong_line_is_refused_without_the_code(program, monkeypatch, tmp_path, capsys, form, arguments, reason):
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(sys, "argv", ["ralnode", "install", *arguments])
     monkeypatch.setattr(command, "this_program", lambda: program)
     assert main([*form, "install", *arguments]) == 64
     printed = "".join(capsys.readouterr())
     assert reason in printed
-    assert TEXT[4:20] not in printed
+    assert TEXT[4:20] not in printed and TEXT[30:50] not in printed
     assert not (tmp_path / "image").exists()
 
 
@@ -55,3 +59,18 @@ def test_join_gets_the_code_on_its_input_and_its_refusal_keeps_its_exit_code_and
     assert refused.value.__notes__ == ["1. Save them"]
     assert run.call_args.kwargs["input"] == TEXT
     assert TEXT not in str(run.call_args.args)
+
+
+def test_the_remedy_after_a_rotation_is_a_command_that_has_the_option(monkeypatch):
+    refusal = json.dumps(
+        {"error": "If it is the same pool after `ralnode rotate`, add --again.", "class": "RefusedError"}
+    )
+    monkeypatch.setattr(system, "run", Mock(return_value=CompletedProcess([], 77, "", refusal)))
+    with pytest.raises(RefusedError, match="run `sudo ralnode join CODE --again`"):
+        joining.join_step(CODE, Plan()).do()
+
+
+def test_a_service_that_waits_for_its_address_is_not_taken_for_a_clone():
+    client = Mock(command=Mock(side_effect=UnavailableError(f"The service is {WAITS_FOR_ADDRESS} 192.168.1.31")))
+    with pytest.raises(UnavailableError, match=r"^The service is waiting"):
+        check_inviter_is_no_clone(client, CODE)

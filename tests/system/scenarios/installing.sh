@@ -53,7 +53,7 @@ options='--now --disk /mnt/disk1' must_have_program='' interruption_count=0
     must "the second machine's install is killed, and interrupted after each step" after_each_step "$attic" $options --join "$code"
     must "... and a repetition finishes it" says 'has reached nas' on "$attic" /root/trial install $options --join "$code"
     must "... without having founded a pool" not on "$attic" sh -c 'ls -d /mnt/disk1/ralnode/before-join-* 2>/dev/null'
-    must "... and no log has the code" not on "$attic" sh -c "journalctl | grep -q '$code'"
+    must "... and ralnode has not logged the code" not on "$attic" sh -c "journalctl | grep -q '$code'"
     must "... and neither has the JSON" not says "$code" on "$attic" /root/trial --json install $options --join "$code" 2>/dev/null
     must "the pool is healthy" until_true "$patience" both_are_safe
 }
