@@ -49,14 +49,14 @@ def run_confined(layout: Layout, unit: str, program: Path, arguments: Sequence[s
 
 def _run_in_jail(layout: Layout, program: Path, arguments: Sequence[str], scratch: Path) -> Output:
     if not account.exists(layout):
-        return Output("", f"there is no user {USER}")
+        return Output("", f"there is no user {USER}", has_failed=True)
     unshare = ["unshare", "--mount", "--net", "--ipc", "--pid", "--fork", "--kill-child"]
     parameters = map(str, (scratch, layout.at("/etc"), program.parent, *account.owner(layout)))
     command = [*unshare, "sh", "-ec", _JAIL, "jail", *parameters, *arguments]
     try:
         done = system.run(command, stdin=subprocess.DEVNULL, start_new_session=True, timeout=TIMEOUT_SECONDS)
     except subprocess.TimeoutExpired:
-        return Output("", f"it did not end within {TIMEOUT_SECONDS} s")
+        return Output("", f"it did not end within {TIMEOUT_SECONDS} s", has_failed=True)
     except OSError as error:
-        return Output("", str(error))
-    return Output(done.stdout, done.stderr or f"it ended with the status {done.returncode}")
+        return Output("", str(error), has_failed=True)
+    return Output(done.stdout, done.stderr or f"it ended with the status {done.returncode}", done.returncode != 0)

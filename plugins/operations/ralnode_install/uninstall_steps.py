@@ -56,6 +56,8 @@ def uninstall_steps(layout: Layout, *, purge_data: bool) -> list[Step]:
         ]
         steps += [_folder(folder) for folder in purged_folders(layout)]
         steps.append(_folder(layout.at("/var/cache/ralnode-offsite")))
+        if layout.offsite_drop_in.exists():
+            steps.append(_file(layout.offsite_drop_in))
         steps.append(_folder(layout.smart_dir))
         steps.append(_folder(layout.record_dir))
     # The program is removed last, because it may be the executable that runs these steps.

@@ -1,4 +1,5 @@
-"""The command `ralnode offsite` and its subcommands. `run` makes a copy through run.py, and restore/ has `restore`.
+"""The command `ralnode offsite` and its subcommands. `run` makes a copy through run.py, and setup/ and restore/ have those
+subcommands.
 `restic` runs that program with the same variables. The others read or change the pool's off-site record
 through the node's control command `offsite` (extension.py).
 """
@@ -26,6 +27,7 @@ from ralnode.util.wall_clock import wall_ms
 from ralnode_offsite.restic import Snapshot, check_installed, environment
 from ralnode_offsite.restore.command import restore
 from ralnode_offsite.run import copy_pool
+from ralnode_offsite.setup.command import setup
 from ralnode_offsite.variables import SetupFiles, check_variables, export_variables, load_variables
 
 app = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)
@@ -38,11 +40,15 @@ def overview(ctx: typer.Context) -> None:
 
     \b
     Examples:
+      sudo ralnode offsite setup b2:BUCKET:pool
       ralnode offsite
       ralnode offsite expect 3d
     """
     if ctx.invoked_subcommand is None:
         show(ctx, node_client(ctx).ask(OffsiteStatus, "offsite"), _format_status)
+
+
+app.command("setup")(setup)
 
 
 @app.command("run")

@@ -76,6 +76,12 @@ def parse_env_file(content: bytes) -> EnvFile:
     return parsed
 
 
+def format_assignment(name: str, value: str) -> str:
+    """Return a line that both `parse_env_file` and systemd read as this assignment."""
+    escaped = re.sub(r'(["\\`$])', r"\\\1", value)
+    return f'{name}="{escaped}"\n'
+
+
 def _name_of(statement: re.Match[str]) -> str:
     name = statement["name"].strip()
     if not _NAME.fullmatch(name) or "\0" in statement[0]:

@@ -22,7 +22,7 @@ from ralnode.api._named_files import read_small, read_small_regular
 from ralnode.api.files import atomic_write
 from ralnode.api.typed_text import decode_text
 from ralnode.internal.system.layout import Layout
-from ralnode_offsite.env_file import EnvFile, parse_env_file
+from ralnode_offsite.env_file import EnvFile, format_assignment, parse_env_file
 
 REPOSITORY_VARIABLES: Final = ("RESTIC_REPOSITORY", "RESTIC_REPOSITORY_FILE")
 PASSWORD_VARIABLES: Final = ("RESTIC_PASSWORD_FILE", "RESTIC_PASSWORD", "RESTIC_PASSWORD_COMMAND")
@@ -58,13 +58,13 @@ def load_variables(files: SetupFiles) -> list[str]:
     """
     has_repository = is_set(REPOSITORY_VARIABLES)
     try:
-        found = _read(files.settings)
+        found = read_settings(files.settings)
     except ConfigError:
         if has_repository:
             return []
         raise
-    if has_repository and _repository_in(os.environ) != _repository_in(found.values):
-        if any(_repository_in(found.values)):
+    if has_repository and repository_in(os.environ) != repository_in(found.values):
+        if any(repository_in(found.values)):
             typer.echo(f"Warning: {files.settings} names another repository, so it is not used.", err=True)
         return []
     _check_is_absolute(found, files.settings)
@@ -87,7 +87,7 @@ def load_variables(files: SetupFiles) -> list[str]:
     return remarks
 
 
-def _repository_in(variables: Mapping[str, str]) -> list[str]:
+def repository_in(variables: Mapping[str, str]) -> list[str]:
     """Return the values that name the repository, in a form in which they can be compared."""
     values = []
     for name in REPOSITORY_VARIABLES:
@@ -119,22 +119,21 @@ def is_local_path(repository: str) -> bool:
 
 def export_variables(files: SetupFiles, target: Path) -> None:
     """Write the variables to a private file, in a form of which systemd accepts every line. Raises RalnodeError."""
-    found = _read(files.settings)
+    found = read_settings(files.settings)
     _check_is_absolute(found, files.settings)
     lines = []
     for clause in found.skipped:  # the run itself may be unable to read the file
         typer.echo(f"Warning: In {files.settings}, {clause}.", err=True)
     for name, value in found.values.items():
         if re.sub("[\t\n]", "", value).isprintable():  # `load_variables` adds the others
-            escaped = re.sub(r'(["\\`$])', r"\\\1", value)
-            lines.append(f'{name}="{escaped}"\n')
+            lines.append(format_assignment(name, value))
     try:
         atomic_write(target, "".join(lines).encode(), mode=0o600)
     except OSError as error:
         raise LocalError(f"cannot write {target}: {error.strerror}") from None
 
 
-def _read(settings: Path) -> EnvFile:
+def read_settings(settings: Path) -> EnvFile:
     """Return the file's contents, which are empty if it does not exist. Raises ConfigError."""
     try:
         return parse_env_file(read_small(settings))
@@ -162,10 +161,10 @@ def check_variables(files: SetupFiles) -> None:
         raise ConfigError(f"{', and '.join(lacks)}; see `ralnode manual offsite`")
 
 
-def hide_secrets(text: str) -> str:
-    """Return a text without the environment's keys and passwords, including those within addresses."""
+def hide_secrets(text: str, variables: Mapping[str, str] = os.environ) -> str:
+    """Return a text without the keys and passwords among `variables`, including those within addresses."""
     secrets = set()
-    for name, value in os.environ.items():
+    for name, value in variables.items():
         if _SECRET_NAME.search(name):
             secrets.add(value)
         for password in _URL_PASSWORD.findall(value):

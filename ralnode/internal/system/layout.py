@@ -62,6 +62,11 @@ class Layout:
         return self.config_dir / "plugins"
 
     @property
+    def offsite_drop_in(self) -> Path:
+        """Return the drop-in with which `offsite setup` opens the nightly unit's sandbox for a local repository."""
+        return self.drop_in_dir("ralnode-offsite") / "50-repository.conf"
+
+    @property
     def reader_socket(self) -> Path:
         return self.at("/run/ralnode.reader")
 

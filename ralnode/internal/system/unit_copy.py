@@ -27,6 +27,7 @@ class Output(NamedTuple):
 
     text: str
     errors: str
+    has_failed: bool
 
 
 def service_settings(layout: Layout, unit: str) -> str:
@@ -68,4 +69,4 @@ def run_in_copy(unit: str, settings: str, command: Sequence[str], scratch: Path)
     finally:
         copy.unlink(missing_ok=True)
     complaint = f"\nSee: sudo journalctl -u {copy.name}" if has_failed else ""
-    return Output(text.read_text("utf-8", "replace"), errors.read_text("utf-8", "replace") + complaint)
+    return Output(text.read_text("utf-8", "replace"), errors.read_text("utf-8", "replace") + complaint, has_failed)

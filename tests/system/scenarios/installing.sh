@@ -1,7 +1,7 @@
 # Sourced by systemd-test: `install`, `install --join`, an upgrade and `smb enable` are interrupted again and again, and
 # each is finished by repeating it. Then an address comes late, a disk stops, and data_dir vanishes.
 [ -c /dev/fuse ] || { skip_part "interrupted installations, whose shares need /dev/fuse"; return 0; }
-samba_packages='samba samba-vfs-modules fuse3 smbclient'
+samba_packages='samba samba-vfs-modules fuse3 smbclient restic'
 fetch_packages nas "$samba_packages" || { skip_part "interrupted installations, since Samba could not be fetched"; return 0; }
 
 after_each_step() { # PID OPTION...: a run whose output fails ends just after its first change
@@ -79,6 +79,17 @@ must "... and its remedy works" on "$nas" ralnode smb mend
 must "... for the user too" until_true "$patience" share_works
 must "the pool is healthy" until_true "$patience" both_are_safe
 
+on "$nas" sh -c 'echo "a long password" >/root/password; echo another >/root/other; mkdir /mnt/usb'
+set_up_copy() { on "$nas" ralnode offsite setup "$1" --password-file "/root/${2:-password}" --yes; }
+must "an off-site copy is not set up on a disk that is not mounted" says 'not on a disk of its own' set_up_copy /mnt/usb/pool
+must "... nor at an address that refuses" says 'cannot' set_up_copy sftp:nobody@127.0.0.1:pool
+must "... and nothing is saved" not on "$nas" test -e /etc/ralnode/offsite.password
+must "on a mounted disk it is set up" says 'The first copy has started' set_up_copy '/mnt/disk1/our 100% copy'
+must "... and the unit completes a copy" until_true "$patience" says 'copy was made' on "$nas" ralnode offsite
+must "... with its timer on" on "$nas" systemctl is-active --quiet ralnode-offsite.timer
+must "... and a repetition checks it" says 'The password opens the repository' set_up_copy '/mnt/disk1/our 100% copy'
+must "... but replaces no password" says 'has another password' set_up_copy '/mnt/disk1/our 100% copy' other
+
 must_have_program=yes
 as_earlier_build "$nas"
 must "an upgrade is interrupted after each step" after_each_step "$nas" --now
@@ -113,6 +124,7 @@ must "... and install restores" says 'set data_dir to /mnt/disk1/ralnode' on "$a
 
 on "$attic" sed -i 's/^\[node\]/&\nlisten_host = "192.168.1.31"/' /etc/ralnode/ralnode.toml
 must "a service whose address is missing does not hold systemd up" on "$attic" timeout 60 systemctl restart ralnode
+must "... and --join does not take it for a clone" not says clone on "$attic" /root/trial install --join "$code" 2>/dev/null
 must "... and the status says what it waits for" says 'waiting for the address 192.168.1.31' on "$attic" ralnode status
 on "$attic" ip addr add 192.168.1.31/24 dev eth0
 must "... and it starts once the address is there" until_true "$patience" both_are_safe
