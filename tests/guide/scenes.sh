@@ -78,7 +78,8 @@ start_again_from_paper() {
     name_provider
     sudo ./ralnode install --now
     sudo apt-get install -y restic fuse3
-    curl -fs $paper | sudo tar -C / -x
+    curl -fs $paper | sudo tar -C /root -x
+    sudo ralnode offsite setup rest:http://backup.example:8000/pool --password-file /root/etc/ralnode/offsite.password --yes
 }
 
 use_planner() { # NAME

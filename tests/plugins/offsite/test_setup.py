@@ -18,7 +18,7 @@ from ralnode.cli.main import main
 from ralnode.internal.system.devices import Mount
 from ralnode.internal.system.layout import Layout
 from ralnode.internal.system.unit_copy import Output
-from ralnode_offsite.setup import command, repository, secrets
+from ralnode_offsite.setup import command, credentials, repository
 from ralnode_offsite.variables import SetupFiles, hide_secrets, read_settings
 
 needs_restic = pytest.mark.skipif(
@@ -55,6 +55,7 @@ def machine(tmp_path, monkeypatch):
     monkeypatch.setattr(repository, "run_in_copy", run_without_sandbox)
     monkeypatch.setattr(repository, "mount_of", mount_of)
     monkeypatch.setattr(repository, "is_in_fstab", lambda point: point == usb.with_name("absent"))
+    monkeypatch.setattr(repository, "file_system_type", lambda _folder: "ext4")
     monkeypatch.setattr(repository, "_STAGING_FOLDER", tmp_path)
     monkeypatch.setattr(sys, "stdin", io.StringIO())
 
@@ -107,9 +108,9 @@ def test_no_repository_or_password_is_replaced_and_the_remedy_keeps_them(machine
         machine.files.password.write_text(password)
     arguments = ("sftp:host:pool", machine.files, None, tmp_path / "password")
     with pytest.raises(RefusedError) as refused:
-        secrets.gather(*arguments)
-    subprocess.run(str(refused.value).partition("aside: ")[2].replace("sudo ", ""), shell=True, check=True)
-    assert secrets.gather(*arguments).password == PASSWORD
+        credentials.gather(*arguments)
+    subprocess.run(str(refused.value).partition("afresh: ")[2].replace("sudo ", ""), shell=True, check=True)
+    assert credentials.gather(*arguments).password == PASSWORD
     assert {file.read_text() for file in machine.layout.config_dir.iterdir()} == {settings, password} - {None}
 
 
@@ -128,17 +129,37 @@ def test_no_repository_or_password_is_replaced_and_the_remedy_keeps_them(machine
 )
 def test_a_bad_place_is_refused(machine, tmp_path, place, reason):
     with pytest.raises((RefusedError, UsageError), match=reason):
-        repository.local_folder(place.format(tmp_path))
+        repository.local_folder(place.format(tmp_path), machine.layout)
+
+
+def test_memory_and_the_disk_of_the_pool_are_no_place_for_its_copy(machine, monkeypatch):
+    machine.layout.config.write_text(f'[node]\ndata_dir = "{machine.usb}/ralnode"\n')
+    with pytest.raises(RefusedError, match="not on a disk of its own"):
+        repository.local_folder(f"{machine.usb}/pool", machine.layout)
+    machine.layout.config.unlink()
+    monkeypatch.setattr(repository, "file_system_type", lambda _folder: "tmpfs")
+    with pytest.raises(RefusedError, match="not on a disk of its own"):
+        repository.local_folder(f"{machine.usb}/pool", machine.layout)
+
+
+def test_the_trial_gets_no_variables_of_a_running_copy_or_of_a_drop_in(machine, monkeypatch):
+    unit = (Path(__file__).parents[3] / "systemd/ralnode-offsite.service").read_text()
+    monkeypatch.setattr(repository, "service_settings", lambda *_: unit)
+    assert "EnvironmentFile=" not in repository.unit_settings(machine.layout)
+    for line in ("EnvironmentFile=/root/keys", "Environment=RESTIC_REPOSITORY=/x", 'Environment="RESTIC_PASSWORD=x"'):
+        monkeypatch.setattr(repository, "service_settings", lambda *_, line=line: f"{unit}\n{line}\n")
+        with pytest.raises(RefusedError, match="a drop-in"):
+            repository.unit_settings(machine.layout)
 
 
 def test_keys_from_a_file_follow_the_lines_that_were_there_and_stay_secret(machine, tmp_path):
     machine.files.settings.write_text("# mine\nB2_ACCOUNT_KEY=expired", encoding="utf-16")
     arguments = ("b2:bucket:pool", machine.files)
     with pytest.raises(UsageError, match=r"B2_ACCOUNT_ID; use --keys-file"):
-        secrets.gather(*arguments, None, tmp_path / "password")
+        credentials.gather(*arguments, None, tmp_path / "password")
     (tmp_path / "keys").write_bytes(b"export B2_ACCOUNT_ID=me\r\nB2_ACCOUNT_KEY='a$b \"c\\'\r\n")
-    found = secrets.gather(*arguments, tmp_path / "keys", tmp_path / "password")
-    secrets.save(found, machine.files)
+    found = credentials.gather(*arguments, tmp_path / "keys", tmp_path / "password")
+    credentials.save(found, machine.files)
     assert machine.files.settings.read_text().startswith("# mine\n")
     expected = {"RESTIC_REPOSITORY": "b2:bucket:pool", "B2_ACCOUNT_ID": "me", "B2_ACCOUNT_KEY": 'a$b "c\\'}
     assert read_settings(machine.files.settings).values == expected
@@ -146,8 +167,8 @@ def test_keys_from_a_file_follow_the_lines_that_were_there_and_stay_secret(machi
 
 
 def test_a_terminal_is_asked_for_the_keys_and_is_shown_a_new_password(machine, monkeypatch, capsys):
-    monkeypatch.setattr(secrets, "sys", Mock())
-    monkeypatch.setattr(secrets, "ask_secret", Mock(side_effect=["me ", "key", ""]))
-    found = secrets.gather("s3:host/pool", machine.files, None, None)
+    monkeypatch.setattr(credentials, "sys", Mock())
+    monkeypatch.setattr(credentials, "ask_secret", Mock(side_effect=["me ", "key", ""]))
+    found = credentials.gather("s3:host/pool", machine.files, None, None)
     assert (found.variables["AWS_ACCESS_KEY_ID"], found.variables["AWS_SECRET_ACCESS_KEY"]) == ("me", "key")
     assert len(found.password) == 32 and found.password in capsys.readouterr().err

@@ -84,11 +84,13 @@ set_up_copy() { on "$nas" ralnode offsite setup "$1" --password-file "/root/${2:
 must "an off-site copy is not set up on a disk that is not mounted" says 'not on a disk of its own' set_up_copy /mnt/usb/pool
 must "... nor at an address that refuses" says 'cannot' set_up_copy sftp:nobody@127.0.0.1:pool
 must "... and nothing is saved" not on "$nas" test -e /etc/ralnode/offsite.password
-must "on a mounted disk it is set up" says 'The first copy has started' set_up_copy '/mnt/disk1/our 100% copy'
+must "... nor on the disk of the pool" says 'not on a disk of its own' set_up_copy /mnt/disk1/copy
+on "$nas" sh -c 'cd /run; mkdir low up work; mount -t overlay -o lowerdir=low,upperdir=up,workdir=work usb /mnt/usb'
+must "on a mounted disk it is set up" says 'The first copy has started' set_up_copy '/mnt/usb/our 100% copy'
 must "... and the unit completes a copy" until_true "$patience" says 'copy was made' on "$nas" ralnode offsite
 must "... with its timer on" on "$nas" systemctl is-active --quiet ralnode-offsite.timer
-must "... and a repetition checks it" says 'The password opens the repository' set_up_copy '/mnt/disk1/our 100% copy'
-must "... but replaces no password" says 'has another password' set_up_copy '/mnt/disk1/our 100% copy' other
+must "... and a repetition checks it" says 'The password opens the repository' set_up_copy '/mnt/usb/our 100% copy'
+must "... but replaces no password" says 'has another password' set_up_copy '/mnt/usb/our 100% copy' other
 
 must_have_program=yes
 as_earlier_build "$nas"

@@ -10,7 +10,7 @@ from typing import Annotated, Final
 
 import typer
 
-from ralnode.api import ClusterStatus, RefusedError, UsageError
+from ralnode.api import ClusterStatus, LocalError, RefusedError, UsageError
 from ralnode.api.offsite import OffsiteStatus
 from ralnode.api.quantities import format_duration
 from ralnode.cli.confirmation import confirm
@@ -20,7 +20,7 @@ from ralnode.cli.output import show
 from ralnode.internal.system import units
 from ralnode.internal.system.layout import Layout
 from ralnode_offsite.restic import check_installed
-from ralnode_offsite.setup import secrets
+from ralnode_offsite.setup.credentials import gather, save
 from ralnode_offsite.setup.repository import UNIT, allow_folder, local_folder, open_or_create, unit_settings
 from ralnode_offsite.variables import SetupFiles
 
@@ -28,7 +28,7 @@ _EXPECTED_WITHIN_SECONDS: Final = 3 * 86_400
 
 
 @dataclass(frozen=True, slots=True)
-class SetUp:
+class SetupResult:
     """The output of `offsite setup --json`. It leaves out the repository, whose address may hold a password."""
 
     is_new_repository: bool
@@ -68,15 +68,20 @@ def setup(
     layout, client = Layout(), node_client(ctx)
     settings = unit_settings(layout)
     check_installed()
-    folder = local_folder(repository)
+    folder = local_folder(repository, layout)
     has_files = bool(client.ask(ClusterStatus, "status").entries)
     files = SetupFiles.beside(layout.config)
-    found = secrets.gather(repository, files, keys_file, password_file)
+    credentials = gather(repository, files, keys_file, password_file)
     if not yes:
         _confirm_written_down()
 
-    is_new = open_or_create(layout, settings, found, folder)
-    secrets.save(found, files)
+    try:
+        is_new = open_or_create(layout, settings, credentials, folder)
+    except LocalError as error:
+        if not (password_file or files.password.exists()):
+            error.add_note("The password was not saved. If you have written it down, type it at the next attempt.")
+        raise
+    save(credentials, files)
     if folder:
         allow_folder(layout, folder)
         units.reload_units()
@@ -88,7 +93,7 @@ def setup(
     starts_copy = is_new and has_files  # the owner of an existing repository may want to restore first
     if starts_copy:
         units.systemctl("start", f"{UNIT}.service", journal=UNIT)
-    show(ctx, SetUp(is_new, starts_copy, expected.within_seconds), _format)
+    show(ctx, SetupResult(is_new, starts_copy, expected.within_seconds), _format)
 
 
 def _confirm_written_down() -> None:
@@ -98,15 +103,19 @@ def _confirm_written_down() -> None:
         )
     warning = "Without the password, the repository's address and its keys, nobody can read the copy after a fire."
     typer.echo(warning, err=True)
-    confirm("have you written them down, to keep them outside the house", yes=False)
+    confirm("have you written them down, to keep outside the house", yes=False)
 
 
-def _format(done: SetUp) -> str:
+def _format(done: SetupResult) -> str:
     repository = "The repository was created." if done.is_new_repository else "The password opens the repository."
     if done.has_started_copy:
         first_copy = f"The first copy has started. To follow it: sudo journalctl -fu {UNIT}"
+    elif done.is_new_repository:
+        first_copy = (
+            "The pool is still empty. If you meant to restore it, check the repository's address: this one has no copy."
+        )
     else:
-        first_copy = f"To make a copy now: sudo systemctl start {UNIT}"
+        first_copy = f"To make a copy now: sudo systemctl start {UNIT}\nTo restore a lost pool instead: sudo ralnode offsite restore"
     return (
         f"{repository} This machine copies the pool every night.\n"
         f"The status warns after {format_duration(done.within_seconds)} without a complete copy.\n{first_copy}"

@@ -1,4 +1,4 @@
-"""Checks or creates a restic repository from inside the nightly unit's sandbox, so that a success holds at night too."""
+"""Checks or creates a restic repository from inside the nightly unit's sandbox, and so with the nightly run's rights."""
 
 from __future__ import annotations
 
@@ -11,22 +11,27 @@ from typing import Final
 
 from ralnode.api import LocalError, RefusedError, UsageError
 from ralnode.api.files import atomic_write
+from ralnode.api.filesystem import file_system_type
+from ralnode.internal.system.access import configured_path
 from ralnode.internal.system.devices import is_in_fstab, mount_of
 from ralnode.internal.system.layout import Layout
 from ralnode.internal.system.unit_copy import TIMEOUT_SECONDS, Output, run_in_copy, service_settings
-from ralnode_offsite.setup.secrets import Secrets, save
+from ralnode_offsite.setup.credentials import Credentials, save
 from ralnode_offsite.variables import SetupFiles, hide_secrets, is_local_path
 
 UNIT: Final = "ralnode-offsite"
 _OWN_VARIABLE: Final = re.compile(
-    r"^[ \t]*Environment=.*\bRESTIC_(REPOSITORY|PASSWORD(?!_FILE=/etc/ralnode/offsite\.password$))", re.MULTILINE
+    r"^[ \t]*Environment(File=.|=.*\bRESTIC_(REPOSITORY|PASSWORD(?!_FILE=/etc/ralnode/offsite\.password$)))",
+    re.MULTILINE,
 )
+_EXPORTED_VARIABLES: Final = "EnvironmentFile=-/run/ralnode.offsite/environment"
+"""The unit's line for the variables of a running copy. The trial must not inherit those."""
 _STAGING_FOLDER: Final = "/run"
 """The place for the secrets during the trial. It is in memory, and unlike /tmp, the sandbox sees it."""
 _ERROR_LINES_MAX: Final = 4
 
 
-def local_folder(repository: str) -> Path | None:
+def local_folder(repository: str, layout: Layout) -> Path | None:
     """Return the folder of a repository on a local disk, or None for an address. Raises RalnodeError for a bad place."""
     if not repository or not repository.isprintable():
         raise UsageError("the repository must be a path or an address. Nothing was changed")
@@ -43,8 +48,7 @@ def local_folder(repository: str) -> Path | None:
     for point in (folder, *folder.parents[:-1]):
         if is_in_fstab(point) and mount_of(point).point != point:
             raise RefusedError(f"{point} is not mounted. Nothing was changed. Mount it, then run this again")
-    mount = mount_of(folder)
-    if mount.point == Path("/run") or mount.disks & mount_of(Path("/")).disks:
+    if not _has_own_disk(folder, layout):
         raise RefusedError(
             f"{folder} is not on a disk of its own. Nothing was changed. Mount the disk for the copy, then run this again"
         )
@@ -53,35 +57,46 @@ def local_folder(repository: str) -> Path | None:
     return folder
 
 
+def _has_own_disk(folder: Path, layout: Layout) -> bool:
+    """Tell whether a folder is on a disk that holds neither the system nor a node's data."""
+    data_folders = filter(None, (configured_path(config, "data_dir") for config in layout.configs))
+    disks = mount_of(folder).disks
+    is_shared = any(disks & mount_of(other).disks for other in (Path("/"), *layout.data_dirs, *data_folders))
+    return not is_shared and file_system_type(folder) not in ("tmpfs", "ramfs")
+
+
 def unit_settings(layout: Layout) -> str:
     """Return the nightly unit's settings. Raises RefusedError if it is missing, or if a drop-in sets it up otherwise."""
     settings = service_settings(layout, UNIT)
     if not settings:
-        raise RefusedError("this needs the service. Nothing was changed. To do without it, see: ralnode manual offsite")
+        raise RefusedError(
+            "ralnode is not installed as a service. Nothing was changed. To do without it, see: ralnode manual offsite"
+        )
+    settings = settings.replace(_EXPORTED_VARIABLES, "")
     if _OWN_VARIABLE.search(settings):
         raise RefusedError(
-            f"a drop-in of {UNIT} names a repository or a password. Nothing was changed. To see it: systemctl cat {UNIT}"
+            f"a drop-in of {UNIT} may name a repository or a password. Nothing was changed. To see it: systemctl cat {UNIT}"
         )
     return settings
 
 
-def open_or_create(layout: Layout, settings: str, found: Secrets, folder: Path | None) -> bool:
+def open_or_create(layout: Layout, settings: str, credentials: Credentials, folder: Path | None) -> bool:
     """Open the repository, or create it if there is none. Return whether it is new. Raises LocalError."""
     has_made_folder = folder is not None and not folder.exists()
     if folder:
         folder.mkdir(mode=0o700, exist_ok=True)
         settings += f"\n{_access_setting(folder)}"
     try:
-        opened = _run_restic(layout, settings, found, "cat", "config")  # it writes a lock, which tests that right too
+        opened = _run_restic(layout, settings, credentials, "cat", "config")  # its lock also tests write access
         if not opened.has_failed:
             return False
         if "wrong password" in opened.errors:
             raise LocalError("the repository exists, and this password does not open it. Nothing was changed")
         if "unable to open config file" not in opened.errors:
-            raise _failure("open", opened, found)
-        created = _run_restic(layout, settings, found, "init")  # restic refuses to overwrite a repository
+            raise _failure("open", opened, credentials)
+        created = _run_restic(layout, settings, credentials, "init")  # restic refuses to overwrite a repository
         if created.has_failed:
-            raise _failure("create", created, found)
+            raise _failure("create", created, credentials)
         return True
     finally:
         if folder and has_made_folder:
@@ -98,25 +113,25 @@ def allow_folder(layout: Layout, folder: Path) -> None:
 
 
 def _access_setting(folder: Path) -> str:
-    """Return the unit's setting for a folder. The unit also starts without it, so that the status can name the fault."""
+    """Return the unit's setting for a folder. The `-` lets the unit start if it is missing, so that the run reports that."""
     return f'BindPaths="-{str(folder).replace("%", "%%")}"'
 
 
-def _run_restic(layout: Layout, settings: str, found: Secrets, *arguments: str) -> Output:
+def _run_restic(layout: Layout, settings: str, credentials: Credentials, *arguments: str) -> Output:
     program = layout.program if layout.program.exists() else layout.debian_program
     with tempfile.TemporaryDirectory(prefix="ralnode.setup-", dir=_STAGING_FOLDER) as name:
         config = Path(name, "ralnode.toml")
         config.touch()
         files = SetupFiles.beside(config)
-        save(found, files)
+        save(credentials, files)
         settings += f"\nEnvironment=RESTIC_PASSWORD_FILE={files.password}"
         command = [str(program), "--config", str(config), "offsite", "restic", "--", *arguments]
         return run_in_copy(UNIT, settings, command, Path(name))
 
 
-def _failure(verb: str, output: Output, found: Secrets) -> LocalError:
+def _failure(verb: str, output: Output, credentials: Credentials) -> LocalError:
     error = LocalError(f"restic cannot {verb} the repository from the service's sandbox. No setting was changed")
-    lines = hide_secrets(output.errors, found.variables).strip().splitlines()
+    lines = hide_secrets(output.errors, credentials.variables).strip().splitlines()
     if len(lines) <= 1:  # the sandbox's own complaint is all there is
         error.add_note(f"It did not start, or got no answer within {TIMEOUT_SECONDS} s.")
     for line in lines[-_ERROR_LINES_MAX - 1 :]:

@@ -35,14 +35,14 @@ _PASSWORD_BYTES: Final = 16
 
 
 @dataclass(frozen=True, slots=True)
-class Secrets:
+class Credentials:
     """What the two files will hold."""
 
     variables: Mapping[str, str] = field(repr=False)
     password: str = field(repr=False)
 
 
-def gather(repository: str, files: SetupFiles, keys_file: Path | None, password_file: Path | None) -> Secrets:
+def gather(repository: str, files: SetupFiles, keys_file: Path | None, password_file: Path | None) -> Credentials:
     """Return the secrets for a repository. Raises RalnodeError, also if they would replace others."""
     saved = read_settings(files.settings).values
     wanted = {"RESTIC_REPOSITORY": repository}
@@ -51,15 +51,17 @@ def gather(repository: str, files: SetupFiles, keys_file: Path | None, password_
     if any(map(saved.get, PASSWORD_VARIABLES)):
         raise _refusal(f"{files.settings} sets a password of its own", files)
     keys = _read_keys(keys_file) if keys_file else _ask_for_keys(repository, saved)
-    return Secrets(wanted | saved | keys, _choose_password(files, password_file))
+    return Credentials(wanted | saved | keys, _choose_password(files, password_file))
 
 
-def save(found: Secrets, files: SetupFiles) -> None:
-    """Write the two files for root alone. Existing lines stay, and a new key follows the one that it overrides."""
+def save(credentials: Credentials, files: SetupFiles) -> None:
+    """Write the two files for root alone. Changed values are appended, and override earlier lines."""
     if not os.path.lexists(files.password):
-        atomic_write(files.password, f"{found.password}\n".encode(), may_replace=False)
+        atomic_write(files.password, f"{credentials.password}\n".encode(), may_replace=False)
     saved = read_settings(files.settings).values
-    lines = [format_assignment(name, value) for name, value in found.variables.items() if saved.get(name) != value]
+    lines = [
+        format_assignment(name, value) for name, value in credentials.variables.items() if saved.get(name) != value
+    ]
     if lines:
         earlier = decode_text(read_small(files.settings)) if files.settings.exists() else ""
         gap = "\n" if earlier else ""  # the last line may lack its end, or end with a backslash
@@ -71,7 +73,7 @@ def _refusal(reason: str, files: SetupFiles) -> RefusedError:
     existing = [str(file) for file in (files.settings, files.password) if os.path.lexists(file)]
     moves = " && ".join(shlex.join(["sudo", "mv", file, f"{file}.{stamp}"]) for file in existing)
     return RefusedError(
-        f"{reason}. Nothing was changed. The earlier snapshots need the present settings. To set those aside: {moves}"
+        f"{reason}. Nothing was changed. Any earlier snapshots need the present files. To keep them under other names and start afresh: {moves}"
     )
 
 
@@ -122,7 +124,7 @@ def _read_password(file: Path) -> str:
 def _ask_for_password() -> str:
     if not (sys.stdin.isatty() and sys.stderr.isatty()):
         raise UsageError("there is no terminal to ask for the password; use --password-file. Nothing was changed")
-    password = ask_secret("The repository's password (Enter makes a new one): ", "password").strip()
+    password = ask_secret("Repository password (press Enter to generate one): ", "password").strip()
     if not password:
         password = secrets.token_hex(_PASSWORD_BYTES)
         typer.echo(f"The new password is {password}", err=True)
