@@ -20,7 +20,7 @@ _QUOTED_OR_COMMAND: Final = re.compile(
     re.VERBOSE | re.MULTILINE,
 )
 """A quoted argument, which must stay as it is, or the start of a command at a place where a sentence suggests one."""
-_NEVER_AS_ROOT: Final = frozenset({"manual", "run"})
+_COMMANDS_WITHOUT_SUDO: Final = frozenset({"manual", "run"})
 """The commands that need no access to a running node."""
 
 
@@ -34,7 +34,7 @@ def as_typed(command: str, *, needs_root: bool = False) -> str:
     return f"sudo {command}" if needs_sudo else command
 
 
-def advice(text: str) -> str:
+def with_sudo(text: str) -> str:
     """Apply `as_typed` to each command that a finished sentence suggests, such as an error or a node's finding.
 
     Do not pass listings, because a file's name may look like advice. Whatever is quoted, or stands in an argument of
@@ -45,7 +45,7 @@ def advice(text: str) -> str:
     from ralnode.cli.command_table import CORE_COMMANDS
     from ralnode.cli.plugin_commands import builtin_commands
 
-    words = {*CORE_COMMANDS, *builtin_commands()} - _NEVER_AS_ROOT
+    words = {*CORE_COMMANDS, *builtin_commands()} - _COMMANDS_WITHOUT_SUDO
 
     def replace(found: re.Match[str]) -> str:
         is_advice = found["word"] in words and not any(found["command"] in each for each in sys.argv[1:])

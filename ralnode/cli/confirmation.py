@@ -12,7 +12,7 @@ from typing import Annotated, Any
 import typer
 
 from ralnode.api import RefusedError, UsageError
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.client import NodeClient
 from ralnode.cli.text import clean
 from ralnode.control.protocol.answers import ChangePreview
@@ -69,5 +69,5 @@ def confirm_preview(found: ChangePreview, description: str, *, yes: bool) -> Non
         way = " Add a machine or a disk, or say --one-copy." if found.one_copy_helps else ""
         raise RefusedError(f"{found.refusal}{way} Nothing was changed")
     for line in (*found.lines, *found.warnings):
-        typer.echo(advice(clean(line)), err=True)
+        typer.echo(with_sudo(clean(line)), err=True)
     confirm(description, yes=yes)

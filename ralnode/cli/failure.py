@@ -13,7 +13,7 @@ from typing import Final
 import typer
 
 from ralnode.api.errors import LocalError, RalnodeError, UsageError
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.arguments import CommandLine
 from ralnode.cli.command_table import CORE_COMMANDS, FORMER_NAMES
 from ralnode.cli.legacy_locale import is_output_utf8
@@ -35,7 +35,7 @@ def report(error: Exception, line: CommandLine) -> int:
         text = json.dumps({"error": message, "exit_code": code, "class": kind}, ensure_ascii=not is_output_utf8())
     else:
         text = f"ralnode: {clean(' '.join(filter(None, map(str.strip, message.splitlines()))))}"
-        text = advice("\n".join([text, *map(clean, notes)]))
+        text = with_sudo("\n".join([text, *map(clean, notes)]))
     if sys.stdout:
         sys.stdout.flush()
     typer.echo(text, err=True)

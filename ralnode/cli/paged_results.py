@@ -17,7 +17,7 @@ from ralnode.api import NotFoundError, PeerError, UnavailableError
 from ralnode.api.finding import FoundPage, Search, UsagePage
 from ralnode.api.quantities import format_size
 from ralnode.api.tree_answers import ListingLine
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.text import argument, clean, format_time
@@ -67,7 +67,7 @@ def show_found(ctx: typer.Context, path: str, search: Search, form: Callable[[Li
         unopened += page.unopened if is_json else ()
         for folder in page.unopened:
             typer.echo(
-                advice(
+                with_sudo(
                     f"left out what is in {clean(folder)}, which came by its CID. See: ralnode ls {argument(folder)}"
                 ),
                 err=True,

@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 from rich.text import Text
 
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.confirmation import Yes, confirm_preview
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
@@ -42,6 +42,6 @@ def regroup(
 
 def _format(answer: RegroupAnswer) -> Text:
     if answer.is_changed:
-        progress = advice(" To follow the move: ralnode status") if answer.moved_bytes else ""
+        progress = with_sudo(" To follow the move: ralnode status") if answer.moved_bytes else ""
         return Text(f"The pool now uses file groups.{progress}")
     return Text("\n".join(map(clean, (*answer.preview.lines, *answer.preview.warnings, "Nothing was changed."))))

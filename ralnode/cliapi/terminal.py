@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.console import TextConsole, plain
 from ralnode.cli.context import global_options
 from ralnode.cli.option_checks import refuse_given
@@ -16,7 +16,6 @@ from ralnode.control.protocol.jsonable import to_jsonable
 __all__ = [
     "Meter",
     "TextConsole",
-    "advice",
     "bar",
     "clean",
     "count",
@@ -28,4 +27,5 @@ __all__ = [
     "show",
     "show_json",
     "to_jsonable",
+    "with_sudo",
 ]

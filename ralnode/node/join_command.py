@@ -18,7 +18,7 @@ from rich.text import Text
 
 from ralnode.api import RefusedError, UnavailableError
 from ralnode.api.quantities import format_size
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.commands.capacity import parse_capacity
 from ralnode.cli.commands.storage import FULL_ACCESS
 from ralnode.cli.context import data_dir, global_options, load_config, node_client
@@ -245,7 +245,7 @@ def _format(joined: Joined, *, runs: bool) -> Text:
     if joined.has_left_pool:
         lines.append(Text(_LEFT))
     service_config = Layout().config if joined.state == "started" else None
-    warnings = (describe_shortage(joined.room, service_config), joined.warning, advice(clean(joined.fault)))
+    warnings = (describe_shortage(joined.room, service_config), joined.warning, with_sudo(clean(joined.fault)))
     lines += [Text(warning, "yellow") for warning in warnings if warning]
     return Text("\n").join(lines)
 

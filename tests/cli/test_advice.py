@@ -14,7 +14,7 @@ from rich.text import Text
 
 from ralnode.api import UnavailableError
 from ralnode.cli import client, systemd_service
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.output import show_text
 from ralnode_command_mount import command as mount_command
 
@@ -117,16 +117,16 @@ def test_every_advice_to_read_the_journal_has_sudo():
 def test_advice_has_sudo_only_for_an_owner_who_has_used_it(monkeypatch, typed):
     bare = typed.replace("sudo ", "")
     monkeypatch.delenv("SUDO_USER", raising=False)
-    assert advice(bare) == bare
+    assert with_sudo(bare) == bare
     monkeypatch.setenv("SUDO_USER", "owner")
-    assert advice(bare) == advice(typed) == typed
+    assert with_sudo(bare) == with_sudo(typed) == typed
 
 
 def test_a_name_on_the_command_line_is_no_advice(monkeypatch):
     monkeypatch.setenv("SUDO_USER", "owner")
     monkeypatch.setattr(sys, "argv", ["ralnode", "get", "notes (ralnode status).txt"])
     error = "there is no notes (ralnode status).txt. See: "
-    assert advice(error + "ralnode ls") == error + "sudo ralnode ls"
+    assert with_sudo(error + "ralnode ls") == error + "sudo ralnode ls"
 
 
 @pytest.mark.slow
@@ -149,9 +149,9 @@ def test_the_hints_of_commands_and_errors_get_sudo_but_json_and_names_do_not(new
 
 
 def bare_hints(node):
-    """Yield the lines of a function's strings that suggest a command, outside of `advice`, errors and docstrings."""
+    """Yield the lines of a function's strings that suggest a command, outside of `with_sudo`, errors and docstrings."""
     is_docstring = isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)
-    is_typed = isinstance(node, ast.Call) and getattr(node.func, "id", "") == "advice"
+    is_typed = isinstance(node, ast.Call) and getattr(node.func, "id", "") == "with_sudo"
     if is_docstring or is_typed or isinstance(node, ast.Raise | ast.arguments):
         return
     if isinstance(node, ast.Constant) and re.search(r"([`(]|: )ralnode (?!run|manual)[a-z]", str(node.value)):
@@ -160,7 +160,7 @@ def bare_hints(node):
         yield from bare_hints(child)
 
 
-def test_every_hint_of_a_core_command_goes_through_advice():
+def test_every_hint_of_a_core_command_goes_through_with_sudo():
     folder = Path(client.__file__).parent
     found = [
         f"{file.name}:{line}"

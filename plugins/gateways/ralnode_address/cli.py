@@ -10,7 +10,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from ralnode.api import NotFoundError, RefusedError, UsageError
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.confirmation import Yes, confirm
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.output import show
@@ -177,7 +177,7 @@ def _describe(machine: MachineLine) -> str:
 
 def _format_address(answer: AddressAnswer) -> str:
     if not answer.url:
-        return advice(_NO_NAME)
+        return with_sudo(_NO_NAME)
     lines = [f"The pool's address: {answer.url}"]
     for each in answer.machines:
         role = f"cannot take over: {each.obstacle}" if each.obstacle else "can take over"
@@ -194,7 +194,7 @@ def _format_address(answer: AddressAnswer) -> str:
 
 def _format_https(answer: AddressAnswer) -> str:
     if not answer.root_pem:
-        return advice(f"HTTPS is off. {'To turn it on: ralnode https enable' if answer.url else _NO_NAME}")
+        return with_sudo(f"HTTPS is off. {'To turn it on: ralnode https enable' if answer.url else _NO_NAME}")
     lines = (
         f"The key for HTTPS was sent to: {', '.join(answer.key_recipients)}",
         f"On each device, install the root certificate from http{answer.url.removeprefix('https')}certificate",

@@ -16,7 +16,7 @@ from ralnode.api import NotFoundError, RalnodeError, RefusedError, UnavailableEr
 from ralnode.cli import secret_arguments
 from ralnode.cliapi.content import AddedAnswer, Imported, Job, Pulls
 from ralnode.cliapi.node import NodeClient, node_client
-from ralnode.cliapi.terminal import Meter, advice, clean, count, show
+from ralnode.cliapi.terminal import Meter, clean, count, show, with_sudo
 from ralnode_command_kubo.rpc import Item, Kubo
 
 FOLDER: Final = "from-kubo"
@@ -130,7 +130,7 @@ def format_taken(report: KuboReport) -> Text:
             f"not taken: {count(len(report.keys), 'IPNS key')} ({clean(', '.join(report.keys))}); `ipfs key export` saves them"
         )
     lines.append(
-        advice(
+        with_sudo(
             "Kubo still has everything. Before you remove it there, wait until `ralnode status` says that all is stored"
         )
     )

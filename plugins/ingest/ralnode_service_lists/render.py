@@ -10,13 +10,13 @@ from rich.text import Text
 
 from ralnode.api.paths import path_argument
 from ralnode.api.quantities import format_duration
-from ralnode.cliapi.terminal import advice, clean, count, grid, plain
+from ralnode.cliapi.terminal import clean, count, grid, plain, with_sudo
 from ralnode_service_lists.model import RETRY_SECONDS, ListsAnswer, ListStatus
 
 
 def table(answer: ListsAnswer) -> RenderableType:
     if not answer.lists:
-        return Text(advice(f"{clean(answer.node)} follows no list. To begin: ralnode sources follow LIST"))
+        return Text(with_sudo(f"{clean(answer.node)} follows no list. To begin: ralnode sources follow LIST"))
     rows = grid("LIST", "FOLDER", "FILES", "READ")
     for each in answer.lists:
         rows.add_row(plain(each.where), plain(each.to), f"{each.here_count:,} of {each.total_count:,}", _read(each))
@@ -51,9 +51,9 @@ def followed(status: ListStatus) -> Text:
     lines = [
         f"following {clean(status.where)}: {count(status.total_count, 'file')}{here}. They go into {clean(status.to)}"
     ]
-    return Text("\n".join([*lines, *_problem_lines(status), advice("to see how far it is: ralnode sources")]))
+    return Text("\n".join([*lines, *_problem_lines(status), with_sudo("to see how far it is: ralnode sources")]))
 
 
 def unfollowed(was: ListStatus) -> Text:
-    stay = advice(f" Its files stay in {clean(was.to)}; to remove them: ralnode rm {path_argument(clean(was.to))}")
+    stay = with_sudo(f" Its files stay in {clean(was.to)}; to remove them: ralnode rm {path_argument(clean(was.to))}")
     return Text(f"no longer following {clean(was.where)}.{stay if was.here_count else ''}")

@@ -18,7 +18,7 @@ import typer
 from rich.console import Group, RenderableType
 
 from ralnode.api import NotFoundError, RalnodeError, RefusedError, UsageError
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.console import plain
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.exclude_checks import check_patterns
@@ -217,7 +217,7 @@ def _wait_for_scan(ctx: typer.Context, line: FolderLine) -> FolderLine:
 
 def _describe_removed(line: FolderLine, earlier_count: int | None) -> list[str]:
     """Return the sentences that say what a repeated `watch add` does with the files that were removed from the pool."""
-    remedy = advice(f"To store them again: ralnode watch add {shlex.quote(line.path)}")
+    remedy = with_sudo(f"To store them again: ralnode watch add {shlex.quote(line.path)}")
     so_far = f" ({earlier_count:,} at the last count)" if earlier_count else ""
     if line.restored_count is None:
         return [f"after the scan, any files that were removed from the pool are stored again{so_far}"]
@@ -372,7 +372,7 @@ def _format_exclusions(line: FolderLine) -> str:
 
 def _format(answer: FoldersAnswer) -> RenderableType:
     if not answer.folders:
-        return plain(advice("This machine watches no folder. To add one: ralnode watch add ~/Pictures"))
+        return plain(with_sudo("This machine watches no folder. To add one: ralnode watch add ~/Pictures"))
     numbers = ("WAITING", "LEFT OUT", "EXCLUDED")
     table = grid("FOLDER", "TO", "STATE", *numbers, "WITHOUT", right=numbers)
     for line in answer.folders:
@@ -380,15 +380,15 @@ def _format(answer: FoldersAnswer) -> RenderableType:
         table.add_row(*map(plain, (line.path, f"/{line.to}", line.state, *counts, _format_exclusions(line))))
     notes = [f"! {line.problem}" for line in answer.folders if line.problem]
     if any(line.state == "missing" for line in answer.folders):
-        notes.append(advice("If you have moved a folder: ralnode watch move OLD NEW"))
+        notes.append(with_sudo("If you have moved a folder: ralnode watch move OLD NEW"))
     if answer.is_pool_of_one and any(line.state == "up to date" for line in answer.folders):
         notes.append("This pool has only one machine, so a file has just one copy once you delete its original.")
     if any(line.state == "storing" for line in answer.folders):
         notes.append(
-            advice("Keep the originals until the folder is up to date. If that takes long, see: ralnode status")
+            with_sudo("Keep the originals until the folder is up to date. If that takes long, see: ralnode status")
         )
     if any(line.left_out_count or line.withheld_count for line in answer.folders):
-        notes.append(advice("To see what is left out, and why: ralnode watch left-out"))
+        notes.append(with_sudo("To see what is left out, and why: ralnode watch left-out"))
     return Group(table, *map(plain, notes))
 
 

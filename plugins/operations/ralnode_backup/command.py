@@ -19,7 +19,7 @@ from ralnode.api import LocalError, UnavailableError, UsageError
 from ralnode.api.files import atomic_write
 from ralnode.api.paths import path_argument
 from ralnode.api.quantities import format_size
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.context import global_options, load_config, load_plugins, node_client
 from ralnode.cli.option_checks import refuse_together
 from ralnode.cli.output import show
@@ -151,7 +151,7 @@ def _format(done: BackedUp) -> Text:
             "keep it as safe as a password: with it anyone can join your pool and pose as this node\n", "yellow"
         )
     text.append(
-        advice("your files are not in it: the other machines have copies. To use it: ralnode restore FILE\n"), "dim"
+        with_sudo("your files are not in it: the other machines have copies. To use it: ralnode restore FILE\n"), "dim"
     )
-    text.append(advice("for a copy of your files outside the house: ralnode offsite"), "dim")
+    text.append(with_sudo("for a copy of your files outside the house: ralnode offsite"), "dim")
     return text

@@ -15,7 +15,7 @@ from rich.text import Text
 from ralnode.api import ClusterStatus, ConfigError, PluginError, RalnodeError, UnavailableError
 from ralnode.api.checks import Finding, Level
 from ralnode.api.problems import FILE_FAILING, READ_ONLY, UNREADABLE
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import load_config, load_plugins, node_client
 from ralnode.cli.output import show
@@ -158,9 +158,11 @@ def _format(diagnosis: Diagnosis) -> RenderableType:
     parts: list[RenderableType] = []
     for each in diagnosis.findings:
         sign, style = _LEVEL_STYLES[each.level]
-        parts.append(Text.assemble((sign, style), f" {clean(wording.topic(each.about))}: {advice(clean(each.found))}"))
+        parts.append(
+            Text.assemble((sign, style), f" {clean(wording.topic(each.about))}: {with_sudo(clean(each.found))}")
+        )
         if each.remedy:
-            parts.append(Text(f"  → {advice(clean(each.remedy))}", style="dim"))
+            parts.append(Text(f"  → {with_sudo(clean(each.remedy))}", style="dim"))
     if diagnosis.config:
         table = grid("SETTING", "VALUE", "FROM")
         for row in diagnosis.config:

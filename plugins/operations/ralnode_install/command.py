@@ -14,7 +14,7 @@ from typing import Annotated
 import typer
 
 from ralnode.api import LocalError, RefusedError, UsageError
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.confirmation import Yes, confirm
 from ralnode.cli.context import global_options
 from ralnode.cli.option_checks import refuse_given
@@ -104,7 +104,7 @@ def command(
     first. Run this again after changing data_dir or sources_dir; a new data_dir moves the node. With the Debian package,
     it only sets up the node. Run it from a newer executable to upgrade: nodes announce their restart, and configuration
     and data are kept. An upgrade that would lose a drop-in plugin is refused. Repeating the command finishes an
-    interrupted run. A downloaded executable also replaces a damaged program. To undo: ralnode uninstall.
+    interrupted run. Run from a downloaded executable, it also repairs the installed program. To undo: ralnode uninstall.
 
     \b
     Examples:
@@ -234,7 +234,9 @@ def _describe_interruption(*, should_start: bool) -> str:
 
 
 def _is_change(report: StepReport) -> bool:
-    """Tell whether a step is worth printing. Every run reloads systemd and updates the SMB shares, so those are not."""
+    """Tell whether a step is worth printing. The reload and the update of the shares happen on every run, so they are
+    not printed.
+    """
     return report.state != "kept" and report.what not in (RELOAD, restarts.UPDATE_SHARES)
 
 
@@ -247,7 +249,7 @@ def _print_findings(installed: Installed, version: str, *, has_faults: bool) -> 
     if has_changed and installed.ports:
         typer.echo(clean(describe_ports(installed.ports)))
     for note in installed.notes:
-        typer.echo(f"! {advice(clean(note))}")
+        typer.echo(f"! {with_sudo(clean(note))}")
 
 
 def _plan(layout: Layout, choice: Choice) -> Plan:

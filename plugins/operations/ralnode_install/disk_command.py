@@ -19,7 +19,7 @@ from rich.console import Group, RenderableType
 from ralnode.api import LocalError, RefusedError, UsageError
 from ralnode.api.limits import CAPACITY_BYTES_MIN
 from ralnode.api.quantities import format_size
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.commands.capacity import parse_capacity
 from ralnode.cli.confirmation import confirm
 from ralnode.cli.console import plain
@@ -208,7 +208,7 @@ def _carry_out(ctx: typer.Context, disk: Disk, plan: Plan, *, dry_run: bool) -> 
     if is_json:
         show_json(Changed(disk.name, disk.options.name, disk.unit, str(disk.folder), reports, plan.notes))
     for note in () if is_json else plan.notes:
-        typer.echo(f"! {advice(clean(note))}")
+        typer.echo(f"! {with_sudo(clean(note))}")
 
 
 def _format(answer: Disks) -> RenderableType:

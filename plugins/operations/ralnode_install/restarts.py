@@ -118,7 +118,7 @@ def wait_for_pool(layout: Layout) -> str:
         if time.monotonic() >= deadline:
             return (
                 f"The pool is not ready for the upgrade of the next machine. {status.sentence} "
-                "Go on once this says healthy: sudo ralnode status"
+                "Continue once `sudo ralnode status` says healthy."
             )
         time.sleep(_POLL_SECONDS)
 

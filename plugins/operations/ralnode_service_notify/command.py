@@ -16,7 +16,7 @@ from rich.console import Group, RenderableType
 from ralnode.api import ClusterStatus, Liveness, NodeStatus, NotFoundError, RalnodeError, UnavailableError
 from ralnode.api.quantities import format_duration
 from ralnode.cliapi.node import NodeClient, node_client
-from ralnode.cliapi.terminal import advice, global_options, grid, plain, show
+from ralnode.cliapi.terminal import global_options, grid, plain, show, with_sudo
 from ralnode_service_notify import relay
 from ralnode_service_notify.model import Overview, TargetStatus, Trial
 from ralnode_service_notify.targets import URL_CHARS_MAX
@@ -70,7 +70,7 @@ def add(
     """
     params = {"url": _read_url() if url == "-" else url, "heartbeat": heartbeat}
     added = node_client(ctx).ask(TargetStatus, "notify_add", params)
-    show(ctx, added, lambda _: plain(advice(f"Added {added.address}. Try it: ralnode notify test {added.id}")))
+    show(ctx, added, lambda _: plain(with_sudo(f"Added {added.address}. Try it: ralnode notify test {added.id}")))
 
 
 def _read_url() -> str:
@@ -91,7 +91,7 @@ def list_targets(ctx: typer.Context) -> None:
 
 def _table(found: Overview) -> RenderableType:
     if not found.targets:
-        return plain(advice(_NONE_YET))
+        return plain(with_sudo(_NONE_YET))
     table = grid("ID", "KIND", "TARGET", "WHEN")
     for each in found.targets:
         when = f"a problem lasts {format_duration(found.delay_seconds)}, or ends"

@@ -15,7 +15,7 @@ import typer
 from ralnode import api
 from ralnode.api import LocalError, NotFoundError, RalnodeError, UnavailableError, UsageError
 from ralnode.api.quantities import format_size
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.answer_output import show_added
 from ralnode.cli.chunk_options import ChunkSize, Exclude, Hidden, MaxLinks, NoRalignore, ProfileName, RawLeaves
 from ralnode.cli.client import NodeClient
@@ -294,7 +294,7 @@ def format_added(answer: AddedAnswer) -> str:
         lines.append("this laptop is away: the pool gets it when the laptop is back")
     if answer.lacking_bytes:
         lines.append(
-            advice(
+            with_sudo(
                 f"there is no room for {format_size(answer.lacking_bytes)} of further copies: `ralnode status` says what helps"
             )
         )
@@ -319,7 +319,7 @@ def _changes(answer: AddedAnswer) -> Iterator[str]:
     if answer.changed_count or (answer.new_count and answer.same_count):
         counts = (("new", answer.new_count), ("changed", answer.changed_count), ("unchanged", answer.same_count))
         summary = ", ".join(f"{number:,} {what}" for what, number in counts if number)
-        kept = advice(f"; to see old versions: ralnode log {argument(answer.path)}") if answer.changed_count else ""
+        kept = with_sudo(f"; to see old versions: ralnode log {argument(answer.path)}") if answer.changed_count else ""
         yield f"{summary}{kept}" if answer.is_folder else kept.removeprefix("; ")
     if answer.removed_count:
         yield f"{count(answer.removed_count, 'file')} moved to the trash: no longer in your folder"

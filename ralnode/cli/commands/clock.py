@@ -11,7 +11,7 @@ from rich.text import Text
 
 from ralnode.api import UsageError
 from ralnode.cli import confirmation
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
 from ralnode.cli.text import clean, count
@@ -63,7 +63,7 @@ def _consequences(answer: ClockAnswer) -> list[str]:
 def _format(answer: ClockAnswer) -> RenderableType:
     lines = [
         f"On {clean(answer.node)} it is {_date(answer)}.",
-        advice(clean(answer.sentence or _STATES.get(answer.state, ""))),
+        with_sudo(clean(answer.sentence or _STATES.get(answer.state, ""))),
     ]
     if answer.state != "confirmed" and answer.can_confirm and (consequences := _consequences(answer)):
         lines.append(f"Confirming it would {', and '.join(consequences)}.")

@@ -9,7 +9,7 @@ import typer
 
 from ralnode.api.finding import FolderSize, UnfinishedUpload, UsagePage
 from ralnode.api.quantities import format_duration, format_size
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.context import global_options
 from ralnode.cli.output import show_json
 from ralnode.cli.paged_results import pages
@@ -69,7 +69,7 @@ def _lines(top: FolderSize, folders: list[FolderSize], trash_bytes: int) -> Iter
         share = round(100 * trash_bytes / (trash_bytes + top.size_bytes))
         where = f" {argument(top.path)}" if top.path else ""
         yield f"\nDeleted files and old versions take up to {format_size(trash_bytes)} more, {share}% of the whole."
-        yield advice(f"To list the deleted ones: ralnode ls --deleted{where}")
+        yield with_sudo(f"To list the deleted ones: ralnode ls --deleted{where}")
 
 
 def _upload_lines(path: str, uploads: list[UnfinishedUpload]) -> Iterator[str]:
@@ -79,4 +79,4 @@ def _upload_lines(path: str, uploads: list[UnfinishedUpload]) -> Iterator[str]:
     for each in sorted(uploads, key=lambda each: -each.size_bytes):
         idle = f", idle for {format_duration(each.idle_seconds)}" if each.idle_seconds else ""
         yield f"{format_size(each.size_bytes):>9}  {clean(each.path) or '(no name yet)'} (on {clean(each.machine)}{idle})"
-    yield advice(f"To end them: ralnode rm --uploads{f' {argument(path)}' if path else ''}")
+    yield with_sudo(f"To end them: ralnode rm --uploads{f' {argument(path)}' if path else ''}")

@@ -13,7 +13,7 @@ from rich.text import Text
 
 from ralnode.api import UsageError
 from ralnode.api.paths import path_argument
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.console import plain
 from ralnode.cli.option_checks import refuse_given
@@ -97,7 +97,7 @@ def _protection(folder: str) -> tuple[Text, ...]:
     """Return advice on protecting `folder` against deletions by the program that gets the key."""
     return (
         plain("If the folder has a keep time, nothing that this key deletes or replaces goes sooner. To set one:"),
-        plain(advice(f"  ralnode set {path_argument(folder)} --keep 30d --create")),
+        plain(with_sudo(f"  ralnode set {path_argument(folder)} --keep 30d --create")),
     )
 
 
@@ -110,7 +110,7 @@ def _fields(lines: SignInLines) -> Table:
 
 def _format_list(tokens: tuple[TokenLine, ...]) -> Table | Text:
     if not tokens:
-        return Text(advice("there are no keys; create one: ralnode key add NAME"))
+        return Text(with_sudo("there are no keys; create one: ralnode key add NAME"))
     table = grid("NAME", "PERMISSIONS", "FOLDER", "EXPIRES")
     for token in tokens:
         table.add_row(

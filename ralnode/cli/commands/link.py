@@ -10,7 +10,7 @@ from rich.console import Group, RenderableType
 
 from ralnode.api import UsageError
 from ralnode.api.quantities import parse_duration
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.console import plain
 from ralnode.cli.option_checks import refuse_together
@@ -73,17 +73,17 @@ def _expiry(text: str | None) -> dict[str, float]:
 def _format_added(answer: NewLinkAnswer) -> RenderableType:
     """Print the notes about a new link to standard error, and return only its URL, which scripts read."""
     until = _format_time(answer.expires_unix_ms)
-    notice = advice(
+    notice = with_sudo(
         f"This link opens {answer.path} as it is now, until {until}. To revoke it: ralnode link remove {answer.id}"
     )
-    for line in filter(None, (notice, *map(advice, (answer.warning, *answer.notes)))):
+    for line in filter(None, (notice, *map(with_sudo, (answer.warning, *answer.notes)))):
         typer.echo(clean(line), err=True)
     return plain(answer.url)
 
 
 def _format_list(answer: LinksAnswer) -> RenderableType:
     if not answer.links:
-        return plain(advice("no links; create one: ralnode link add PATH"))
+        return plain(with_sudo("no links; create one: ralnode link add PATH"))
     table = grid("ID", "EXPIRES", "OPENS")
     for link in answer.links:
         opens = link.path if link.is_there else f"nothing: {link.path} was changed, moved or deleted"

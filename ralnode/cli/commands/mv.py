@@ -10,7 +10,7 @@ from rich.text import Text
 
 from ralnode.api import NotFoundError, RefusedError
 from ralnode.api.tree_answers import MovedAnswer
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.client import NodeClient
 from ralnode.cli.confirmation import Yes, confirm, is_typed_by_hand
 from ralnode.cli.console import plain
@@ -74,7 +74,7 @@ def command(
     show(ctx, done, _format)
     _say(note for note in done.notes if note not in preview.notes)
     if preview.exposed and not erase_history:
-        _say([advice(f"To erase that history: ralnode rm --trash {argument(done.old)}")])
+        _say([with_sudo(f"To erase that history: ralnode rm --trash {argument(done.old)}")])
 
 
 def _preview(client: NodeClient, params: dict[str, Any]) -> MovePreview | None:

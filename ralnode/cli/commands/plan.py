@@ -13,7 +13,7 @@ from rich.text import Text
 
 from ralnode.api import UsageError
 from ralnode.api.quantities import format_size
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.plan_regroup import regroup
 from ralnode.cli.plan_use import use
@@ -68,7 +68,7 @@ def _format_share(answer: PlanAnswer) -> RenderableType:
             clean(line.name), f"{line.planned_count:,}", f"{line.missing_count:,}", f"{line.extra_count:,}",
             format_size(line.planned_bytes), clean(line.why),
         )  # fmt: skip
-    hint = Text(advice("To explain one block: ralnode plan --why NAME BLOCK"), style="dim")
+    hint = Text(with_sudo("To explain one block: ralnode plan --why NAME BLOCK"), style="dim")
     return Group(head, Text(), table, Text(), hint)
 
 

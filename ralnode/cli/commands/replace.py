@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 from rich.text import Text
 
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.confirmation import OneCopy
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
@@ -38,12 +38,12 @@ def _format(answer: ReplacedAnswer) -> Text:
     new, old = clean(answer.node), clean(answer.old)
     if answer.was_live:
         return Text(
-            advice(
+            with_sudo(
                 f"{new} takes over from {old}. Leave {old} on until `ralnode status` says that you can switch it off"
             )
         )
     return Text(
-        advice(
+        with_sudo(
             f"{new} takes over from {old}. The copies that were there are made again from the other machines, as far as there is room; `ralnode status` shows that"
         )
     )

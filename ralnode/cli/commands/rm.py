@@ -14,7 +14,7 @@ from ralnode.api.policy import KEEP_SECONDS
 from ralnode.api.policy_text import undo_sentence
 from ralnode.api.quantities import format_size
 from ralnode.api.tree_answers import RemovedAnswer, TrashAnswer
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.confirmation import Yes, confirm
 from ralnode.cli.console import plain
@@ -144,5 +144,5 @@ def _format(done: RemovedAnswer) -> Text:
     if done.is_for_good:
         return plain(f"deleted {what} for good{_freed_names(done)}")
     kept = "" if done.keep_seconds == (KEEP_SECONDS,) else f" {undo_sentence(done.keep_seconds)}"
-    undo = advice(f" To bring it back: ralnode undelete {argument(done.path)}") if any(done.keep_seconds) else ""
+    undo = with_sudo(f" To bring it back: ralnode undelete {argument(done.path)}") if any(done.keep_seconds) else ""
     return plain(f"removed {what}.{kept}{undo}")

@@ -13,7 +13,7 @@ import typer
 from rich.text import Text
 
 from ralnode.api import Liveness, NodeStatus, RefusedError, UnavailableError, UsageError
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.output import show
@@ -122,22 +122,22 @@ def _format(answer: RotatedAnswer, late: Sequence[str], pool_url: str) -> Text:
         lines.append(f"Still switching: {names(late)}. They have the new secret and will follow by themselves")
     if answer.left_out:
         lines.append(
-            advice(f"Shut out: {names(answer.left_out)}. To replace their copies at once: ralnode forget NAME")
+            with_sudo(f"Shut out: {names(answer.left_out)}. To replace their copies at once: ralnode forget NAME")
         )
         lines.append("To let an added disk of one of your machines in again, repeat `sudo ralnode disk add` for it")
     if answer.offline:
         lines.append(
-            advice(f"Offline: {names(answer.offline)}. To let them join again, run there: ralnode join CODE --again")
+            with_sudo(f"Offline: {names(answer.offline)}. To let them join again, run there: ralnode join CODE --again")
         )
     lines.append("Everybody must sign in to the page again")
     if pool_url.startswith("https:"):
         lines.append(
-            advice(
+            with_sudo(
                 "The certificates for HTTPS stay valid. `ralnode https` lists the machines that were sent their key. If one "
                 "of those is lost or not yours, run `ralnode https disable` and `ralnode https enable`; every device must "
                 "then remove the old root certificate and install the new one"
             )
         )
-    lines.append(advice("Old backups contain the old secret: make new ones with ralnode backup"))
+    lines.append(with_sudo("Old backups contain the old secret: make new ones with ralnode backup"))
     lines.append(f"The new join code: {clean(answer.code)}")
     return Text("\n".join(lines))

@@ -12,7 +12,7 @@ from rich.text import Text
 
 from ralnode.api import READERS_SENTENCES, READERS_SHORT, UsageError
 from ralnode.api.paths import path_argument
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
 from ralnode.cli.text import clean
@@ -53,7 +53,9 @@ def _format(answer: ShareAnswer) -> RenderableType:
         lines.append(f"The address for browsers: {clean(answer.url)}/ipfs/CID")
     elif answer.node_readers == "lan":
         lines.append(
-            advice(f"Browsers cannot read from {node} now: its gateway for HTTP is closed. To see why: ralnode status")
+            with_sudo(
+                f"Browsers cannot read from {node} now: its gateway for HTTP is closed. To see why: ralnode status"
+            )
         )
     lines += [clean(answer.unheard)] if answer.unheard else []
     return Text("\n".join(lines))

@@ -11,7 +11,7 @@ from rich.text import Text
 
 from ralnode.api import UsageError
 from ralnode.api.quantities import format_size
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.confirmation import OneCopy
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
@@ -51,9 +51,9 @@ def command(
 def _format(answer: StorageAnswer) -> Text:
     name, capacity = clean(answer.node), format_size(answer.capacity_bytes)
     if answer.is_storing:
-        return Text(advice(f"{name} keeps copies for the pool, in up to {capacity} (ralnode capacity)."))
+        return Text(with_sudo(f"{name} keeps copies for the pool, in up to {capacity} (ralnode capacity)."))
     lines = [
-        advice(f"{name} keeps no copies for the pool. New files and cache take up to {capacity} (ralnode capacity).")
+        with_sudo(f"{name} keeps no copies for the pool. New files and cache take up to {capacity} (ralnode capacity).")
     ]
     if answer.waiting_bytes:
         lines.append(

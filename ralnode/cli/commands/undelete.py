@@ -13,7 +13,7 @@ from rich.text import Text
 from ralnode.api import NotFoundError, RalnodeError, RefusedError
 from ralnode.api.quantities import format_size
 from ralnode.api.tree_answers import BroughtBackAnswer
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.console import plain
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
@@ -55,5 +55,7 @@ def _format(done: BroughtBackAnswer, reference: str, *, trash_later: bool) -> Te
     how = "partly back" if done.lost_count or done.taken_count else "back"
     lines = [f"{done.path} is {how} ({count(done.file_count, 'file')}, {format_size(done.size_bytes)})", *done.notes]
     if done.later_count and not trash_later:
-        lines.append(advice(f"To move later files to the trash: ralnode undelete --trash-later {argument(reference)}"))
+        lines.append(
+            with_sudo(f"To move later files to the trash: ralnode undelete --trash-later {argument(reference)}")
+        )
     return Text("\n").join(map(plain, lines))

@@ -10,7 +10,7 @@ import typer
 from rich.console import Group, RenderableType
 
 from ralnode.api import UsageError
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.console import plain
 from ralnode.cli.context import node_client
@@ -100,7 +100,7 @@ def _format_change(answer: UserAnswer, verb: str) -> RenderableType:
 def _format_reset_link(answer: ResetLinkAnswer) -> RenderableType:
     """Print the notes to standard error, and return only the link, which scripts read."""
     for note in answer.notes:
-        typer.echo(advice(clean(note)), err=True)
+        typer.echo(with_sudo(clean(note)), err=True)
     return plain(answer.url)
 
 
@@ -110,7 +110,7 @@ def _format_removal(answer: UserAnswer) -> RenderableType:
 
 def _format_users(users: Sequence[UserLine]) -> RenderableType:
     if not users:
-        return plain(advice("no users yet; create one: ralnode user add NAME --write FOLDER"))
+        return plain(with_sudo("no users yet; create one: ralnode user add NAME --write FOLDER"))
     table = grid("USER", "RIGHT", "FOLDER")
     for user in users:
         rights = [*(("write", each) for each in user.write), *(("read", each) for each in user.read)]
@@ -126,4 +126,4 @@ def _format_users(users: Sequence[UserLine]) -> RenderableType:
 
 
 def _format_notes(answer: UserAnswer) -> list[RenderableType]:
-    return [plain(advice(note)) for note in answer.notes]
+    return [plain(with_sudo(note)) for note in answer.notes]

@@ -12,7 +12,7 @@ from rich.text import Text
 
 from ralnode.api import UsageError
 from ralnode.api.quantities import format_duration, format_size, parse_size
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import node_client
 from ralnode.cli.option_checks import refuse_together
@@ -114,7 +114,7 @@ def _format(answer: VerifyAnswer) -> Text:
         need = "" if answer.bad_count else "; the pool does not miss any of them"
         lines.append(Text(f"{node}: {blocks} still cannot be read{need}", style="yellow"))
     if answer.names in _NAMES_FOUND:
-        lines.append(Text(f"{node}: {advice(_NAMES_FOUND[answer.names])}", style="bold red"))
+        lines.append(Text(f"{node}: {with_sudo(_NAMES_FOUND[answer.names])}", style="bold red"))
     return Text("\n").join(lines)
 
 
@@ -124,7 +124,7 @@ def _format_blocks(answer: VerifyAnswer) -> Text:
         wait = format_duration(answer.due_unix_ms / 1000 - time.time())
         return Text(f"{node}: {_last(answer)}; the next check starts in {wait}")
     if answer.state in ("running", "paused"):
-        pause = advice("; paused, to continue: ralnode verify --resume") if answer.state == "paused" else ""
+        pause = with_sudo("; paused, to continue: ralnode verify --resume") if answer.state == "paused" else ""
         return Text(f"{node}: {checked} of {answer.total_count:,} checked so far, {answer.bad_count} bad{pause}")
     if answer.state == "failed":
         return Text(f"{node}: failed after {checked}: {clean(answer.reason)}", style="red")

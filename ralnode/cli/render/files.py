@@ -15,7 +15,7 @@ from ralnode.api import EntryStatus, Health
 from ralnode.api.damaged import DamagedFile, format_need, format_unreadable
 from ralnode.api.quantities import format_duration, format_size
 from ralnode.api.tree_answers import FileAnswer, LogAnswer, TrashAnswer, VersionLine
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.console import plain
 from ralnode.cli.render import health, policy
 from ralnode.cli.table import grid
@@ -41,7 +41,7 @@ def natural_key(name: str) -> list[tuple[int, int, str]]:
 def table(entries: Sequence[EntryStatus]) -> RenderableType:
     """Render top-level entries as a table, in the order given."""
     if not entries:
-        return Text(advice("nothing yet; add something with: ralnode add PATH"), style="dim")
+        return Text(with_sudo("nothing yet; add something with: ralnode add PATH"), style="dim")
     has_health = any(entry.needs_attention for entry in entries)
     rows = grid("NAME", "FILES", "SIZE", "CHANGED", *["HEALTH"] * has_health, right=("FILES", "SIZE"))
     for entry in entries:
@@ -50,7 +50,7 @@ def table(entries: Sequence[EntryStatus]) -> RenderableType:
             format_size(entry.size_bytes), format_time(entry.changed_unix_ms), *[health.label(entry.health)] * has_health,
         )  # fmt: skip
     has_damage = any(entry.health is Health.UNAVAILABLE for entry in entries)
-    return Group(rows, Text(), Text(advice(_DAMAGED_HINT), style="dim")) if has_damage else rows
+    return Group(rows, Text(), Text(with_sudo(_DAMAGED_HINT), style="dim")) if has_damage else rows
 
 
 def listing(answer: ListingAnswer) -> RenderableType:
@@ -66,7 +66,7 @@ def listing(answer: ListingAnswer) -> RenderableType:
         rows.add_row(clean(line.path) + ("/" if is_inner else ""), size, format_time(line.mtime_unix_ms), *health_cell)
     if is_folder and not answer.entries:
         return Text("an empty folder", style="dim")
-    return Group(rows, Text(), Text(advice(_DAMAGED_HINT), style="dim")) if has_damage else rows
+    return Group(rows, Text(), Text(with_sudo(_DAMAGED_HINT), style="dim")) if has_damage else rows
 
 
 def damaged(files: Sequence[DamagedFile]) -> Iterator[str]:
@@ -83,7 +83,7 @@ def damaged_summary(path: str, file_count: int) -> str:
     where = f" in {clean(path)}" if path else ""
     if not file_count:
         return f"no file{where} is known to be damaged"
-    return advice(
+    return with_sudo(
         f"\n{count(file_count, 'file')}{where} cannot be read now. Switch on the machines that they need.\n"
         "To save all other files of a folder: ralnode get FOLDER\nTo go back to a last whole version: ralnode undelete NAME@TIME"
     )
@@ -125,21 +125,21 @@ def log(answer: LogAnswer) -> RenderableType:
             format_size(line.size_bytes), clean(line.machine),
         )  # fmt: skip
     name, then = argument(answer.path), _time_to_restore(answer).replace(" ", "T")
-    hint = advice(
+    hint = with_sudo(
         f"To save what was there at a time: ralnode get -o old {name}@{then}\nTo bring it back: ralnode undelete {name}@{then}"
     )
     if len(answer.versions) > _CHANGES_SHOWN:
         # The suggested time must be earlier, also if more changes share one time than are shown.
         next_ms = min(_changed_ms(answer.versions[_CHANGES_SHOWN]), _changed_ms(answer.versions[0]) - 1)
-        hint = advice(
+        hint = with_sudo(
             f"Earlier changes: ralnode log {name}@{format_time(next_ms, 'milliseconds').replace(' ', 'T')}\n{hint}"
         )
     if latest_count >= _CHANGES_ANSWERED:
-        hint = advice(f"That moment may have more changes. To see all files: ralnode ls -R {name}\n{hint}")
+        hint = with_sudo(f"That moment may have more changes. To see all files: ralnode ls -R {name}\n{hint}")
     if any(line.is_held for line in shown):
         hint += "\nA held version stays, however old, until a later one has its copies."
     if former := next((line.other for line in answer.versions if line.other and line.machine), ""):
-        hint += advice(f"\nVersions from before a renaming are under the old name: ralnode log {argument(former)}")
+        hint += with_sudo(f"\nVersions from before a renaming are under the old name: ralnode log {argument(former)}")
     return Group(rows, Text(), Text(hint, style="dim"))
 
 
@@ -176,7 +176,7 @@ def trash(answer: TrashAnswer, now_ms: int) -> RenderableType:
         )  # fmt: skip
     folder = f" {argument(answer.path)}" if answer.path and answer.folder_bytes is not None else ""
     size = format_size(answer.size_bytes if answer.folder_bytes is None else answer.folder_bytes)
-    total = advice(
+    total = with_sudo(
         f"Deleted files and old versions take up to {size}.\nTo bring one back: ralnode undelete NAME\n"
         f"To delete all of it for good: ralnode rm --trash{folder}"
     )

@@ -7,7 +7,7 @@ from typing import Final
 from rich.text import Text
 
 from ralnode.api import ClusterStatus, Health, Liveness
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.text import clean
 from ralnode.status.repair_outlook import announced_health
 
@@ -29,9 +29,9 @@ LIVENESS: Final = {Liveness.ALIVE: "green", Liveness.SUSPECT: "yellow", Liveness
 def sentence(status: ClusterStatus) -> Text:
     """Render the pool's health as a coloured label, followed by the headline and, below it, the details."""
     health = announced_health(status, status.health)
-    text = Text.assemble((f" {health.value} ", f"{COLOURS[health]} reverse"), " ", advice(clean(status.sentence)))
+    text = Text.assemble((f" {health.value} ", f"{COLOURS[health]} reverse"), " ", with_sudo(clean(status.sentence)))
     if status.details:
-        text.append(f"\n{advice(clean(status.details))}")
+        text.append(f"\n{with_sudo(clean(status.details))}")
     return text
 
 

@@ -6,7 +6,7 @@ from rich.console import Group, RenderableType
 
 from ralnode.api.policy_text import format_change, format_quota_use, setting_lines
 from ralnode.api.tree_answers import PolicyAnswer
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.console import plain
 
 
@@ -17,4 +17,4 @@ def settings(answer: PolicyAnswer) -> RenderableType:
     lines = [f"{line.word:9}{line.value:9} ({line.origin})" for line in setting_lines(answer)]
     lines += map(format_quota_use, answer.quotas)
     lines += (f"{path} has its own: {format_change(own)}" for path, own in answer.below.items())
-    return Group(*map(plain, lines), *(plain(advice(warning), "yellow") for warning in answer.warnings))
+    return Group(*map(plain, lines), *(plain(with_sudo(warning), "yellow") for warning in answer.warnings))

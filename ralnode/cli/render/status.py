@@ -10,7 +10,7 @@ from rich.text import Text
 from ralnode.api import READERS_SHORT, Address, ClusterStatus, GatewayStatus, Health, Liveness
 from ralnode.api.machines import by_host, unit_of_copies
 from ralnode.api.quantities import format_duration, format_size
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cli.render import health, nodes
 from ralnode.cli.text import clean, count
 from ralnode.status.repair_outlook import announced_nodes
@@ -35,7 +35,7 @@ def overview(status: ClusterStatus) -> RenderableType:
     told = f"{status.sentence} {status.details}"
     parts += [line for line in busy if line.plain not in told]
     parts += [
-        Text(f"{clean(node.name)}: {advice(clean(text))}", style="yellow")
+        Text(f"{clean(node.name)}: {with_sudo(clean(text))}", style="yellow")
         for node in status.nodes
         for text in node.warnings_below(told)
     ]
@@ -51,12 +51,12 @@ def overview(status: ClusterStatus) -> RenderableType:
     if status.entries:
         size = format_size(sum(entry.size_bytes for entry in status.entries))
         parts.append(
-            Text(advice(f"{count(sum(entry.file_count for entry in status.entries), 'file')}, {size}: ralnode ls"))
+            Text(with_sudo(f"{count(sum(entry.file_count for entry in status.entries), 'file')}, {size}: ralnode ls"))
         )
     if status.upload_bytes:
         size = format_size(status.upload_bytes)
         parts.append(
-            Text(advice(f"Unfinished uploads take {size}: ralnode du lists them, ralnode rm --uploads ends them."))
+            Text(with_sudo(f"Unfinished uploads take {size}: ralnode du lists them, ralnode rm --uploads ends them."))
         )
     if status.offsite:
         is_well = not status.offsite.failure and not status.offsite.is_overdue(status.unix_ms)
@@ -93,9 +93,9 @@ def _format_space(status: ClusterStatus) -> str:
     is_advised = status.used_percent is not None and any(each.kind in _ROOM_FINDINGS for each in status.findings)
     if not is_advised and status.trash_bytes > status.storable_bytes // _TRASH_DIVISOR:
         size = format_size(status.trash_bytes)
-        trash = advice(f" Deleted files and old versions take up to {size}: ralnode rm --trash removes them.")
+        trash = with_sudo(f" Deleted files and old versions take up to {size}: ralnode rm --trash removes them.")
     if len(status.storing_nodes) == 1 and status.default_copies > 1:
-        invite = advice("To add a machine: ralnode invite")
+        invite = with_sudo("To add a machine: ralnode invite")
         if not status.storable_bytes:  # the pool is full, or its release has no figure for one machine
             return invite
         return f"About {format_size(status.storable_bytes)} more can be stored, with one copy.{trash}\n{invite}"
@@ -117,7 +117,7 @@ def _format_scrub(status: ClusterStatus) -> str:
         so_far = (
             f"{check.checked_count:,} of {count(check.total_count, 'block')} on this machine checked so far{damaged}"
         )
-        return advice(f"{so_far} (paused: ralnode verify --resume)") if check.state == "paused" else so_far
+        return with_sudo(f"{so_far} (paused: ralnode verify --resume)") if check.state == "paused" else so_far
     if not check.ended_unix_ms:
         return ""
     return f"This machine's blocks were last checked {format_duration((status.unix_ms - check.ended_unix_ms) / 1000)} ago{damaged}."

@@ -14,7 +14,7 @@ from rich.console import Group, RenderableType
 
 from ralnode.api import NotFoundError, RefusedError, UnavailableError, UsageError
 from ralnode.api.policy_text import parse_setting
-from ralnode.cli.advice import advice
+from ralnode.cli.advice import with_sudo
 from ralnode.cliapi.node import node_client
 from ralnode.cliapi.terminal import grid, plain, refuse_given, show
 from ralnode_command_mount.fuse import device
@@ -312,7 +312,7 @@ def _format_report(report: state.Report) -> RenderableType:
     if report.closed_because:
         return plain(f"The shares of the pool's users are closed: {report.closed_because}")
     if not (report.shares or report.notes):
-        return plain(advice("No user has a folder yet. To add one: ralnode user add NAME --write FOLDER"))
+        return plain(with_sudo("No user has a folder yet. To add one: ralnode user add NAME --write FOLDER"))
     table = grid("SHARE", "FOLDER", "WRITE", "READ")
     for each in report.shares:
         table.add_row(*map(plain, (each.name, each.folder or "/", ", ".join(each.write), ", ".join(each.read))))
