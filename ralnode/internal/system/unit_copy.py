@@ -66,6 +66,9 @@ def run_in_copy(unit: str, settings: str, command: Sequence[str], scratch: Path)
             file.touch(0o600)
         copy.write_text("\n".join([*lines, ""]), encoding="utf-8")
         has_failed = system.run(["systemctl", "start", copy.name]).returncode != 0
+    except KeyboardInterrupt:
+        system.run(["systemctl", "stop", copy.name])
+        raise
     finally:
         copy.unlink(missing_ok=True)
     complaint = f"\nSee: sudo journalctl -u {copy.name}" if has_failed else ""

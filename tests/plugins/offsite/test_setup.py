@@ -48,6 +48,8 @@ def machine(tmp_path, monkeypatch):
         return Mount(usb, frozenset({"sdb"})) if folder.is_relative_to(usb) else Mount(Path("/"), frozenset({"sda"}))
 
     monkeypatch.setattr(command, "os", Mock(geteuid=lambda: 0))
+    monkeypatch.setattr(command, "shutil", Mock())
+    monkeypatch.setattr(command, "signal", Mock())
     monkeypatch.setattr(command, "Layout", lambda: layout)
     monkeypatch.setattr(command, "node_client", lambda _ctx: Mock(ask=ask))
     monkeypatch.setattr(command.units, "systemctl", systemctl)
@@ -130,6 +132,13 @@ def test_no_repository_or_password_is_replaced_and_the_remedy_keeps_them(machine
 def test_a_bad_place_is_refused(machine, tmp_path, place, reason):
     with pytest.raises((RefusedError, UsageError), match=reason):
         repository.local_folder(place.format(tmp_path), machine.layout)
+
+
+@needs_restic
+def test_a_machine_without_fuse_is_refused(machine, capsys):
+    command.shutil.which.return_value = None
+    assert machine.set_up("--yes") != 0
+    assert "apt install fuse3" in capsys.readouterr().err
 
 
 def test_memory_and_the_disk_of_the_pool_are_no_place_for_its_copy(machine, monkeypatch):

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import shutil
+import signal
 import sys
 from dataclasses import dataclass
 from pathlib import Path
@@ -10,7 +12,7 @@ from typing import Annotated, Final
 
 import typer
 
-from ralnode.api import ClusterStatus, LocalError, RefusedError, UsageError
+from ralnode.api import ClusterStatus, LocalError, RefusedError, UnavailableError, UsageError
 from ralnode.api.offsite import OffsiteStatus
 from ralnode.api.quantities import format_duration
 from ralnode.cli.confirmation import confirm
@@ -68,6 +70,7 @@ def setup(
     layout, client = Layout(), node_client(ctx)
     settings = unit_settings(layout)
     check_installed()
+    _check_fuse()
     folder = local_folder(repository, layout)
     has_files = bool(client.ask(ClusterStatus, "status").entries)
     files = SetupFiles.beside(layout.config)
@@ -75,6 +78,8 @@ def setup(
     if not yes:
         _confirm_written_down()
 
+    for number in (signal.SIGHUP, signal.SIGTERM):  # the trial then removes its unit and its copy of the credentials
+        signal.signal(number, signal.default_int_handler)
     try:
         is_new = open_or_create(layout, settings, credentials, folder)
     except LocalError as error:
@@ -94,6 +99,11 @@ def setup(
     if starts_copy:
         units.systemctl("start", f"{UNIT}.service", journal=UNIT)
     show(ctx, SetupResult(is_new, starts_copy, expected.within_seconds), _format)
+
+
+def _check_fuse() -> None:
+    if not shutil.which("fusermount3"):
+        raise UnavailableError("the copy needs FUSE. Nothing was changed. On Debian and Ubuntu: sudo apt install fuse3")
 
 
 def _confirm_written_down() -> None:

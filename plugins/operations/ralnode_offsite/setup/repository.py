@@ -50,7 +50,7 @@ def local_folder(repository: str, layout: Layout) -> Path | None:
             raise RefusedError(f"{point} is not mounted. Nothing was changed. Mount it, then run this again")
     if not _has_own_disk(folder, layout):
         raise RefusedError(
-            f"{folder} is not on a disk of its own. Nothing was changed. Mount the disk for the copy, then run this again"
+            f"{folder} is not on a disk of its own. Nothing was changed. Mount a disk for the copy, and name a folder on it"
         )
     if not folder.parent.is_dir():
         raise UsageError(f"there is no folder {folder.parent}. Nothing was changed")
@@ -62,7 +62,7 @@ def _has_own_disk(folder: Path, layout: Layout) -> bool:
     data_folders = filter(None, (configured_path(config, "data_dir") for config in layout.configs))
     disks = mount_of(folder).disks
     is_shared = any(disks & mount_of(other).disks for other in (Path("/"), *layout.data_dirs, *data_folders))
-    return not is_shared and file_system_type(folder) not in ("tmpfs", "ramfs")
+    return not is_shared and file_system_type(folder) not in ("tmpfs", "devtmpfs", "ramfs")
 
 
 def unit_settings(layout: Layout) -> str:
@@ -91,7 +91,10 @@ def open_or_create(layout: Layout, settings: str, credentials: Credentials, fold
         if not opened.has_failed:
             return False
         if "wrong password" in opened.errors:
-            raise LocalError("the repository exists, and this password does not open it. Nothing was changed")
+            raise LocalError(
+                "the repository exists, and this password does not open it. Nothing was changed. If an interrupted attempt "
+                "has created it, type the password of that attempt, or choose another place"
+            )
         if "unable to open config file" not in opened.errors:
             raise _failure("open", opened, credentials)
         created = _run_restic(layout, settings, credentials, "init")  # restic refuses to overwrite a repository
@@ -136,4 +139,6 @@ def _failure(verb: str, output: Output, credentials: Credentials) -> LocalError:
         error.add_note(f"It did not start, or got no answer within {TIMEOUT_SECONDS} s.")
     for line in lines[-_ERROR_LINES_MAX - 1 :]:
         error.add_note(line)
+    if "permission denied" in output.errors:
+        error.add_note("A local repository must belong to root. For a new one, name a folder that does not exist yet.")
     return error
