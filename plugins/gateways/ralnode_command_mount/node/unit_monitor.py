@@ -20,10 +20,8 @@ from ralnode.internal.extension import NodeAccess
 from ralnode.internal.system.mount_units import MountUnit, enabled_mounts
 from ralnode.localfs.walk import text_of
 from ralnode_command_mount.guard import stray_folders
-from ralnode_command_mount.smb.machine import why_samba_ignores_shares
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.state import read_report
-from ralnode_command_mount.smb.units import socket_of
 
 _POLL_SECONDS: Final = 10.0
 GRACE_SECONDS: Final = 30.0
@@ -83,9 +81,15 @@ class UnitMonitor:
 def find_smb_fault(places: Places, units: Sequence[MountUnit], socket: Path) -> str:
     """Return why SMB shares of the node at `socket` are closed, or "" if none is. `units` are its enabled mounts."""
     serves_users = any(unit.name == places.pool_unit.name for unit in units)
+    has_shares = any(unit.mount_point.is_relative_to(places.mounts_dir) for unit in units)
+    if not (serves_users or has_shares or places.pool_unit.exists()):
+        return ""
+    # These modules import the mount's protocol, which a machine without shares does not need.
+    from ralnode_command_mount.smb.machine import why_samba_ignores_shares
+    from ralnode_command_mount.smb.units import socket_of
+
     if not serves_users and places.pool_unit.exists() and socket_of(places.pool_unit) == socket:
         return "`ralnode smb enable` has not finished, or its unit was disabled (to finish it: sudo ralnode smb enable)"
-    has_shares = any(unit.mount_point.is_relative_to(places.mounts_dir) for unit in units)
     if has_shares and (reason := why_samba_ignores_shares(places)):
         return reason
     if not serves_users:
