@@ -119,7 +119,9 @@ class Pool:
         self.roots = {name: self.client().command("cid", {"path": name})["cid"] for name in names}
 
     def _has_lost_one(self) -> bool:
-        return sum(node["liveness"] == "alive" for node in self.status()["nodes"]) == len(self.nodes)
+        """Tell whether the donor counts as gone. While it is only suspected, gateways still name it as a provider."""
+        states = [node["liveness"] for node in self.status()["nodes"]]
+        return states.count("alive") == len(self.nodes) and "suspect" not in states
 
     def _has_copies(self, count: int) -> bool:
         """Whether live nodes own two copies of every block (what the donor links to does not count)."""
