@@ -15,7 +15,7 @@ _QUOTED_OR_COMMAND: Final = re.compile(
     r"""
     (?<=[ =]) (?: '[^'\n]*' | "'" )+ (?!\w)
     | (?: ^ | (?<=^[ ][ ]) | (?<=[`(]) | (?<=[:;,][ ]) | (?<=\b[Rr]un[ ]) | (?<=\bwith[ ]) | (?<=\bthen[ ]) | (?<=\bor[ ]) | (?<=&&[ ]) )
-      (?P<command> ralnode [ ] (?P<word> [a-z][a-z-]* ) )
+      (?P<command> ralnode [ ] (?P<word> [a-z][a-z-]* ) | timedatectl [ ] set-ntp )
     """,
     re.VERBOSE | re.MULTILINE,
 )
@@ -48,7 +48,8 @@ def with_sudo(text: str) -> str:
     words = {*CORE_COMMANDS, *builtin_commands()} - _COMMANDS_WITHOUT_SUDO
 
     def replace(found: re.Match[str]) -> str:
-        is_advice = found["word"] in words and not any(found["command"] in each for each in sys.argv[1:])
+        is_command = found["command"] and (found["word"] is None or found["word"] in words)
+        is_advice = is_command and not any(found["command"] in each for each in sys.argv[1:])
         return as_typed(found[0]) if is_advice else found[0]
 
     return _QUOTED_OR_COMMAND.sub(replace, text)

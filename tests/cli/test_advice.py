@@ -13,6 +13,7 @@ from rich.console import Group
 from rich.text import Text
 
 from ralnode.api import UnavailableError
+from ralnode.api.problems import CLOCK_WRONG, Problem
 from ralnode.cli import client, systemd_service
 from ralnode.cli.advice import with_sudo
 from ralnode.cli.output import show_text
@@ -120,6 +121,11 @@ def test_advice_has_sudo_only_for_an_owner_who_has_used_it(monkeypatch, typed):
     assert with_sudo(bare) == bare
     monkeypatch.setenv("SUDO_USER", "owner")
     assert with_sudo(bare) == with_sudo(typed) == typed
+
+
+def test_the_remedy_for_a_wrong_clock_gets_sudo_too(monkeypatch):
+    monkeypatch.setenv("SUDO_USER", "owner")
+    assert with_sudo(Problem(CLOCK_WRONG).advice).endswith(": sudo timedatectl set-ntp true")
 
 
 def test_a_name_on_the_command_line_is_no_advice(monkeypatch):
