@@ -18,6 +18,7 @@ from ralnode.cli.main import main
 from ralnode.internal.system.devices import Mount
 from ralnode.internal.system.layout import Layout
 from ralnode.internal.system.unit_copy import Output
+from ralnode_offsite import restic
 from ralnode_offsite.setup import command, credentials, repository
 from ralnode_offsite.variables import SetupFiles, hide_secrets, read_settings
 
@@ -48,7 +49,7 @@ def machine(tmp_path, monkeypatch):
         return Mount(usb, frozenset({"sdb"})) if folder.is_relative_to(usb) else Mount(Path("/"), frozenset({"sda"}))
 
     monkeypatch.setattr(command, "os", Mock(geteuid=lambda: 0))
-    monkeypatch.setattr(command, "shutil", Mock())
+    monkeypatch.setattr(command, "find_fusermount", Mock())
     monkeypatch.setattr(command, "signal", Mock())
     monkeypatch.setattr(command, "Layout", lambda: layout)
     monkeypatch.setattr(command, "node_client", lambda _ctx: Mock(ask=ask))
@@ -135,8 +136,9 @@ def test_a_bad_place_is_refused(machine, tmp_path, place, reason):
 
 
 @needs_restic
-def test_a_machine_without_fuse_is_refused(machine, capsys):
-    command.shutil.which.return_value = None
+def test_a_machine_without_fuse_is_refused(machine, capsys, monkeypatch):
+    monkeypatch.setattr(command, "find_fusermount", restic.find_fusermount)
+    monkeypatch.setattr(shutil, "which", lambda name: None if "fusermount" in name else name)
     assert machine.set_up("--yes") != 0
     assert "apt install fuse3" in capsys.readouterr().err
 

@@ -7,7 +7,6 @@ writes, so the repository may be read-only.
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 import tempfile
 import time
@@ -18,7 +17,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, Final
 
-from ralnode.api import LocalError, NotFoundError, UnavailableError, UsageError
+from ralnode.api import LocalError, NotFoundError, UsageError
 from ralnode.cli import system
 from ralnode_offsite import restic
 from ralnode_offsite.pool_ids import POOL_ID
@@ -129,9 +128,7 @@ def open_snapshots() -> Iterator[Path]:
 
     The mount is detached as soon as it is open. So it ends with this process, even after a kill, and restic with it.
     """
-    fusermount = shutil.which("fusermount3") or shutil.which("fusermount")
-    if not fusermount:
-        raise UnavailableError("this needs FUSE. On Debian and Ubuntu: sudo apt install fuse3")
+    fusermount = restic.find_fusermount()
     with ExitStack() as stack:
         try:
             with _mount_point(fusermount) as folder:

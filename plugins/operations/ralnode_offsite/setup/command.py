@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import signal
 import sys
 from dataclasses import dataclass
@@ -12,7 +11,7 @@ from typing import Annotated, Final
 
 import typer
 
-from ralnode.api import ClusterStatus, LocalError, RefusedError, UnavailableError, UsageError
+from ralnode.api import ClusterStatus, LocalError, RefusedError, UsageError
 from ralnode.api.offsite import OffsiteStatus
 from ralnode.api.quantities import format_duration
 from ralnode.cli.confirmation import confirm
@@ -21,7 +20,7 @@ from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import show
 from ralnode.internal.system import units
 from ralnode.internal.system.layout import Layout
-from ralnode_offsite.restic import check_installed
+from ralnode_offsite.restic import check_installed, find_fusermount
 from ralnode_offsite.setup.credentials import gather, save
 from ralnode_offsite.setup.repository import UNIT, allow_folder, local_folder, open_or_create, unit_settings
 from ralnode_offsite.variables import SetupFiles
@@ -70,7 +69,7 @@ def setup(
     layout, client = Layout(), node_client(ctx)
     settings = unit_settings(layout)
     check_installed()
-    _check_fuse()
+    find_fusermount()
     folder = local_folder(repository, layout)
     has_files = bool(client.ask(ClusterStatus, "status").entries)
     files = SetupFiles.beside(layout.config)
@@ -99,11 +98,6 @@ def setup(
     if starts_copy:
         units.systemctl("start", f"{UNIT}.service", journal=UNIT)
     show(ctx, SetupResult(is_new, starts_copy, expected.within_seconds), _format)
-
-
-def _check_fuse() -> None:
-    if not shutil.which("fusermount3"):
-        raise UnavailableError("the copy needs FUSE. Nothing was changed. On Debian and Ubuntu: sudo apt install fuse3")
 
 
 def _confirm_written_down() -> None:
