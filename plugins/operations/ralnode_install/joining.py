@@ -49,7 +49,6 @@ def _error_in(error_output: str) -> RalnodeError:
     message, *notes = report["error"].splitlines() or [""]
     error_class = getattr(api, report["class"], LocalError)
     message = message.replace("Nothing was changed", "Its node was not changed")
-    message = message.replace("add --again", "run `sudo ralnode join CODE --again`")  # `install` has no such option
     error: RalnodeError = error_class(f"ralnode is installed, but joining has failed: {message}")
     for note in notes:
         error.add_note(note)

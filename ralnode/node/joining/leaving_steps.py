@@ -58,8 +58,8 @@ def refusal(status: ClusterStatus, invocation: Invocation) -> RefusedError:
     has_other_machines = has_peers(status) and len(status.nodes) > 1 + len(disks)
     if has_other_machines:
         message += (
-            "If it is the same pool after `ralnode rotate`, add --again. To take this machine out of its pool, first let "
-            "`ralnode drain` copy its files to the others. Then run:"
+            "If it is the same pool after `ralnode rotate`, run `ralnode join CODE --again`. To take this machine out "
+            "of its pool, first let `ralnode drain` copy its files to the others. Then run:"
         )
     else:
         message += (

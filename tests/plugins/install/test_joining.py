@@ -61,15 +61,6 @@ def test_join_gets_the_code_on_its_input_and_its_refusal_keeps_its_exit_code_and
     assert TEXT not in str(run.call_args.args)
 
 
-def test_the_remedy_after_a_rotation_is_a_command_that_has_the_option(monkeypatch):
-    refusal = json.dumps(
-        {"error": "If it is the same pool after `ralnode rotate`, add --again.", "class": "RefusedError"}
-    )
-    monkeypatch.setattr(system, "run", Mock(return_value=CompletedProcess([], 77, "", refusal)))
-    with pytest.raises(RefusedError, match="run `sudo ralnode join CODE --again`"):
-        joining.join_step(CODE, Plan()).do()
-
-
 def test_a_service_that_waits_for_its_address_is_not_taken_for_a_clone():
     client = Mock(command=Mock(side_effect=UnavailableError(f"The service is {WAITS_FOR_ADDRESS} 192.168.1.31")))
     with pytest.raises(UnavailableError, match=r"^The service is waiting"):
