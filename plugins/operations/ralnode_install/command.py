@@ -185,7 +185,8 @@ def command(
         nodes.notes += unreadable_notes(layout)
     nodes.notes += describe_services_off(layout, is_reinstall=is_reinstall)
     if layout.is_running_system and not dry_run:
-        if nodes.restarted:
+        is_repeated_upgrade = not (nodes.outcome or may_found_pool) and restarts.has_mixed_releases(layout)
+        if nodes.restarted or is_repeated_upgrade:
             if sys.stderr.isatty() and not is_json:
                 typer.echo("waiting briefly for the pool to be healthy again", err=True)
             nodes.outcome = restarts.wait_for_pool(layout) or nodes.outcome

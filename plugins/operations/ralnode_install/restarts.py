@@ -102,13 +102,24 @@ def check_restarted(names: Iterable[str]) -> None:
             raise LocalError(f"{unit} does not run with the new program. {systemd_service.advice_if_stopped(unit)}")
 
 
+def has_mixed_releases(layout: Layout) -> bool:
+    """Tell whether the pool's machines run different releases, as they do until the last one is upgraded."""
+    try:
+        return len({node.version for node in _ask_status(layout).nodes if node.version}) > 1
+    except RalnodeError:
+        return False
+
+
+def _ask_status(layout: Layout) -> ClusterStatus:
+    return without_diagnosis(NodeClient([layout.control_socket(layout.config)])).ask(ClusterStatus, "status")
+
+
 def wait_for_pool(layout: Layout) -> str:
     """Wait briefly for the pool to be safe again, and say whether the next machine can be upgraded."""
-    client = without_diagnosis(NodeClient([layout.control_socket(layout.config)]))
     deadline = time.monotonic() + _RECOVERY_SECONDS_MAX
     while True:
         try:
-            status = client.ask(ClusterStatus, "status")
+            status = _ask_status(layout)
         except RalnodeError:
             return "The node does not answer, so upgrade no other machine yet. To see why: sudo ralnode status"
         if len({node.host for node in status.nodes}) == 1:

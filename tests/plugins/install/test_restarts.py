@@ -1,0 +1,19 @@
+"""What `install` says about the pool after an upgrade. tests/system/scenarios/installing.sh restarts real services."""
+
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+
+from ralnode.api import UnavailableError
+from ralnode.cli.client import NodeClient
+from ralnode.internal.system.layout import Layout
+from ralnode_install import restarts
+
+
+@pytest.mark.parametrize(("versions", "is_mixed"), [(["0.7.0", "0.6.0"], True), (["0.7.0", "0.7.0", ""], False)])
+def test_an_upgrade_is_under_way_while_the_machines_run_different_releases(monkeypatch, tmp_path, versions, is_mixed):
+    status = SimpleNamespace(nodes=[SimpleNamespace(version=each) for each in versions])
+    monkeypatch.setattr(NodeClient, "ask", Mock(side_effect=[status, UnavailableError("no node is running")]))
+    assert restarts.has_mixed_releases(Layout(tmp_path)) == is_mixed
+    assert not restarts.has_mixed_releases(Layout(tmp_path))
