@@ -104,9 +104,10 @@ class CatchUp:
 
     async def pull_from_live_peers(self) -> None:
         """Merge the changes that the live peers have now, even if this node is not behind. The caller limits the wait."""
-        await asyncio.gather(*map(self._pull_while_live, self._engine.live_others()))
+        await asyncio.gather(*map(self.pull_while_live, self._engine.live_others()))
 
-    async def _pull_while_live(self, peer: NodeId) -> None:
+    async def pull_while_live(self, peer: NodeId) -> None:
+        """Merge the changes that one peer has now, unless it goes offline. The caller limits the wait."""
         while peer in self._engine.live_others():
             with suppress(RalnodeError, OSError):
                 await self._parts.sync.pull(self._engine.peer(peer))

@@ -37,6 +37,7 @@ BUNDLED_COMMANDS: Final = {
     "smb_register": "mount",
     "smb_withdraw": "mount",
     "smb_accounts": "mount",
+    "smb_pull": "mount",
     "address_show": "address",
     "address_change": "address",
     "address_candidacy": "address",

@@ -46,6 +46,8 @@ LINKS: Final = "links"
 """With this feature, the mount may send `Link`."""
 POOL_ROOM: Final = "pool room"
 """With this feature, the mount may send `PoolRoom`."""
+WRITE_MARKS: Final = "write marks"
+"""With this feature, a mount for SMB may send `IsInterrupted`, `MarkWriting` and `UnmarkWriting`."""
 FEATURES: Final[tuple[str, ...]] = (
     RESERVATIONS,
     HOLES,
@@ -58,6 +60,7 @@ FEATURES: Final[tuple[str, ...]] = (
     ATTACHED_LEAVES,
     LINKS,
     POOL_ROOM,
+    WRITE_MARKS,
 )
 """The names of the additions to version 1 that this release understands."""
 SOCKET_SUFFIX: Final = ".fs"
@@ -117,6 +120,10 @@ class Hello:
     """The features that the mount offers. A node of 0.3.0 ignores this field, and so agrees on none."""
     follows_renames: bool = False
     """Whether changes follow a folder that an administrator renames, even out of `folder`; see node/renames.py."""
+    mount: int = 0
+    """A random number by which the node recognises this mount's write marks on a later connection."""
+    serves_smb_users: bool = False
+    """Whether this is the mount of `ralnode smb enable`."""
 
 
 class Welcome(NamedTuple):
@@ -201,6 +208,13 @@ class Space:
 @dataclass(frozen=True, slots=True)
 class PoolRoom:
     """Asks for the bytes that the pool has free for files at a path, whatever its quotas allow."""
+
+    path: str
+
+
+@dataclass(frozen=True, slots=True)
+class IsInterrupted:
+    """Asks whether another mount for SMB has left a write mark on a file; see node/write_marks.py."""
 
     path: str
 
@@ -421,6 +435,21 @@ class Commit:
 
 
 @dataclass(frozen=True, slots=True)
+class MarkWriting:
+    """Records that this mount is about to change a stored file. `is_emptied` removes the marks of other mounts."""
+
+    path: str
+    is_emptied: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class UnmarkWriting:
+    """Undoes `MarkWriting`, because the file is closed and stored."""
+
+    path: str
+
+
+@dataclass(frozen=True, slots=True)
 class Abort:
     """Discards a draft."""
 
@@ -459,6 +488,8 @@ def feature_of(request: object) -> str | None:
         return LINKS
     if isinstance(request, PoolRoom):
         return POOL_ROOM
+    if isinstance(request, IsInterrupted | MarkWriting | UnmarkWriting):
+        return WRITE_MARKS
     if isinstance(request, XattrRoom):
         return LARGE_XATTRS
     return HOLES if isinstance(request, FindHoles) or (isinstance(request, Commit) and request.holes) else None
@@ -474,6 +505,7 @@ QUERIES: Final = (
     FindHoles,
     Space,
     PoolRoom,
+    IsInterrupted,
     XattrRoom,
     SnapshotTimes,
     Flush,
@@ -492,5 +524,7 @@ CHANGES: Final = (
     Stage,
     Borrow,
     Commit,
+    MarkWriting,
+    UnmarkWriting,
     Abort,
 )

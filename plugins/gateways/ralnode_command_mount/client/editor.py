@@ -25,6 +25,7 @@ from ralnode_command_mount.client.inodes import Inode, Inodes, is_same_version, 
 from ralnode_command_mount.client.presentation import Presentation
 from ralnode_command_mount.client.reader import ContentReader
 from ralnode_command_mount.client.reports import Reports
+from ralnode_command_mount.client.write_guard import WriteGuard
 from ralnode_command_mount.messages import FILE_BYTES_MAX, LEAF_BYTES, Attributes, MountEntry, Written
 
 COMMIT_SECONDS: Final = 30.0
@@ -75,6 +76,7 @@ class Editor:
         self._reader = reader
         self._reports = reports
         self._presentation = presentation
+        self.guard = WriteGuard(node, is_for_smb=presentation.is_for_smb)
         self._uncommitted: dict[Inode, _Uncommitted] = {}
         self._committing: dict[Inode, asyncio.Task[None]] = {}
 
@@ -123,6 +125,7 @@ class Editor:
         """Write a range of a file."""
         if offset + len(data) > FILE_BYTES_MAX:
             raise refusal(errno.EFBIG)
+        await self.guard.before_change(inode)
         with self._changing(inode) as content:
             await content.write(offset, data, self._target(inode))
 
@@ -148,6 +151,7 @@ class Editor:
             return head_bytes
         if (state := self._uncommitted.get(inode)) and len(state.content.leaves.staged) >= _STAGED_COUNT_MAX:
             await self.commit(inode)
+        await self.guard.before_change(inode)
         with self._changing(inode) as content:
             await content.borrow(source.root, source_offset, offset, end - offset, self._target(inode))
         return end - offset
@@ -157,6 +161,7 @@ class Editor:
         if size_bytes > FILE_BYTES_MAX:
             raise refusal(errno.EFBIG)
         await self._inodes.unshare_number(inode)
+        await self.guard.before_change(inode, empties_file=size_bytes == 0)
         with self._changing(inode) as content:
             await content.truncate(size_bytes, self._target(inode))
 
@@ -219,6 +224,7 @@ class Editor:
             if start < stop:
                 await self.write(inode, start, bytes(stop - start))
         if whole:
+            await self.guard.before_change(inode)
             with self._changing(inode) as content:
                 content.punch(whole)
 

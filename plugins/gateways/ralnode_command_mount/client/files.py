@@ -76,9 +76,12 @@ class FileHandlers:
         inode, is_writing = self._inodes[request.inode_id], flags & (os.O_ACCMODE | os.O_TRUNC) != os.O_RDONLY
         if is_writing and inode.is_in_snapshots:
             raise refusal(errno.EROFS)
+        # The marks are read first. Once a mark is gone, the version that its mount has stored is here too.
+        is_interrupted = is_writing and await self._editor.guard.is_interrupted(inode)
         await self.check_is_current(inode, request.pid)
         if is_writing:
             async with (edits := inode.editable()).lock:
+                edits.is_interrupted = is_interrupted
                 edits.transient = ()  # a new save begins
                 await self._inodes.unshare_number(inode)
                 if flags & os.O_TRUNC:
@@ -223,6 +226,7 @@ class FileHandlers:
     async def fsync(self, request: Request) -> None:
         inode = self._inodes[request.inode_id]
         async with inode.editable().lock:
+            self._editor.guard.check(inode)
             await self._editor.commit(inode)
         await self._names.node.flush()
 

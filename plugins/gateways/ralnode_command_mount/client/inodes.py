@@ -51,6 +51,7 @@ class Edits:
         "content",
         "created_at",
         "has_unstored_time",
+        "is_interrupted",
         "is_setting_acl",
         "leaves_changed_in_save",
         "lock",
@@ -69,6 +70,8 @@ class Edits:
         """The changes that are not committed yet, if there are any."""
         self.has_unstored_time = False
         """Whether a folder's modification time is newer here than in the pool; see folder_times.py."""
+        self.is_interrupted = False
+        """Whether the handles that are open must not write, because earlier writes may be lost; see write_guard.py."""
         self.is_setting_acl = False
         """Whether the next chmod by Samba stands for an ACL; see samba.py."""
         self.lost_errno = 0
@@ -87,6 +90,10 @@ class Edits:
         self.transient_since = 0.0
         self.leaves_changed_in_save: set[int] = set()
         """The leaves that were committed since `transient_since`."""
+
+    @property
+    def was_created_here(self) -> bool:
+        return self.created_at > float("-inf")
 
     def check(self) -> None:
         """Raise the error with which changes were lost, if any were."""

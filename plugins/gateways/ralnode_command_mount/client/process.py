@@ -37,6 +37,7 @@ from ralnode_command_mount.client.reports import Reports
 from ralnode_command_mount.client.samba import SambaHandlers
 from ralnode_command_mount.client.shared_numbers import SharingInodes
 from ralnode_command_mount.client.top_folder import TopFolder
+from ralnode_command_mount.client.write_guard import TIDY_SECONDS
 from ralnode_command_mount.fuse import abi, device
 from ralnode_command_mount.fuse.session import Handler, Session
 from ralnode_command_mount.guard import Guard
@@ -143,6 +144,7 @@ class FileSystem:
             _repeat(1.0, lambda: self._folder_times.store_older_than(QUIET_SECONDS)),
             _repeat(_PIN_SECONDS, self._pin_open_files),
             _repeat(1.0, self._check_node_and_commit),
+            _repeat(TIDY_SECONDS, self._editor.guard.tidy),
         )
 
     async def _pin_open_files(self) -> None:
@@ -173,6 +175,7 @@ class FileSystem:
         await self._editor.commit_all()
         for path, reason in self._editor.waiting(overdue_seconds=0):
             self._reports.note_loss(path, f"the mount was stopped first ({reason})")
+        await self._editor.guard.tidy(is_stopping=True)
         await self._reports.send(())
         self._reports.leave_note()
         if self._node.is_connected:
@@ -206,7 +209,13 @@ def run_mount(options: MountOptions, find_socket: Callable[[], Path], on_ready: 
 
 
 async def _serve(options: MountOptions, find_socket: Callable[[], Path], on_ready: Callable[[], None]) -> None:
-    hello = messages.Hello(options.folder, options.is_read_only, follows_renames=options.presentation.is_for_smb)
+    hello = messages.Hello(
+        options.folder,
+        options.is_read_only,
+        follows_renames=options.presentation.is_for_smb,
+        mount=secrets.randbits(48) + 1,
+        serves_smb_users=options.presentation.is_for_smb_users,
+    )
     node = NodeConnection(find_socket, hello)
     try:
         await node.connect()

@@ -24,6 +24,7 @@ from ralnode_command_mount.node.mount_processes import MountProcesses
 from ralnode_command_mount.node.smb_shares import SMB_SHARES
 from ralnode_command_mount.node.unit_monitor import UnitMonitor
 from ralnode_command_mount.node.unstored import UnstoredFiles
+from ralnode_command_mount.node.write_marks import SMB_PULL, WriteMarks
 from ralnode_command_mount.smb_accounts.commands import COMMANDS as SMB_COMMANDS
 
 if TYPE_CHECKING:
@@ -60,6 +61,7 @@ class MountExtension(NodeExtension):
         NodeCommand("unstored", unstored, UnstoredParams, from_peer=True),
         NodeCommand("large_attributes", allow_large_attributes),
         SMB_SHARES,
+        SMB_PULL,
         *SMB_COMMANDS,
     )
 
@@ -70,10 +72,13 @@ class MountExtension(NodeExtension):
         self._server: MountServer | None = None
         self._lock = asyncio.Lock()
         self._units = UnitMonitor()
+        self._marks = WriteMarks(node, lambda: self._server.mount_numbers() if self._server else ())
 
     @override
     async def run(self) -> None:
-        await self._units.run(self.node)
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._units.run(self.node))
+            tasks.create_task(self._marks.run())
 
     @override
     async def start(self, sources: Sequence[Path], *, no_sources: bool) -> None:
@@ -103,7 +108,7 @@ class MountExtension(NodeExtension):
         async with self._lock:
             if self._server is None:
                 path = Path(request.scope["server"][0] + SOCKET_SUFFIX)
-                server = MountServer(self.node, path, self.unstored, self._processes)
+                server = MountServer(self.node, path, self.unstored, self._processes, self._marks)
                 await server.listen()
                 self._server = server
         return JSONResponse({"version": VERSION})

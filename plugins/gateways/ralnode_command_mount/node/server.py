@@ -41,6 +41,7 @@ from ralnode_command_mount.node.renames import RenameFollower
 from ralnode_command_mount.node.space import measure_pool_room, measure_space
 from ralnode_command_mount.node.unstored import UnstoredFiles
 from ralnode_command_mount.node.validation import check_values
+from ralnode_command_mount.node.write_marks import WriteMarks, Writer
 
 _REQUESTS: Final[dict[str, type]] = {each.__name__: each for each in (*messages.QUERIES, *messages.CHANGES)}
 _REQUESTS_MAX: Final = 128
@@ -64,11 +65,13 @@ class MountServer:
         path: Path,
         unstored: UnstoredFiles | None = None,
         processes: MountProcesses | None = None,
+        marks: WriteMarks | None = None,
     ) -> None:
         self.node = node
         self.unstored = unstored or UnstoredFiles(node)
         self.connections: set[MountConnection] = set()
         self.processes = processes or MountProcesses(node.storage)
+        self.marks = marks or WriteMarks(node, self.mount_numbers)
         self.open_files = OpenFiles(self.processes.running)
         self._streams: list[NoticeStream] = []
         self._path = path
@@ -78,6 +81,10 @@ class MountServer:
         """Create the socket. Raise LocalError if that fails."""
         loop = asyncio.get_running_loop()
         self._listener = await loop.create_unix_server(lambda: MountConnection(self), sock=bind(self._path))
+
+    def mount_numbers(self) -> set[int]:
+        """Return the numbers with which the connected mounts have greeted."""
+        return {each.writer.mount for each in self.connections}
 
     def send_notices(self, connection: socket.socket, folder: str) -> None:
         """Take a connection over for the notices about a folder."""
@@ -109,6 +116,7 @@ class MountConnection(FrameProtocol):
         self._server = server
         self._hello: messages.Hello | None = None
         """The mount's greeting, with the stored spelling of its folder and only the agreed features."""
+        self.writer = Writer(0, serves_users=False)
         self._tasks: set[asyncio.Task[None]] = set()
         self._mount_number: int | None = None
         """The number with which the mount has reported on this connection."""
@@ -205,6 +213,7 @@ class MountConnection(FrameProtocol):
         if request.follows_renames and messages.RENAMES in features:
             self._drafts.renames = await self._server.node.namespace.read(lambda txn: RenameFollower(txn.table))
         self._hello = replace(request, folder=folder, features=features)
+        self.writer = Writer(request.mount, request.serves_smb_users)
         self._drafts.features = self._queries.features = features
         self._changes.defers_attributes = messages.DEFERRED_ATTRIBUTES in features
         pid = peer_pid(self.transport.get_extra_info("socket"))
@@ -243,6 +252,12 @@ class MountConnection(FrameProtocol):
                 return await self._drafts.reclaim(
                     [replace(each, path=_within(folder, each.path)) for each in request.drafts]
                 )
+            case messages.IsInterrupted():
+                return await self._server.marks.is_interrupted(self.writer, request.path)
+            case messages.MarkWriting():
+                return await self._server.marks.add(self.writer, request.path, is_emptied=request.is_emptied)
+            case messages.UnmarkWriting():
+                return await self._server.marks.remove(self.writer, request.path)
             case messages.Report():
                 return await self._take_report(request, folder)
             case messages.Stage() | messages.Commit():
@@ -304,7 +319,7 @@ def _changes_only_xattrs_and_mtime(request: object) -> bool:
 
 def _needs_names(request: Any) -> bool:
     """Tell whether a request waits while the node is behind. Mounting does not, nor does anything that an open file needs."""
-    if isinstance(request, messages.Stat):
+    if isinstance(request, messages.Stat | messages.IsInterrupted):
         return bool(request.path)
     reads_folder = isinstance(request, messages.List | messages.FindSpellings | messages.SnapshotTimes)
     return reads_folder or isinstance(request, messages.Make | messages.Remove | messages.Rename | messages.Link)

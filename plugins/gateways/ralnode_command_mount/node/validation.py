@@ -31,6 +31,7 @@ from ralnode_command_mount.messages import (
 _COUNTS: Final = (
     "draft",
     "first_index",
+    "mount",
     "kept_bytes",
     "offset",
     "size_bytes",
