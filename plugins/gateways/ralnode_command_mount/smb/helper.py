@@ -16,8 +16,9 @@ from ralnode.access.nt_hashes import public_key_of
 from ralnode.api import LocalError, RalnodeError
 from ralnode.cliapi.terminal import clean
 from ralnode.core.process.sd_notify import Notifier
+from ralnode.internal.system import node_requests
 from ralnode.internal.system.units import systemctl
-from ralnode_command_mount.smb import node_requests, renames, samba, sharing, state, user_shares
+from ralnode_command_mount.smb import renames, samba, sharing, state, user_shares
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.units import socket_of
 from ralnode_command_mount.smb.user_plan import SambaPlan

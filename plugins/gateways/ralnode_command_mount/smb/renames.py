@@ -9,8 +9,9 @@ from typing import Final
 
 from ralnode.api import OccupiedError, PeerError, RalnodeError
 from ralnode.api.paths import check_path
+from ralnode.internal.system import node_requests
 from ralnode.internal.system.units import systemctl
-from ralnode_command_mount.smb import machine, node_requests, units
+from ralnode_command_mount.smb import machine, units
 from ralnode_command_mount.smb.messages import ReportedShare, SharedFolders, SharesParams
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.share import Share
