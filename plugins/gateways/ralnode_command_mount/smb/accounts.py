@@ -14,7 +14,7 @@ from typing import Final
 from ralnode.api import LocalError, OccupiedError
 from ralnode_command_mount.smb import samba
 from ralnode_command_mount.smb.places import Places
-from ralnode_command_mount.smb.user_plan import OWNER
+from ralnode_command_mount.smb.share import OWNER
 
 _COMMENT: Final = "made by ralnode smb enable"
 _USER_ACCOUNT: Final = re.compile(rf"{OWNER}-[0-9a-f]{{16}}")

@@ -18,7 +18,7 @@ from ralnode.cliapi.node import NodeClient
 from ralnode.internal.system.units import systemctl
 from ralnode_command_mount.smb import accounts, configuration, helper, machine, samba, state, units, user_shares
 from ralnode_command_mount.smb.places import Places
-from ralnode_command_mount.smb.user_plan import OWNER
+from ralnode_command_mount.smb.share import OWNER
 from ralnode_command_mount.smb_accounts.messages import SmbAccounts
 
 _ATTEMPTS: Final = "bad lockout attempt"

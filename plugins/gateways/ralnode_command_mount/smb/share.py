@@ -17,6 +17,8 @@ from ralnode.api import NotFoundError, UsageError
 from ralnode.api.limits import FORBIDDEN_IN_NAMES
 from ralnode.util.folders import is_within
 
+OWNER: Final = "ralnode-smb"
+"""The system account that owns the users' mount. The users' system accounts have this prefix."""
 _NAME_LENGTH_MAX: Final = 80
 """SMB's limit for the name of a share."""
 _FORBIDDEN_BY_SMB: Final = '%<>*?|/\\+=;:",[]'

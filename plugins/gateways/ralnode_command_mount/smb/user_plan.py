@@ -6,7 +6,6 @@ left out with a note, so it cannot keep the others from being served.
 
 from __future__ import annotations
 
-import hashlib
 import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -14,14 +13,13 @@ from typing import Final
 
 from ralnode.access import nt_hashes
 from ralnode.access.user_names import is_user_name
-from ralnode.api import PeerError, UsageError
+from ralnode.api import PeerError
 from ralnode.api.paths import check_path
-from ralnode_command_mount.smb.share import check_name, comparable, covers, default_name
+from ralnode_command_mount.smb.share import OWNER, comparable, covers
+from ralnode_command_mount.smb.share_names import name_shares
 from ralnode_command_mount.smb.spellings import spellings_of
 from ralnode_command_mount.smb_accounts.messages import SmbAccount
 
-OWNER: Final = "ralnode-smb"
-"""The system account that owns the mount. The users' system accounts have this prefix."""
 # These bound root's work. They exceed a pool's own limits, because machines that were apart can each have reached those.
 _USERS_MAX: Final = 256
 _RIGHTS_MAX: Final = 4096
@@ -103,7 +101,7 @@ def make_plan(
     # A share keeps its name when a folder above it is renamed.
     new_paths = _renamed_above(earlier_holders, holders)
     earlier_shares = {name: new_paths.get(folder, folder) for name, folder in earlier_folders.items()}
-    shares = _name_shares(folders, taken_names, earlier_shares)
+    shares = name_shares(folders, taken_names, earlier_shares)
     return SambaPlan(tuple(logins), shares, (*user_notes, *folder_notes), holders)
 
 
@@ -188,28 +186,3 @@ def _check_folder(folder: str) -> str:
     if ".snapshots" in folder.split("/") or "@GMT-" in folder:
         raise ValueError("Samba would take it for an earlier version. Rename the folder")
     return folder
-
-
-def _name_shares(folders: Sequence[str], taken: set[str], earlier_folders: Mapping[str, str]) -> dict[str, str]:
-    """Give each folder a free name. Network drives remember names, so an earlier name never passes to another folder."""
-    earlier_names = {folder: name for name, folder in earlier_folders.items()}
-    owners = {comparable(name): folder for name, folder in earlier_folders.items()}
-    named = {}
-    for folder in sorted(folders, key=lambda each: (each not in earlier_names, each.count("/"))):
-        short = default_name(folder)
-        long = default_name(folder.replace("/", "-") if "/" in folder else f"pool-{short}")
-        unique = f"folder-{hashlib.sha256(folder.encode()).hexdigest()[:8]}"
-        numbered = (f"{unique}-{number}" for number in range(len(taken) + len(owners)))
-        choices = (earlier_names.get(folder, short), short, long, unique)
-        free = (each for group in (choices, numbered) for each in group if _is_free(each, taken))
-        name = next(each for each in free if owners.get(comparable(each), folder) == folder)
-        taken.add(comparable(name))
-        named[name] = folder
-    return dict(sorted(named.items()))
-
-
-def _is_free(name: str, taken: Collection[str]) -> bool:
-    try:
-        return comparable(check_name(name)) not in taken and not comparable(name).startswith(OWNER)
-    except UsageError:
-        return False

@@ -19,9 +19,9 @@ from ralnode.internal.system.units import systemctl
 from ralnode_command_mount.smb import accounts, configuration, samba, state
 from ralnode_command_mount.smb.machine import read_text, replace_text, try_out
 from ralnode_command_mount.smb.places import Places
-from ralnode_command_mount.smb.share import comparable
+from ralnode_command_mount.smb.share import OWNER, comparable
 from ralnode_command_mount.smb.units import installed_shares
-from ralnode_command_mount.smb.user_plan import OWNER, SambaPlan, make_plan
+from ralnode_command_mount.smb.user_plan import SambaPlan, make_plan
 from ralnode_command_mount.smb_accounts.messages import SmbAccount
 
 _FORMER_NAMES_MAX: Final = 4096
