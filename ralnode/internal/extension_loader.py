@@ -38,6 +38,7 @@ BUNDLED_COMMANDS: Final = {
     "smb_withdraw": "mount",
     "smb_accounts": "mount",
     "smb_pull": "mount",
+    "smb_serving": "mount",
     "address_show": "address",
     "address_change": "address",
     "address_candidacy": "address",

@@ -17,8 +17,9 @@ from ralnode.api import LocalError, PeerError
 from ralnode.cli.main import main
 from ralnode.core.plugins.finder import Where
 from ralnode.core.plugins.host import load as load_plugins
+from ralnode.internal.system import node_requests
 from ralnode.internal.system.layout import Layout
-from ralnode_command_mount.smb import command, configuration, node_requests, renames, samba, sharing
+from ralnode_command_mount.smb import command, configuration, renames, samba, sharing
 from ralnode_command_mount.smb.messages import SharedFolders
 from ralnode_command_mount.smb.share import Share, default_name
 from ralnode_command_mount.smb.units import installed_shares

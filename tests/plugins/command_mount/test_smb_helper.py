@@ -17,7 +17,7 @@ from ralnode_command_mount.smb.machine import write_shares_config
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.state import Report, write_report
 from ralnode_command_mount.smb.user_plan import make_plan
-from ralnode_command_mount.smb_accounts.messages import SmbAccount
+from ralnode_command_mount.smb_accounts.messages import PoolNames, SmbAccount, SmbAccounts
 
 KEY = nt_hashes.new_private_key()
 
@@ -27,9 +27,10 @@ def user(name="teen", user_id="a" * 16, read=(), write=("family",)):
     return SmbAccount(user_id, name, False, read, write, "digest", sealed)
 
 
-def plan_for(*users, earlier=None, holders=None, others=("Otto",)):
+def plan_for(*users, earlier=None, holders=None, others=("Otto",), pool=None, is_only_server=False):
     others = {"other_users": dict.fromkeys(others, "a command"), "other_shares": ["homes", "Old Music"]}
-    return make_plan(users, KEY, **others, earlier_folders=earlier or {}, earlier_holders=holders or {})
+    earlier = {"earlier_folders": earlier or {}, "earlier_holders": holders or {}}
+    return make_plan(users, KEY, **others, **earlier, pool_names=pool or PoolNames(), is_only_server=is_only_server)
 
 
 @pytest.mark.parametrize(
@@ -179,3 +180,61 @@ def test_the_status_reports_a_share_that_samba_no_longer_reads(tmp_path):
     assert not find_smb_fault(places, units, tmp_path)
     places.samba_config.write_text("[global]\n")
     assert "sudo ralnode smb mend" in find_smb_fault(places, units, tmp_path)
+
+
+BOTH_PHOTOS = ("anna/photos", "ben/photos")
+RECORDED = PoolNames({"ben/photos": "photos", "anna/photos": "anna-photos"})
+
+
+def test_a_machine_that_is_enabled_later_takes_the_pools_names():
+    plan = plan_for(user(write=BOTH_PHOTOS), pool=RECORDED)
+    assert plan.folders == {"photos": "ben/photos", "anna-photos": "anna/photos"}
+    assert not plan.conflict and not plan.unrecorded
+
+
+def test_machines_agree_on_new_names_however_many_grants_they_see_at_once():
+    pool = PoolNames(granted_ms={"ben/photos": 1, "anna/photos": 2})
+    first = plan_for(user(write=("ben/photos",)), pool=pool)
+    one_by_one = plan_for(user(write=BOTH_PHOTOS), earlier=first.folders, pool=pool)
+    at_once = plan_for(user(write=BOTH_PHOTOS), pool=pool)
+    assert one_by_one.folders == at_once.folders
+    assert at_once.unrecorded == RECORDED.by_folder
+
+
+@pytest.mark.parametrize("pool", [PoolNames({"ben/photos": "PHOTOS"}), PoolNames(reserved=("Photos",))])
+def test_a_new_share_avoids_the_former_names_and_the_own_shares_of_other_machines(pool):
+    assert plan_for(user(write=("anna/photos",)), pool=pool).folders == {"anna-photos": "anna/photos"}
+
+
+def test_a_former_name_is_recorded_too():
+    plan = plan_for(user(), earlier={"photos": "ben/photos", "family": "family"})
+    assert plan.unrecorded == {"ben/photos": "photos", "family": "family"}
+
+
+@pytest.mark.parametrize("is_only_server", [False, True])
+def test_a_name_that_means_another_folder_stays_but_is_a_conflict(is_only_server):
+    earlier = {"photos": "anna/photos", "ben-photos": "ben/photos"}
+    plan = plan_for(user(write=BOTH_PHOTOS), earlier=earlier, pool=RECORDED, is_only_server=is_only_server)
+    assert plan.folders == earlier and not plan.unrecorded
+    assert "'photos' is the folder 'anna/photos', but the pool's is the folder 'ben/photos'" in plan.conflict
+    refused = [user_shares.refused_ip(plan, SmbAccounts("", (), pool_ip=ip)) for ip in ("10.0.0.9", "../x", "")]
+    assert refused == ["10.0.0.9", "", ""]
+
+
+def test_an_own_share_with_the_pools_name_is_a_conflict_unless_no_other_machine_serves_smb():
+    owner, pool = user(write=("Old Music",)), PoolNames({"Old Music": "Old Music"})
+    assert "has a share 'Old Music' of its own" in plan_for(owner, pool=pool).conflict
+    alone = plan_for(owner, pool=pool, is_only_server=True)
+    assert (alone.conflict, alone.unrecorded) == ("", {"Old Music": "pool-Old Music"})
+
+
+def test_the_pools_name_follows_a_rename_above_its_folder():
+    before = plan_for(user(write=("old/docs",)))
+    pool = PoolNames(before.unrecorded)
+    after = plan_for(user(write=("new/docs",)), earlier=before.folders, holders=before.holders, pool=pool)
+    assert (after.conflict, after.unrecorded) == ("", {"new/docs": "docs"})
+
+
+@pytest.mark.parametrize("name", ["global", "a]\nroot preexec = b", "%U", "ralnode-smb-x", "x" * 81])
+def test_root_takes_no_name_from_the_pool_that_samba_would_misread(name):
+    assert plan_for(user(), pool=PoolNames({"family": name})).folders == {"family": "family"}

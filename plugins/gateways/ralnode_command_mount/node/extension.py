@@ -19,13 +19,16 @@ from ralnode.api import NodeCommand, Root, UnavailableError
 from ralnode.api.problems import Problem
 from ralnode.engine.cluster.features import LARGE_FACTS
 from ralnode.internal.extension import NodeAccess, NodeExtension, override
+from ralnode.internal.pool_drive import Drive
 from ralnode_command_mount.control_messages import SOCKET_ROUTE, UnstoredAnswer
+from ralnode_command_mount.node.drive import DriveMonitor
 from ralnode_command_mount.node.mount_processes import MountProcesses
 from ralnode_command_mount.node.smb_shares import SMB_SHARES
 from ralnode_command_mount.node.unit_monitor import UnitMonitor
 from ralnode_command_mount.node.unstored import UnstoredFiles
 from ralnode_command_mount.node.write_marks import SMB_PULL, WriteMarks
 from ralnode_command_mount.smb_accounts.commands import COMMANDS as SMB_COMMANDS
+from ralnode_command_mount.smb_accounts.messages import ServingParams
 
 if TYPE_CHECKING:
     from ralnode_command_mount.node.server import MountServer
@@ -54,12 +57,20 @@ async def allow_large_attributes(node: NodeAccess, _params: object) -> dict[str,
     return {}
 
 
+async def take_serving_report(node: NodeAccess, params: ServingParams) -> dict[str, object]:
+    """Take the root helper's report on the users' shares."""
+    (drive,) = (each.drive for each in node.extensions if isinstance(each, MountExtension))
+    await drive.take_report(params)
+    return {}
+
+
 class MountExtension(NodeExtension):
     """The extension that every node loads through the entry point group `ralnode.extensions`."""
 
     commands = (
         NodeCommand("unstored", unstored, UnstoredParams, from_peer=True),
         NodeCommand("large_attributes", allow_large_attributes),
+        NodeCommand("smb_serving", take_serving_report, ServingParams),
         SMB_SHARES,
         SMB_PULL,
         *SMB_COMMANDS,
@@ -68,6 +79,7 @@ class MountExtension(NodeExtension):
     def __init__(self, node: NodeAccess) -> None:
         super().__init__(node)
         self.unstored = UnstoredFiles(node)
+        self.drive = DriveMonitor(node, lambda: self._server is not None and self._server.serves_smb_users())
         self._processes = MountProcesses(node.storage)
         self._server: MountServer | None = None
         self._lock = asyncio.Lock()
@@ -88,6 +100,10 @@ class MountExtension(NodeExtension):
     @override
     def problems(self) -> Iterable[Problem]:
         return [*self.unstored.problems(), *self._units.problems]
+
+    async def describe_drive(self, *, needs_all_addresses: bool) -> Drive:
+        """Implement `DriveServer`."""
+        return await self.drive.describe(needs_all_addresses=needs_all_addresses)
 
     @override
     async def open_contents(self) -> Iterable[Root]:

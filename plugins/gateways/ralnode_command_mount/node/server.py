@@ -9,6 +9,7 @@ import asyncio
 import errno
 import os
 import socket
+import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
@@ -47,6 +48,8 @@ _REQUESTS: Final[dict[str, type]] = {each.__name__: each for each in (*messages.
 _REQUESTS_MAX: Final = 128
 """The most unanswered requests of a connection. A mount sends half as many, so more are a fault of the client."""
 _CONNECTIONS_MAX: Final = 64
+_SILENCE_SECONDS_MAX: Final = 15.0
+"""The time after which a mount counts as hung. It sends a `Pin` every three seconds."""
 _ERRNOS: Final = (
     (QuotaError, errno.EDQUOT),
     (StorageFullError, errno.ENOSPC),
@@ -86,6 +89,11 @@ class MountServer:
         """Return the numbers with which the connected mounts have greeted."""
         return {each.writer.mount for each in self.connections}
 
+    def serves_smb_users(self) -> bool:
+        """Tell whether the mount of `ralnode smb enable` is connected, and does not hang."""
+        heard_since = time.monotonic() - _SILENCE_SECONDS_MAX
+        return any(each.writer.serves_users and each.heard_at > heard_since for each in self.connections)
+
     def send_notices(self, connection: socket.socket, folder: str) -> None:
         """Take a connection over for the notices about a folder."""
         if len(self._streams) >= _CONNECTIONS_MAX:  # the end of a mount shows only when its next notice fails
@@ -117,6 +125,7 @@ class MountConnection(FrameProtocol):
         self._hello: messages.Hello | None = None
         """The mount's greeting, with the stored spelling of its folder and only the agreed features."""
         self.writer = Writer(0, serves_users=False)
+        self.heard_at = time.monotonic()
         self._tasks: set[asyncio.Task[None]] = set()
         self._mount_number: int | None = None
         """The number with which the mount has reported on this connection."""
@@ -179,6 +188,7 @@ class MountConnection(FrameProtocol):
         self.transport.resume_reading()
 
     def frame_received(self, frame: Frame) -> None:
+        self.heard_at = time.monotonic()
         if len(self._tasks) >= _REQUESTS_MAX:
             raise PeerError("a mount has too many unanswered requests")
         task = asyncio.create_task(self._answer(frame, parse_request(frame.value)))

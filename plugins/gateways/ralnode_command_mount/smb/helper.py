@@ -8,6 +8,10 @@ from __future__ import annotations
 
 import os
 import time
+from contextlib import suppress
+from dataclasses import asdict, replace
+from itertools import starmap
+from pathlib import Path
 from typing import Final
 
 import typer
@@ -22,11 +26,12 @@ from ralnode_command_mount.smb import renames, samba, sharing, state, user_share
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.units import socket_of
 from ralnode_command_mount.smb.user_plan import SambaPlan
-from ralnode_command_mount.smb_accounts.messages import SmbAccounts
+from ralnode_command_mount.smb_accounts.messages import NamedShare, NoAnswer, ServingParams, SmbAccounts
 
 _POLL_SECONDS: Final = 1.0
 _ANSWER_SECONDS_MAX: Final = 7.0
 """The longest wait for the list of users. It leaves time to close the shares within ten seconds of a change."""
+_REPORT_SECONDS_MAX: Final = 1.0
 _REVIEW_SECONDS: Final = 60.0
 """The interval at which unchanged users are applied again, because the administrator may have changed Samba."""
 _RETRY_SECONDS: Final = 5.0
@@ -44,6 +49,7 @@ def run(places: Places) -> None:
         notifier.ping()
         if users:
             users.update(time.monotonic())
+            users.tell_node()
         try:
             renames.follow(places)
         except RalnodeError as error:
@@ -57,6 +63,8 @@ def close(places: Places) -> None:
     """Close the users' shares, because no helper follows their rights any more."""
     if places.pool_unit.exists():
         user_shares.close(places)
+        with suppress(LocalError):
+            _tell(socket_of(places.pool_unit), ServingParams(state.describe_stopped_helper(places)))
     places.report.unlink(missing_ok=True)
 
 
@@ -71,6 +79,8 @@ class UserFollower:
         self._answer: SmbAccounts | None = None
         self._due_at = 0.0
         self._report = state.Report()
+        self._serving = ServingParams()
+        """What the node is told while the shares are open."""
         close(places)
 
     def update(self, now_seconds: float) -> None:
@@ -90,14 +100,28 @@ class UserFollower:
             self._plan, self._due_at = None, now_seconds + _RETRY_SECONDS
             self._publish(state.Report(str(error)[:500].removesuffix(" Nothing was changed") or "the node refuses"))
 
+    def tell_node(self) -> None:
+        """Tell the node whether the shares are open, and for whom. It needs that to serve the pool's address."""
+        report = self._serving
+        if self._report.closed_because:
+            report = replace(report, closed_because=self._report.closed_because, refused_ip="", unrecorded=())
+        _tell(self._socket, report)
+
     def _apply(self, answer: SmbAccounts) -> None:
         setup = state.read_setup(self._places)
         if setup is None or answer.public_key != public_key_of(setup.private_key):
             raise LocalError("the pool does not have this machine's key. Run `sudo ralnode smb enable` again")
-        plan = user_shares.apply(self._places, setup, answer.accounts, self._plan or SambaPlan())
+        plan = user_shares.apply(self._places, setup, answer, self._plan or SambaPlan())
         if self._plan is None:  # closing may have stopped the mount
             systemctl("start", "--no-block", self._places.pool_unit.name, may_fail=True)
         self._plan = plan
+        self._serving = ServingParams(
+            users=tuple(login.name for login in plan.logins),
+            conflict=plan.conflict,
+            refused_ip=user_shares.refused_ip(plan, answer),
+            requires_encryption=setup.requires_encryption,
+            unrecorded=tuple(starmap(NamedShare, plan.unrecorded.items())),
+        )
         self._publish(_describe(plan))
 
     def _publish(self, report: state.Report) -> None:
@@ -107,6 +131,11 @@ class UserFollower:
             _log(note)
         self._report = report
         state.write_report(self._places, report, self._socket)
+
+
+def _tell(socket: Path, report: ServingParams) -> None:
+    with suppress(RalnodeError):  # the node may be of an earlier release, and gets the next report in a second
+        node_requests.ask(socket, NoAnswer, "smb_serving", asdict(report), _REPORT_SECONDS_MAX)
 
 
 def _describe(plan: SambaPlan) -> state.Report:

@@ -69,6 +69,10 @@ class Places:
     def report(self) -> Path:
         return self.root / "run/ralnode.smb/report.json"
 
+    def address_config(self, ip: str) -> Path:
+        """Return the file with the settings for the clients that connect to one address of this machine."""
+        return self.users_config.with_name(f"at-{ip}.conf")
+
     def restart_marker(self, share: Share) -> Path:
         """Return the file that exists while a share's mount may not yet serve the folder in its unit."""
         return self.report.with_name(f"{share.id}.restart")

@@ -63,8 +63,11 @@ def write_setup(places: Places, setup: Setup) -> None:
 
 def read_report(places: Places) -> Report:
     """Return the report. Raise LocalError unless the caller is root or in the node's group."""
-    not_running = f"{places.helper_unit.stem} is not running (to start it: sudo ralnode smb enable)"
-    return _read(Report, places.report) or Report(not_running)
+    return _read(Report, places.report) or Report(describe_stopped_helper(places))
+
+
+def describe_stopped_helper(places: Places) -> str:
+    return f"{places.helper_unit.stem} is not running (to start it: sudo ralnode smb enable)"
 
 
 def write_report(places: Places, report: Report, socket: Path) -> None:

@@ -16,9 +16,9 @@ from ralnode.access.user_names import is_user_name
 from ralnode.api import PeerError
 from ralnode.api.paths import check_path
 from ralnode_command_mount.smb.share import OWNER, comparable, covers
-from ralnode_command_mount.smb.share_names import name_shares
+from ralnode_command_mount.smb.share_names import find_conflict, find_unrecorded, name_shares
 from ralnode_command_mount.smb.spellings import spellings_of
-from ralnode_command_mount.smb_accounts.messages import SmbAccount
+from ralnode_command_mount.smb_accounts.messages import PoolNames, SmbAccount
 
 # These bound root's work. They exceed a pool's own limits, because machines that were apart can each have reached those.
 _USERS_MAX: Final = 256
@@ -67,6 +67,10 @@ class SambaPlan:
     notes: tuple[str, ...] = ()
     holders: Mapping[str, str] = field(default_factory=dict)
     """The ids of the users to whom each folder is granted, as one text."""
+    conflict: str = ""
+    """The way in which these shares differ from the pool's, or "" if they do not; see share_names.py."""
+    unrecorded: Mapping[str, str] = field(default_factory=dict)
+    """The names that the pool should record, by folder."""
 
     def readers(self, folder: str) -> list[Login]:
         return [login for login in self.logins if covers(login.read, folder)]
@@ -83,6 +87,8 @@ def make_plan(
     other_shares: Collection[str],
     earlier_folders: Mapping[str, str],
     earlier_holders: Mapping[str, str],
+    pool_names: PoolNames,
+    is_only_server: bool,
 ) -> SambaPlan:
     """Return a plan that leaves Samba's other users and shares alone. Raise PeerError if the list is too long.
 
@@ -101,8 +107,10 @@ def make_plan(
     # A share keeps its name when a folder above it is renamed.
     new_paths = _renamed_above(earlier_holders, holders)
     earlier_shares = {name: new_paths.get(folder, folder) for name, folder in earlier_folders.items()}
-    shares = name_shares(folders, taken_names, earlier_shares)
-    return SambaPlan(tuple(logins), shares, (*user_notes, *folder_notes), holders)
+    shares = name_shares(folders, taken_names, earlier_shares, pool_names)
+    conflict = find_conflict(shares, taken_names, pool_names, is_only_server=is_only_server)
+    unrecorded = {} if conflict else find_unrecorded(shares, earlier_shares, pool_names)
+    return SambaPlan(tuple(logins), shares, (*user_notes, *folder_notes), holders, conflict, unrecorded)
 
 
 def _plan_logins(

@@ -11,6 +11,7 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from ipaddress import IPv4Address
 from itertools import starmap
 from typing import Final
 
@@ -22,25 +23,29 @@ from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.share import OWNER, comparable
 from ralnode_command_mount.smb.units import installed_shares
 from ralnode_command_mount.smb.user_plan import SambaPlan, make_plan
-from ralnode_command_mount.smb_accounts.messages import SmbAccount
+from ralnode_command_mount.smb_accounts.messages import SmbAccounts
 
 _FORMER_NAMES_MAX: Final = 4096
 """The number of former shares whose names stay reserved. It keeps the node from filling root's disk."""
+_REFUSE_ALL: Final = {"hosts allow": "", "hosts deny": "ALL"}
 
 
-def apply(places: Places, setup: state.Setup, users: Sequence[SmbAccount], before: SambaPlan) -> SambaPlan:
-    """Bring Samba from the plan `before` to one for these users, and return it. After an error, call `close`."""
+def apply(places: Places, setup: state.Setup, answer: SmbAccounts, before: SambaPlan) -> SambaPlan:
+    """Bring Samba from the plan `before` to one for the node's answer, and return it. After an error, call `close`."""
     places.users_config.parent.parent.mkdir(parents=True, exist_ok=True)
     places.users_config.parent.mkdir(0o700, exist_ok=True)
     others, hashes = other_sections(places), accounts.read_hashes(places)
     plan = make_plan(
-        users,
+        answer.accounts,
         setup.private_key,
         other_users=_other_users(places, hashes),
         other_shares=others,
         earlier_folders=setup.folders,
         earlier_holders=setup.holders,
+        pool_names=answer.names,
+        is_only_server=not answer.other_machines,
     )
+    _refuse_clients_at(places, refused_ip(plan, answer))
     accounts.write_hashes(places, {login.account: login.nt_hash for login in plan.logins})
     former_names = [name for name in before.folders if comparable(name) not in map(comparable, others)]
     _publish(places, plan, former_names, requires_encryption=setup.requires_encryption)
@@ -53,6 +58,23 @@ def apply(places: Places, setup: state.Setup, users: Sequence[SmbAccount], befor
     if (changed := replace(setup, folders={**dict(former), **plan.folders}, holders=dict(plan.holders))) != setup:
         state.write_setup(places, changed)
     return plan
+
+
+def refused_ip(plan: SambaPlan, answer: SmbAccounts) -> str:
+    """Return the pool's IP address if the plan's shares must not be reached there, and otherwise ""."""
+    try:
+        return str(IPv4Address(answer.pool_ip)) if plan.conflict else ""
+    except ValueError:
+        return ""
+
+
+def _refuse_clients_at(places: Places, ip: str) -> None:
+    """Have Samba refuse all clients at one address of this machine, or at none if `ip` is empty."""
+    for file in places.users_config.parent.glob(places.address_config("*").name):
+        if file != places.address_config(ip):
+            file.unlink()
+    if ip:
+        replace_text(places.address_config(ip), configuration.section("global", _REFUSE_ALL))
 
 
 def close(places: Places, *, is_samba_hung: bool = False) -> None:
@@ -124,7 +146,9 @@ def _publish(places: Places, plan: SambaPlan, former_names: Sequence[str], *, re
     unwanted = (*former_names, *(login.account for login in plan.logins))
     closed = {name: {"available": "no", "browseable": "no"} for name in unwanted}
     replace_text(places.user_map, _user_map(plan))
-    replace_text(places.users_config, "".join(starmap(configuration.section, (closed | sections).items())))
+    # Samba replaces %i with the address at which a client has connected.
+    by_address = {"global": {"include": str(places.address_config("%i"))}} if plan.conflict else {}
+    replace_text(places.users_config, "".join(starmap(configuration.section, (by_address | closed | sections).items())))
     found = samba.read_sections(places.samba_config, "the shares of the pool's users")
     if found.get("global", {}).get("username map") != str(places.user_map):
         raise ConfigError(f"Samba does not read {places.shares_config}. Run `sudo ralnode smb enable` again")

@@ -1,7 +1,8 @@
-"""The parameters and the answer of the control commands `smb_register`, `smb_withdraw` and `smb_accounts`."""
+"""The parameters and the answer of the control commands in commands.py."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 
@@ -26,9 +27,48 @@ class SmbAccount:
 
 
 @dataclass(frozen=True, slots=True)
+class PoolNames:
+    """What the pool knows of the shares' names. Any member of the pool can write these values too."""
+
+    by_folder: Mapping[str, str] = field(default_factory=dict)
+    """The recorded name of each folder that is or was shared."""
+    granted_ms: Mapping[str, int] = field(default_factory=dict)
+    """The time of the oldest right to each granted folder."""
+    reserved: tuple[str, ...] = ()
+    """The names of the shares of `ralnode smb add` on the machines that serve the users."""
+
+
+@dataclass(frozen=True, slots=True)
+class NamedShare:
+    folder: str
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
+class ServingParams:
+    """The state of the users' shares, which the root helper sends every second. `Drive` explains most fields."""
+
+    closed_because: str = ""
+    users: tuple[str, ...] = ()
+    conflict: str = ""
+    refused_ip: str = ""
+    requires_encryption: bool = False
+    unrecorded: tuple[NamedShare, ...] = ()
+    """The names that the pool should record."""
+
+
+@dataclass(frozen=True, slots=True)
+class NoAnswer:
+    """The answer of `smb_serving`."""
+
+
+@dataclass(frozen=True, slots=True)
 class SmbAccounts:
     public_key: str
     """This machine's registered key, or "" if it has none."""
     accounts: tuple[SmbAccount, ...]
     other_machines: tuple[str, ...] = ()
     """The names of the other machines that serve SMB to the pool's users."""
+    names: PoolNames = field(default_factory=PoolNames)
+    pool_ip: str = ""
+    """The IP address of `ralnode address set --ip`, or "" if the pool has none."""
