@@ -11,13 +11,13 @@ and logins are refused until remote-fs.target.
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
 from ralnode.cli.arguments import GlobalOptions
 from ralnode.cliapi.process import program
+from ralnode.internal.system.units import quoted
 
 WAIT_VARIABLE: Final = "MOUNT_WAITS_FOR_NODE"
 """The variable with which a unit makes the mount wait for its node. Unlike an option, earlier releases ignore it."""
@@ -95,10 +95,3 @@ def is_run_by_systemd() -> bool:
     """
     started = os.environ.get("SYSTEMD_EXEC_PID")
     return "NOTIFY_SOCKET" in os.environ and started in (None, str(os.getpid()), str(os.getppid()))
-
-
-def quoted(word: str) -> str:
-    """Quote a word for a systemd unit's ExecStart."""
-    for each in ("\\", '"', "%", "$"):
-        word = word.replace(each, ("\\" if each in '"\\' else each) + each)
-    return f'"{word}"' if re.search(r"[\s'\"\\;]", word) else word

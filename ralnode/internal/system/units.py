@@ -5,6 +5,7 @@ Callers first check that systemd runs on this machine, for example with `Layout.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from typing import Final
 
@@ -65,3 +66,10 @@ def _unit_among(arguments: Sequence[str]) -> str:
         if word.startswith(("ralnode@", "ralnode-smb-")) and "*" not in word:
             return word
     return "ralnode"
+
+
+def quoted(word: str) -> str:
+    """Quote a word for a systemd unit's ExecStart."""
+    for each in ("\\", '"', "%", "$"):
+        word = word.replace(each, ("\\" if each in '"\\' else each) + each)
+    return f'"{word}"' if re.search(r"[\s'\"\\;]", word) else word

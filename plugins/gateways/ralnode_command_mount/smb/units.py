@@ -19,12 +19,13 @@ from ralnode.cli import system
 from ralnode.cliapi import process
 from ralnode.control.protocol.jsonable import from_jsonable
 from ralnode.control.protocol.socket_path import SYSTEM_SOCKET
+from ralnode.internal.system.units import quoted
 from ralnode_command_mount.client.file_numbers import NUMBERS_VARIABLE
 from ralnode_command_mount.client.presentation import SMB_VARIABLE
 from ralnode_command_mount.smb import samba
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.share import Share
-from ralnode_command_mount.unit import mended, mount_unit, quoted
+from ralnode_command_mount.unit import mended, mount_unit
 
 _RECORD: Final = "# The share of `ralnode smb`: "
 _CLOSE_CONNECTIONS: Final = """
