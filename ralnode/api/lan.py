@@ -73,7 +73,10 @@ def is_neighbour(host: str) -> bool:
 
 
 def own_addresses(*, with_v6: bool = True, with_inner: bool = True) -> list[Ip]:
-    """Return the addresses of all interfaces, loopback included, IPv4 first. `with_inner` adds container bridges."""
+    """Return the addresses of all interfaces, loopback included, IPv4 first.
+
+    `with_inner` adds container bridges and floating addresses, by which other machines cannot identify this one.
+    """
     found = {own.ip for own in _interfaces(with_inner=with_inner) if with_v6 or own.version == 4}
     return sorted(found, key=lambda ip: (ip.version, int(ip)))
 
@@ -113,7 +116,7 @@ def _rank(device: str, own: IPv4Interface | IPv6Interface, routes: Sequence[_rou
     own_routes = [route for route in routes if route.device == device]
     defaults = [(route.gateway.version, route.metric) for route in own_routes if route.is_default]
     return (
-        not _has_carrier(device),
+        not has_carrier(device),
         not defaults,
         *min(defaults, default=(0, 0)),
         device.startswith(_HOST_ONLY),
@@ -136,7 +139,7 @@ def _lan_interfaces() -> list[tuple[str, IPv4Interface | IPv6Interface]]:
         (_device_of(adapter), own)
         for adapter in _outer_adapters()
         if not adapter.nice_name.startswith(_TUNNELS) and _is_ethernet(adapter.nice_name)
-        for own in _addresses_on(adapter)
+        for own in _fixed_addresses_on(adapter)
         if not (own.ip in _VPN_RANGE or own.ip.is_link_local)
     ]
 
@@ -158,7 +161,8 @@ def _is_ethernet(name: str) -> bool:
     return _flags_of(name) & _LAN_FLAGS == _LAN_FLAGS
 
 
-def _has_carrier(name: str) -> bool:
+def has_carrier(name: str) -> bool:
+    """Tell whether a network device is up and has a link."""
     return bool(_flags_of(name) & _IFF_RUNNING)
 
 
@@ -183,9 +187,26 @@ def _addresses_on(adapter: ifaddr.Adapter) -> list[IPv4Interface | IPv6Interface
     return [ip_interface((ip.ip if isinstance(ip.ip, str) else ip.ip[0], ip.network_prefix)) for ip in adapter.ips]
 
 
+def _fixed_addresses_on(adapter: ifaddr.Adapter) -> list[IPv4Interface | IPv6Interface]:
+    """Return an adapter's addresses without the floating ones, which move between machines.
+
+    A floating address, such as that of `ralnode address set --ip`, is a /32 inside another subnet of its adapter.
+    """
+    addresses = _addresses_on(adapter)
+    subnets = [own.network for own in addresses if own.version == 4 and own.network.prefixlen < 32]
+    return [own for own in addresses if own.network in subnets or not any(own.ip in subnet for subnet in subnets)]
+
+
 def _interfaces(*, with_inner: bool) -> list[IPv4Interface | IPv6Interface]:
-    adapters = ifaddr.get_adapters() if with_inner else _outer_adapters()
-    return [own for adapter in adapters for own in _addresses_on(adapter)]
+    if with_inner:
+        return [own for adapter in ifaddr.get_adapters() for own in _addresses_on(adapter)]
+    return [own for adapter in _outer_adapters() for own in _fixed_addresses_on(adapter)]
+
+
+def _fixed_ipv4_hosts() -> list[str]:
+    """Return the IPv4 addresses of all interfaces, container bridges included, but no floating one."""
+    found = {own.ip for adapter in ifaddr.get_adapters() for own in _fixed_addresses_on(adapter) if own.version == 4}
+    return [str(ip) for ip in sorted(found, key=int)]
 
 
 # --- multicast DNS --------------------------------------------------------------------------------------------------
@@ -217,12 +238,12 @@ def usable(listen_host: str, *, is_dual_stack: bool = False) -> Interfaces:
         return Interfaces(_joinable([listen_host]), IPVersion.V4Only, [listen_host])
     if is_dual_stack and (spoken_on := [host for host in published_hosts("::") if ":" in host]):
         with suppress(OSError):  # IPv6 alone will do
-            spoken_on += _joinable([str(ip) for ip in own_addresses(with_v6=False)])
+            spoken_on += _joinable(_fixed_ipv4_hosts())
         return Interfaces(spoken_on, IPVersion.All, published_hosts(listen_host, is_dual_stack=True))
     announced = _useful(own_addresses(with_v6=listen_host == "::", with_inner=False)) or ["127.0.0.1"]
     if listen_host == "::":
         return Interfaces(InterfaceChoice.All, IPVersion.All, announced)
-    return Interfaces(_joinable([str(ip) for ip in own_addresses(with_v6=False)]), IPVersion.V4Only, announced)
+    return Interfaces(_joinable(_fixed_ipv4_hosts()), IPVersion.V4Only, announced)
 
 
 def _useful(ips: Iterable[Ip]) -> list[str]:

@@ -43,6 +43,7 @@ BUNDLED_COMMANDS: Final = {
     "address_change": "address",
     "address_candidacy": "address",
     "address_key": "address",
+    "address_lease": "address",
     "smart.disks": "smart",
 }
 """The extension of each bundled control command. No third party may provide these, even while the extension is missing."""

@@ -35,3 +35,11 @@ class DriveServer(Protocol):
 
     async def describe_drive(self, *, needs_all_addresses: bool) -> Drive:
         """Return the present state. With `needs_all_addresses`, Samba must also answer at an address that is added later."""
+
+
+@runtime_checkable
+class DriveElection(Protocol):
+    """The extension that elects the holder of the pool's address."""
+
+    def is_drive_served(self) -> bool:
+        """Tell whether a machine that is online serves the drive."""

@@ -3,22 +3,28 @@
 from __future__ import annotations
 
 import hashlib
+import signal
 import ssl
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from lan.nodes import LanNodes, Recipe
 from pools.spawned_node import CURRENT
 from pools.status_words import words_of
-from releases.installed import V0_3, release
+from releases.installed import V0_3, V0_6, release
 from waits import LIMIT_SECONDS, wait_for
+
+from ralnode.api import RefusedError
+from ralnode.identity.join_code import JoinCode
 
 pytestmark = pytest.mark.slow
 
 DEVICE = (sys.executable, str(Path(__file__).with_name("mdns_device.py")))
 NAME = "home.local"
+IP = "10.77.0.250"
 PHONE, PRINTER = 4, 5
 
 
@@ -78,6 +84,57 @@ def test_the_name_and_https_outlive_their_holder(make_lan, tmp_path):
     first.kill()
     second = house.await_holder(*house.nodes.running)
     assert "password" in house.fetch(second, f"https://{NAME}:9080/sign-in", "--cacert", str(root))
+
+
+class Lease:
+    """The root unit of one machine, without systemd."""
+
+    def __init__(self, house, node):
+        self._lan, self._node, self._listing = house.lan, node, node.folder / "addresses"
+        self.log = node.folder / "lease.log"
+        self.pid = node.run([*CURRENT, "address", "lease", IP, f"--socket={node.socket}"], self.log)
+
+    def has_address(self):
+        self._listing.unlink(missing_ok=True)
+        assert self._lan.wait(self._node.run(["ip", "-4", "address"], self._listing)) == 0
+        return IP in self._listing.read_text()
+
+
+def test_the_ip_address_follows_the_name_and_stays_with_a_device_that_has_it(make_lan, tmp_path):
+    house = House(make_lan(5), tmp_path, 2)
+    lan, attic, cellar = house.lan, house.nodes[1], house.nodes[2]
+    assert lan.wait(lan.spawn(PRINTER, ["ip", "address", "add", f"{IP}/24", "dev", "eth0"])) == 0
+    first = Lease(house, attic)
+    attic.ask("address_change", action="set", name="home", ip=IP)
+    wait_for(lambda: "MAC address" in first.log.read_text(), tolerated=(OSError,))
+    house.await_holder(attic)  # the name gives the machine's own address, and the other machine has no unit
+    assert not first.has_address()
+
+    second = Lease(house, cellar)
+    assert lan.wait(lan.spawn(PRINTER, ["ip", "address", "delete", f"{IP}/24", "dev", "eth0"])) == 0
+    house.await_answer(IP)
+    attic.wait_for(lambda: "cellar can take over" in house.ralnode("address"))
+    assert first.has_address() and not second.has_address()
+    assert IP not in str(cellar.ask("status")["nodes"]) + str(JoinCode.decode(attic.ask("invite")["code"]).addresses)
+
+    lan.kill(first.pid, signal.SIGSTOP)
+    wait_for(second.has_address, explain=second.log.read_text, pause_seconds=0.5)
+    assert not first.has_address()
+    house.await_answer(IP)
+    assert house.fetch(SimpleNamespace(address=IP), f"http://{NAME}:9080/healthz") == "ok\n"
+    lan.kill(first.pid, signal.SIGCONT)
+    lan.kill(second.pid, signal.SIGTERM)
+    assert lan.wait(second.pid) == 0 and not second.has_address()
+
+
+@pytest.mark.release
+def test_an_ip_address_is_refused_while_a_machine_runs_release_0_6_0(make_lan, tmp_path):
+    house = House(make_lan(4), tmp_path, 2, last_program=release(V0_6))
+    with pytest.raises(RefusedError, match="needs a newer ralnode on cellar"):
+        house.nodes[1].ask("address_change", action="set", name="home", ip=IP)
+    assert not house.nodes[1].ask("address_show")["url"]
+    house.ralnode("address", "set", "home")
+    wait_for(lambda: "can take over" in house.ralnode("address"))
 
 
 @pytest.mark.release

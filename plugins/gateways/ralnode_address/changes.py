@@ -9,9 +9,11 @@ from typing import Final
 
 from ralnode.api import NodeInfo, NotFoundError, RalnodeError, RefusedError, UnavailableError
 from ralnode.dag.cid import peer_id
+from ralnode.engine.cluster.features import LEASED_ADDRESS
 from ralnode_address.authority import CertifiedKey, make_authority, pem_of
 from ralnode_address.election import Offer
 from ralnode_address.keeper import AddressKeeper, wall_time
+from ralnode_address.lease.subnet import parse_ip
 from ralnode_address.peers import send
 from ralnode_address.record import OFF, OWNER, RECIPIENT, parse_name
 
@@ -19,8 +21,11 @@ _DELIVERY_SECONDS: Final = 15.0
 """The time in which a recipient must catch up with the pool and store the key."""
 
 
-async def set_name(keeper: AddressKeeper, text: str) -> None:
-    """Name the pool, with the port of this machine's page, unless somebody else has that name."""
+async def set_name(keeper: AddressKeeper, text: str, ip: str = "", *, removes_ip: bool = False) -> None:
+    """Name the pool, with the port of this machine's page, unless somebody else has that name.
+
+    The pool keeps its IP address unless another is given, or `removes_ip` is set.
+    """
     name, (_, port) = parse_name(text), keeper.page_listener()
     if name != keeper.record.name:
         _refuse_with_https(keeper)
@@ -31,12 +36,32 @@ async def set_name(keeper: AddressKeeper, text: str) -> None:
     _refuse_unfit_machine(keeper, port)
     if stranger := await keeper.election.find_stranger(Offer(name, port, addresses)):
         raise RefusedError(f"the device at {stranger} is called {name}. Nothing was changed. Choose another name")
-    await _write(keeper, {"name": f"{name}:{port}"}, f"the pool was named {name}")
+    changes: dict[str, str | None] = {"name": f"{name}:{port}"}
+    event = f"the pool was named {name}"
+    if ip:
+        await _allow_ip(keeper, ip)
+        changes["ip"] = ip
+        event += f", at {ip}"
+    elif removes_ip:
+        changes["ip"] = None
+        event += ", without an IP address"
+    await _write(keeper, changes, event)
+
+
+async def _allow_ip(keeper: AddressKeeper, ip: str) -> None:
+    """Activate the feature for an IP address. Raise RalnodeError if the pool or this machine cannot have this one."""
+    parse_ip(ip)
+    for info in keeper.node.engine.nodes():
+        if any(address.host == ip for address in info.addresses):
+            raise RefusedError(f"{ip} is the address of {info.name}. Nothing was changed. Choose an unused address")
+    if obstacle := keeper.listening_obstacle():
+        raise RefusedError(f"this machine cannot serve the pool's IP address: {obstacle}. Nothing was changed")
+    await keeper.node.admin.require_feature(LEASED_ADDRESS, "an IP address for the pool")
 
 
 async def remove_name(keeper: AddressKeeper) -> None:
     _refuse_with_https(keeper)
-    await _write(keeper, {"name": None}, "the pool's name was removed")
+    await _write(keeper, {"name": None, "ip": None}, "the pool's name was removed")
 
 
 async def enable_https(keeper: AddressKeeper, node_ids: Sequence[str]) -> None:

@@ -15,8 +15,14 @@ from ralnode.cli.confirmation import Yes, confirm
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.output import show
 from ralnode.cli.text import clean
+from ralnode.control.protocol.socket_path import SYSTEM_SOCKET
+from ralnode.internal.system import units
+from ralnode.internal.system.layout import Layout
+from ralnode_address.lease import daemon, unit
+from ralnode_address.lease.subnet import parse_ip
 from ralnode_address.messages import NO_KEY, AddressAnswer, MachineLine
 
+LAYOUT: Final = Layout()
 _HOLDER_SECONDS_MAX: Final = 30.0
 _NO_NAME: Final = "The pool has no name. To give it one: ralnode address set NAME"
 
@@ -31,7 +37,7 @@ def show_address(ctx: typer.Context) -> None:
 
     \b
     Examples:
-      ralnode address set ralnode
+      sudo ralnode address set ralnode --ip 192.168.1.250
       ralnode address
     """
     if ctx.invoked_subcommand is None:
@@ -42,31 +48,78 @@ def show_address(ctx: typer.Context) -> None:
 def set_name(
     ctx: typer.Context,
     name: Annotated[str, typer.Argument(metavar="NAME", help="The name, to which .local is added.")],
+    ip: Annotated[
+        str | None,
+        typer.Option(metavar="ADDRESS", help="An unused IPv4 address of your network, which moves with the name."),
+    ] = None,
+    no_ip: Annotated[bool, typer.Option("--no-ip", help="Remove the pool's IP address.")] = False,
     yes: Yes = False,
 ) -> None:
     """Name the pool, unless another device has that name.
 
+    Containers and VPN clients cannot use the name, so give them --ip. Choose an address that your router does not hand
+    out. Run the same command with sudo on each machine that should take it. Without --ip, the pool keeps its IP address.
+
     \b
-    Example:
+    Examples:
       ralnode address set ralnode        gives http://ralnode.local:9080/
+      sudo ralnode address set ralnode --ip 192.168.1.250
     """
-    before = _ask(ctx).url
-    if before.startswith("http://") and f"//{name.lower().removesuffix('.local')}.local:" not in before:
-        confirm(f"end the bookmarks and links that begin with {clean(before)}", yes=yes)
-    show(ctx, _change(ctx, "set", name=name), _format_address)
+    if ip is not None and no_ip:
+        raise UsageError("give either --ip or --no-ip. Nothing was changed")
+    _refuse_other_node(ctx)
+    new_ip = None if ip is None else parse_ip(ip)
+    before = _ask(ctx)
+    if new_ip:
+        unit.check_machine(LAYOUT, new_ip, is_pools_address=ip == before.ip)
+    if no_ip:
+        _check_unit_is_removable()
+    if before.url.startswith("http://") and f"//{name.lower().removesuffix('.local')}.local:" not in before.url:
+        confirm(f"end the bookmarks and links that begin with {clean(before.url)}", yes=yes)
+    if before.ip and (no_ip or ip not in (None, before.ip)):
+        confirm(f"disconnect the devices that use {clean(before.ip)}", yes=yes)
+    # A node of an earlier release refuses the keys that it does not know.
+    ip_params = {"ip": ip} if new_ip else {"removes_ip": True} if no_ip else {}
+    answer = _request(ctx, "set", name=name, **ip_params)
+    if new_ip:
+        unit.install(LAYOUT, new_ip, node_client(ctx).socket_path().absolute())
+    if no_ip:
+        _remove_unit()
+    show(ctx, _await_holder(ctx, answer, awaits_lease=new_ip is not None), _format_address)
 
 
 @address.command("off")
 def remove_name(ctx: typer.Context, yes: Yes = False) -> None:
-    """Remove the pool's name. Each machine keeps its own address.
+    """Remove the pool's name and its IP address. Each machine keeps its own address.
 
     \b
     Example:
       ralnode address off
     """
-    if (before := _ask(ctx).url).startswith("http://"):
-        confirm(f"end the bookmarks and links that begin with {clean(before)}", yes=yes)
-    show(ctx, _change(ctx, "off"), _format_address)
+    _refuse_other_node(ctx)
+    _check_unit_is_removable()
+    before = _ask(ctx)
+    if before.url.startswith("http://"):
+        devices = f", and disconnect the devices that use {clean(before.ip)}" if before.ip else ""
+        confirm(f"end the bookmarks and links that begin with {clean(before.url)}{devices}", yes=yes)
+    answer = _request(ctx, "off")
+    _remove_unit()
+    show(ctx, answer, _format_address)
+
+
+@address.command("lease", hidden=True)
+def run_lease(
+    ctx: typer.Context, ip: Annotated[str, typer.Argument(metavar="ADDRESS", help="The IPv4 address.")]
+) -> None:
+    """Keep an IP address on this machine while it holds the pool's name. The unit ralnode-address runs this.
+
+    \b
+    Example:
+      sudo ralnode address lease 192.168.1.250
+    """
+    _refuse_other_node(ctx)
+    unit.require_root("leasing an address")
+    daemon.run(parse_ip(ip), global_options(ctx).socket or SYSTEM_SOCKET)
 
 
 @https.callback(invoke_without_command=True)
@@ -151,14 +204,43 @@ def _ask(ctx: typer.Context) -> AddressAnswer:
 
 def _change(ctx: typer.Context, action: str, **params: Any) -> AddressAnswer:
     """Make a change, and wait until a machine serves the resulting address."""
+    _refuse_other_node(ctx)
+    return _await_holder(ctx, _request(ctx, action, **params))
+
+
+def _refuse_other_node(ctx: typer.Context) -> None:
     if global_options(ctx).node:
         raise RefusedError("this works on this machine only; leave --node out. Nothing was changed")
-    answer = node_client(ctx).ask(AddressAnswer, "address_change", {"action": action, **params})
+
+
+def _request(ctx: typer.Context, action: str, **params: Any) -> AddressAnswer:
+    return node_client(ctx).ask(AddressAnswer, "address_change", {"action": action, **params})
+
+
+def _await_holder(ctx: typer.Context, answer: AddressAnswer, *, awaits_lease: bool = False) -> AddressAnswer:
+    """Wait briefly for a holder. With `awaits_lease`, also wait for this machine's unit, and for a machine with the lease."""
+
+    def is_served() -> bool:
+        if not any(each.is_holder for each in answer.machines):
+            return False
+        is_unit_ready = answer.lease.ip == answer.ip and not answer.lease.fault
+        return not awaits_lease or (is_unit_ready and any(each.has_lease for each in answer.machines))
+
     deadline = time.monotonic() + _HOLDER_SECONDS_MAX
-    while answer.url and not any(each.is_holder for each in answer.machines) and time.monotonic() < deadline:
+    while answer.url and not is_served() and time.monotonic() < deadline:
         time.sleep(0.5)
         answer = _ask(ctx)
     return answer
+
+
+def _check_unit_is_removable() -> None:
+    if LAYOUT.lease_unit.exists():
+        unit.require_root("removing this machine's unit for the pool's IP address")
+
+
+def _remove_unit() -> None:
+    if LAYOUT.lease_unit.exists():
+        units.remove(LAYOUT.lease_unit)
 
 
 def _find(machines: Sequence[MachineLine], word: str) -> MachineLine:
@@ -175,17 +257,37 @@ def _describe(machine: MachineLine) -> str:
     return clean(f"{machine.name} at {machine.address} ({machine.id})")
 
 
+def _describe_role(machine: MachineLine) -> list[str]:
+    if machine.obstacle and not machine.is_holder:
+        return [f"  {machine.name} cannot take over: {machine.obstacle}."]
+    if machine.is_holder:
+        role = "holds the name and the IP address" if machine.has_lease else "holds the name"
+    else:
+        role = "is no standby" if machine.shortcomings else "can take over"
+    if not machine.shortcomings:
+        return [f"  {machine.name} {role}."]
+    heading = f"  {machine.name} {role}, but:" if machine.is_holder else f"  {machine.name} {role}:"
+    return [heading, *(f"    {text}." for text in machine.shortcomings)]
+
+
 def _format_address(answer: AddressAnswer) -> str:
     if not answer.url:
         return with_sudo(_NO_NAME)
     lines = [f"The pool's address: {answer.url}"]
+    if answer.ip:
+        lines.append(f"Its IP address: {answer.ip}")
     for each in answer.machines:
-        role = f"cannot take over: {each.obstacle}" if each.obstacle else "can take over"
-        lines.append(f"  {each.name} {'holds the name' if each.is_holder else role}.")
+        lines += _describe_role(each)
     if not any(each.is_holder for each in answer.machines):
         lines.append("Warning: no machine answers for the name now.")
     elif sum(not each.obstacle for each in answer.machines) < 2:
         lines.append("Warning: no other machine can take over, so the address fails with that machine.")
+    elif all(each.shortcomings for each in answer.machines if not (each.is_holder or each.obstacle)):
+        lines.append(
+            "Warning: no other machine stands by, so a takeover would keep only a part of the pool's services."
+        )
+    if answer.ip and not any(each.has_lease for each in answer.machines):
+        lines.append(f"Warning: no machine has {answer.ip} now.")
     if answer.alarm:
         lines.append(f"Warning: {answer.alarm}.")
     lines.append(f"This machine's id: {answer.me}")

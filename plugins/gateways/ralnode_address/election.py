@@ -1,13 +1,13 @@
 """Decides whether this machine holds the pool's name.
 
-The candidates agree by multicast DNS alone, so the name follows what devices can really reach, and each LAN gets its
+The candidates agree by multicast DNS, so the name follows what devices can really reach, and each LAN gets its
 own holder.
 
 1. The holder announces the name every three seconds, and keeps it until it fails.
 2. A candidate that misses an announcement asks every second. After eight silent seconds the name is vacant.
-3. It asks three more times, and once more for each live machine with a lower id. Then it catches up with its peers and
-   claims the name.
-4. Of two holders, the one with the higher id yields.
+3. It asks three more times, and once more for each step of its rank, which puts the machines that serve most first
+   (standbys.py). Then it catches up with its peers and claims the name.
+4. Of two holders, the one with the higher id yields. A holder also yields to a standby that would serve more.
 5. Nobody claims a name for which a stranger, a device outside the pool, answers. A holder keeps its name, so that
    the stranger does not get all visitors.
 """
@@ -20,17 +20,16 @@ from collections.abc import Callable
 from itertools import count
 from typing import Final, NamedTuple
 
-from ralnode.api import LocalError
+from ralnode.api import LocalError, NodeId
 from ralnode.control.access import ControlAccess
 from ralnode.util.ticks import next_tick
 from ralnode_address.peers import catch_up
-from ralnode_address.responder import Responder
+from ralnode_address.responder import FloatingAddress, Responder
+from ralnode_address.rivals import Rivals
 
 TICK_SECONDS: Final = 1.0
 _ANNOUNCE_TICKS: Final = 3
 _PROBE_COUNT: Final = 3
-_RANK_MAX: Final = 4
-"""The limit on the extra probes of rule 3. Machines that reach it may claim together, which rule 4 settles."""
 _MEETING_SECONDS: Final = 10.0
 """The time that a node which has just started allows for meeting a peer, before it claims the name alone."""
 _RETRY_SECONDS: Final = 10.0
@@ -45,11 +44,23 @@ class Offer(NamedTuple):
 
 
 class Election:
-    """One node's part in the election. `offer` returns None while the node is no candidate."""
+    """One node's part in the election.
 
-    def __init__(self, node: ControlAccess, offer: Callable[[], Offer | None]) -> None:
+    `offer` returns None while the node is no candidate. `floating_address` returns the pool's IP address if the name
+    should give that instead of the machine's own.
+    """
+
+    def __init__(
+        self,
+        node: ControlAccess,
+        offer: Callable[[], Offer | None],
+        floating_address: Callable[[], FloatingAddress | None],
+        rivals: Rivals,
+    ) -> None:
         self._node = node
         self._offer = offer
+        self._floating_address = floating_address
+        self._rivals = rivals
         self._responder: Responder | None = None
         self._held: Offer | None = None
         self.fault = ""
@@ -61,7 +72,11 @@ class Election:
 
     @property
     def knows_holder(self) -> bool:
-        return self.is_holder or bool(self._responder and self._responder.sightings.holders(time.monotonic()))
+        return self.is_holder or bool(self.heard_holders)
+
+    @property
+    def heard_holders(self) -> list[NodeId]:
+        return self._responder.sightings.holders(time.monotonic()) if self._responder else []
 
     @property
     def conflict(self) -> str:
@@ -106,7 +121,8 @@ class Election:
 
         def is_vacant() -> bool:
             now = time.monotonic()
-            return not (responder.sightings.holders(now) or responder.sightings.stranger(now))
+            is_heard = responder.sightings.holders(now) or responder.sightings.stranger(now)
+            return not (is_heard or self._rivals.is_name_taken())
 
         unanswered_count = 0
         while self._offer() == offer:
@@ -114,22 +130,22 @@ class Election:
                 responder.ask()
             await asyncio.sleep(TICK_SECONDS)
             unanswered_count = unanswered_count + 1 if is_vacant() else 0
-            rank = sum(peer < self._node.identity.id for peer in self._node.engine.live_storing())
-            if unanswered_count >= _PROBE_COUNT + min(rank, _RANK_MAX):
+            if unanswered_count >= _PROBE_COUNT and unanswered_count >= _PROBE_COUNT + self._rivals.rank():
                 await catch_up(self._node)
                 if is_vacant():
                     return self._offer() == offer
         return False
 
     async def _hold(self, responder: Responder, offer: Offer) -> None:
-        await responder.claim()
-        self._held = offer
+        self._held = offer  # the root unit probes for the IP address while the name is announced
+        await responder.claim(self._floating_address())
         self._node.log_event("info", f"{offer.name} now leads to this machine")
         for tick in count(1):
             await asyncio.sleep(TICK_SECONDS)
             is_outranked = any(each < self._node.identity.id for each in responder.sightings.holders(time.monotonic()))
-            if is_outranked or self._offer() != offer:
+            if is_outranked or self._offer() != offer or self._rivals.should_yield():
                 break
+            await responder.redirect(self._floating_address())
             if tick % _ANNOUNCE_TICKS == 0:
                 responder.announce()
             if tick % (2 * _ANNOUNCE_TICKS) == 0:

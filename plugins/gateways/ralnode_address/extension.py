@@ -5,18 +5,30 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import cached_property
-from typing import cast
+from typing import Final, cast
 
 from ralnode.api import ClusterStatus, NodeCommand, UsageError
 from ralnode.api.problems import ADDRESS_FAILING, Problem
 from ralnode.control.access import ControlAccess
 from ralnode.dag.cid import peer_id
 from ralnode.internal.extension import NodeExtension, override
+from ralnode.status.text import with_remarks
 from ralnode_address import changes
 from ralnode_address.authority import fingerprint_of
 from ralnode_address.keeper import AddressKeeper
-from ralnode_address.messages import AddressAnswer, Candidacy, ChangeParams, KeyParams, MachineLine
-from ralnode_address.peers import ask_candidacies, catch_up
+from ralnode_address.messages import (
+    AddressAnswer,
+    Candidacy,
+    ChangeParams,
+    KeyParams,
+    LeaseAnswer,
+    LeaseReport,
+    MachineLine,
+)
+from ralnode_address.peers import ask_candidacies, catch_up, vector_for_earlier_releases
+from ralnode_address.standbys import find_holder, find_shortcomings, find_standbys, merit_of
+
+NO_STANDBY: Final = "No machine stands by for the SMB shares at the pool's address. See: ralnode address"
 
 
 def keeper_of(node: ControlAccess) -> AddressKeeper:
@@ -32,16 +44,40 @@ async def show(node: ControlAccess, _params: object = None) -> AddressAnswer:
     if not record.name:
         return AddressAnswer()
     candidacies = await ask_candidacies(node) | {node.identity.id: keeper.candidacy()}
+    has_smb = keeper.drive.is_in_pool
+    holder = find_holder(candidacies)
+    standbys = find_standbys(candidacies, holder, has_smb=has_smb) if holder else []
     machines = []
     for info in sorted(node.engine.nodes(), key=lambda each: each.name):
         if not info.laptop and (own := candidacies.get(info.id)):
             host = info.addresses[0].host if info.addresses else ""
-            is_holder = own.held_url == address.url
-            machines.append(MachineLine(peer_id(info.id), info.name, host, is_holder, own.has_key, own.obstacle))
+            shortcomings = [] if own.obstacle else find_shortcomings(candidacies, info.id, holder, has_smb=has_smb)
+            line = MachineLine(
+                peer_id(info.id),
+                info.name,
+                host,
+                is_holder=own.held_url == address.url,
+                has_key=own.has_key,
+                obstacle=own.obstacle,
+                is_standby=info.id in standbys,
+                shortcomings=tuple(shortcomings),
+                has_lease=own.lease.is_leased,
+            )
+            machines.append(line)
     fingerprint = fingerprint_of(record.root) if record.root else ""
     me = peer_id(node.identity.id)
     recipients = tuple(sorted(record.recipients.values()))
-    return AddressAnswer(address.url, tuple(machines), address.root_pem, fingerprint, recipients, me, keeper.alarm())
+    return AddressAnswer(
+        address.url,
+        tuple(machines),
+        address.root_pem,
+        fingerprint,
+        recipients,
+        me,
+        keeper.alarm(),
+        record.ip,
+        keeper.lease.report,
+    )
 
 
 async def change(node: ControlAccess, params: ChangeParams) -> AddressAnswer:
@@ -52,7 +88,7 @@ async def change(node: ControlAccess, params: ChangeParams) -> AddressAnswer:
         await keeper.refresh()
         match params.action:
             case "set":
-                await changes.set_name(keeper, params.name)
+                await changes.set_name(keeper, params.name, params.ip, removes_ip=params.removes_ip)
             case "off":
                 await changes.remove_name(keeper)
             case "enable_https":
@@ -66,7 +102,14 @@ async def change(node: ControlAccess, params: ChangeParams) -> AddressAnswer:
 
 async def tell_candidacy(node: ControlAccess, _params: object) -> Candidacy:
     """Tell another node whether this one holds the pool's name, or could."""
-    return keeper_of(node).candidacy()
+    return replace(keeper_of(node).candidacy(), version_vector=vector_for_earlier_releases(node))
+
+
+async def take_lease_report(node: ControlAccess, report: LeaseReport) -> LeaseAnswer:
+    """Take the report of the root unit, and tell it whether this machine should have the pool's IP address."""
+    keeper = keeper_of(node)
+    keeper.lease.take(report)
+    return LeaseAnswer(keeper.should_lease())
 
 
 async def take_key(node: ControlAccess, params: KeyParams) -> Candidacy:
@@ -87,6 +130,7 @@ class AddressExtension(NodeExtension):
         NodeCommand("address_change", change, ChangeParams),  # it sends the key, so neither peers nor the page may ask
         NodeCommand("address_candidacy", tell_candidacy, from_peer=True),
         NodeCommand("address_key", take_key, KeyParams, from_peer=True),
+        NodeCommand("address_lease", take_lease_report, LeaseReport),
     )
 
     @cached_property
@@ -105,4 +149,11 @@ class AddressExtension(NodeExtension):
     @override
     def amend_status(self, status: ClusterStatus) -> ClusterStatus:
         url = self.keeper.address.url
-        return replace(status, pool_url=url) if url else status
+        if not url:
+            return status
+        remarks = [NO_STANDBY] if self.keeper.rivals.lacks_standby() else []
+        return replace(with_remarks(status, remarks), pool_url=url)
+
+    def is_drive_served(self) -> bool:
+        """Implement `DriveElection`."""
+        return any(each.held_url and merit_of(each).serves_drive for each in self.keeper.rivals.candidacies().values())

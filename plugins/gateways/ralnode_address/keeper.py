@@ -9,20 +9,25 @@ import time
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Final
+from urllib.parse import urlsplit
 
 from ralnode.api import RalnodeError
+from ralnode.api.lan import ANY
 from ralnode.api.problems import DISK_GONE, READ_ONLY, UNREADABLE
 from ralnode.control.access import ControlAccess
 from ralnode.core.clock import clock
 from ralnode.internal.entrances.pool_address import AddressUser, PlainPage, PoolAddress
+from ralnode.internal.pool_drive import Drive, DriveServer
 from ralnode.util.ticks import next_tick
 from ralnode_address.authority import pem_of
 from ralnode_address.election import Election, Offer
 from ralnode_address.key_files import KeyFiles
+from ralnode_address.lease.state import LeaseState
 from ralnode_address.messages import NO_KEY, Candidacy
-from ralnode_address.peers import ask_candidacies, vector_for_earlier_releases
+from ralnode_address.peers import ask_candidacies
 from ralnode_address.record import OWNER, AddressRecord
-from ralnode_address.responder import lan_addresses
+from ralnode_address.responder import FloatingAddress, lan_addresses
+from ralnode_address.rivals import Rivals
 
 POLL_SECONDS: Final = 1.0
 VACANCY_POLL_SECONDS: Final = 15.0
@@ -45,12 +50,17 @@ class AddressKeeper:
         self.record = AddressRecord()
         self.address = PoolAddress()
         self.keys = KeyFiles(node.data.path)
-        self.election = Election(node, self._offer)
+        self.drive = Drive()
+        self.lease = LeaseState()
+        self.rivals = Rivals(node, self.candidacy)
+        self.election = Election(node, self._offer, self._floating_address, self.rivals)
         self.lock = asyncio.Lock()
         """The lock for `refresh` and for every change, so that an outdated record never deletes a new key."""
         self._addresses: tuple[str, ...] = ()
         self._key_fault = ""
         self._is_vacant = False
+        self._leased_at = time.monotonic()
+        """The latest time at which the pool's IP address needed no help from this node."""
         self._applied_change_count: int | None = None
         """The namespace's count of changes when the settings in `record` were read."""
 
@@ -59,6 +69,7 @@ class AddressKeeper:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.election.run())
             tasks.create_task(self._watch_vacancy())
+            tasks.create_task(self._watch_rivals())
             while True:
                 with suppress(RalnodeError):  # while the namespace cannot be read, the last record stays
                     async with self.lock:
@@ -89,12 +100,19 @@ class AddressKeeper:
                 self._key_fault = f"the keys for HTTPS cannot be updated: {error}"
         if record.name:
             await self.find_addresses()
+            await self._ask_for_drive(needs_all_addresses=bool(record.ip))
         root_pem = pem_of(record.root).decode() if record.root else ""
-        self.record, self.address = record, PoolAddress(record.name, record.port, root_pem, self.keys.tls)
+        self.record, self.address = record, PoolAddress(record.name, record.port, root_pem, self.keys.tls, record.ip)
         self._applied_change_count = change_count
         for each in (*self.node.pages, *self.node.gateways):
             if isinstance(each.service, AddressUser):
                 each.service.use_pool_address(self.address)
+
+    async def _ask_for_drive(self, *, needs_all_addresses: bool) -> None:
+        for extension in self.node.extensions:
+            if isinstance(extension, DriveServer):
+                with suppress(OSError):  # the last state stays while the process is short of files
+                    self.drive = await extension.describe_drive(needs_all_addresses=needs_all_addresses)
 
     async def find_addresses(self) -> tuple[str, ...]:
         """Look up the addresses at which the LAN reaches this machine's page."""
@@ -116,18 +134,59 @@ class AddressKeeper:
             "it keeps no copies for the pool": engine.me.laptop,
             "its page is off, or has a certificate of its own": not own_port,
             f"its page is at port {own_port} instead of {port}": own_port != port,
-            "its page is not open to a LAN; add a user, and check listen_host": not self._addresses,
+            "its page is not open to a LAN; add a user, and check listen_host and the cable": not self._addresses,
             "its clock is wrong": engine.clock_fault(clock()),
             "its disk has failed": has_failed_disk and engine.live_storing(),
         }
         return next((text for text, applies in obstacles.items() if applies), "")
+
+    def listening_obstacle(self) -> str:
+        """Say why this machine's page and gateways would not answer at an address that is added later, or return ""."""
+        if self.page_listener()[0] in ANY and self.node.config.node.listen_host in ANY:
+            return ""
+        return "it listens at only one address; remove listen_host from its ralnode.toml, and restart its node"
+
+    def lease_obstacle(self) -> str:
+        """Say why this machine cannot lease the pool's IP address, or return "". That is also "" if the pool has none."""
+        if not self.record.ip:
+            return ""
+        report = self.lease.report
+        if report.ip != self.record.ip:
+            command = f"sudo ralnode address set {self.record.name.removesuffix('.local')} --ip {self.record.ip}"
+            return f"its unit for {self.record.ip} is not running; run `{command}` there"
+        return self.listening_obstacle() or report.fault
+
+    def should_lease(self) -> bool:
+        has_accepted = self.lease.report.ip == self.record.ip
+        return self.election.is_holder and has_accepted and not self.listening_obstacle()
+
+    def _floating_address(self) -> FloatingAddress | None:
+        """Return the pool's IP address if this machine has it, or can expect to get it."""
+        report = self.lease.report
+        if not self.record.ip or self.lease_obstacle() or report.occupant:
+            return None
+        return FloatingAddress(report.device, report.ip)
 
     def candidacy(self) -> Candidacy:
         obstacle = self._obstacle() or self.election.fault
         if not self.election.is_holder:
             obstacle = obstacle or self._conflict()
         held_url = self.address.url if self.election.is_holder else ""
-        return Candidacy(held_url, bool(self.keys.intermediate), obstacle, vector_for_earlier_releases(self.node))
+        return Candidacy(
+            held_url,
+            bool(self.keys.intermediate),
+            obstacle,
+            drive=self.drive,
+            heard_holders=tuple(sorted(holder.hex() for holder in self.election.heard_holders)),
+            lease_obstacle=self.lease_obstacle(),
+            lease=self.lease.report,
+            ports=self._gateway_ports(),
+        )
+
+    def _gateway_ports(self) -> dict[str, int]:
+        gateways = (each for each in self.node.gateways if isinstance(each.service, AddressUser))
+        ports = {each.name: urlsplit(each.service.url).port for each in gateways}
+        return {name: port for name, port in ports.items() if port}
 
     def alarm(self) -> str:
         """Say why the address needs the owner's help, or return ""."""
@@ -136,9 +195,22 @@ class AddressKeeper:
         if self.record.name and self._is_vacant and not self.election.knows_holder:
             doubt = self._doubt()
             return f"no machine answers for {self.record.name}" + (f"; {doubt}" if doubt else "")
+        if lease_alarm := self._lease_alarm():
+            return lease_alarm
         root = self.record.root
         if root and self.election.is_holder and root.not_valid_after_utc - wall_time() < _EXPIRY_NOTICE:
             return f"the root certificate ends on {root.not_valid_after_utc:%Y-%m-%d}; disable and enable HTTPS"
+        return ""
+
+    def _lease_alarm(self) -> str:
+        if not self.record.ip:
+            return ""
+        if self.rivals.unheard_holder and (holder := self.node.engine.node(self.rivals.unheard_holder)):
+            return f"multicast DNS does not pass between this machine and {holder.name}"
+        if self.election.is_holder and (occupant := self.lease.lasting_occupant):
+            return f"another device, with the MAC address {occupant}, has {self.record.ip}"
+        if time.monotonic() - self._leased_at > VACANCY_SECONDS:
+            return f"no machine answers at {self.record.ip}"
         return ""
 
     def _conflict(self) -> str:
@@ -150,7 +222,16 @@ class AddressKeeper:
             return "it has not heard of the name yet"
         lacks_certificate = self.record.root and not self.address.tls
         key_obstacle = (self._key_fault or NO_KEY) if lacks_certificate else ""
-        return self.machine_obstacle(self.record.port) or key_obstacle or self._doubt()
+        return self.machine_obstacle(self.record.port) or key_obstacle or self._drive_obstacle() or self._doubt()
+
+    def _drive_obstacle(self) -> str:
+        """Say that the name would lead to shares which differ from the pool's, or return "".
+
+        Such a machine can still serve the page if the name gives only the IP address at which its Samba refuses clients.
+        """
+        floating = self._floating_address()
+        is_harmless = floating is not None and floating.ip == self.drive.refused_ip and len(self._addresses) == 1
+        return "" if is_harmless else self.drive.conflict
 
     def _doubt(self) -> str:
         """Say that this machine leaves the name alone because it may lack recent changes, or return ""."""
@@ -161,6 +242,19 @@ class AddressKeeper:
 
     def _offer(self) -> Offer | None:
         return None if self._obstacle() else Offer(self.record.name, self.record.port, self._addresses)
+
+    async def _watch_rivals(self) -> None:
+        """Follow the other candidates, and notice when no machine has the pool's IP address."""
+        while True:
+            await next_tick(POLL_SECONDS)
+            has_unequal_candidates = self.record.ip or (self.record.name and self.drive.is_in_pool)
+            if has_unequal_candidates and not self.node.engine.me.laptop:
+                await self.rivals.refresh()
+            else:
+                self.rivals.forget()
+            is_responsible = self.record.ip and self.election.is_holder
+            if not is_responsible or any(each.lease.is_leased for each in self.rivals.candidacies().values()):
+                self._leased_at = time.monotonic()
 
     async def _watch_vacancy(self) -> None:
         """Notice when no machine holds the name. A node that hears no holder asks its peers, as it may be on another LAN."""

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from ralnode.internal.pool_drive import Drive
+
 
 @dataclass(frozen=True, slots=True)
 class ChangeParams:
@@ -16,6 +18,32 @@ class ChangeParams:
     """The new name, for `set`."""
     node_ids: tuple[str, ...] = ()
     """The confirmed machines that get the authority's key, for `enable_https`."""
+    ip: str = ""
+    """The new IP address, for `set`. Without it, the pool keeps the one that it has."""
+    removes_ip: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class LeaseReport:
+    """The state of the root unit that leases the pool's IP address. The unit sends it every second."""
+
+    ip: str = ""
+    """The address that root has accepted on this machine."""
+    is_leased: bool = False
+    device: str = ""
+    hardware_address: str = ""
+    """The MAC address of `device`."""
+    fault: str = ""
+    """The reason why this machine cannot take the address."""
+    occupant: str = ""
+    """The MAC address of another device that had the address within the last minute."""
+
+
+@dataclass(frozen=True, slots=True)
+class LeaseAnswer:
+    """All that the node tells the root unit."""
+
+    is_holder: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +63,15 @@ class Candidacy:
     obstacle: str = ""
     version_vector: Mapping[str, int] = field(default_factory=dict)
     """The changes that the node has, by their writer in hexadecimal. Only release 0.4.0 reads them."""
+    drive: Drive | None = None
+    """The state of its SMB shares. Releases up to 0.6.0 leave this and the following fields out."""
+    heard_holders: tuple[str, ...] = ()
+    """The ids, in hexadecimal, of the holders whose announcements it hears. These are on its LAN."""
+    lease_obstacle: str = ""
+    """The reason why it cannot lease the pool's IP address, with the remedy; empty if it can, or if the pool has none."""
+    lease: LeaseReport = LeaseReport()
+    ports: Mapping[str, int] = field(default_factory=dict)
+    """The ports of its gateways for S3 and WebDAV, by the gateway's name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +86,12 @@ class MachineLine:
     has_key: bool
     obstacle: str
     """The reason why it cannot hold the name; empty if it can."""
+    is_standby: bool = False
+    """Whether it would serve all that the holder serves."""
+    shortcomings: tuple[str, ...] = ()
+    """What it cannot serve although it can hold the name, each with its remedy."""
+    has_lease: bool = False
+    """Whether the pool's IP address leads to it now."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +110,10 @@ class AddressAnswer:
     """The id of the node that answered."""
     alarm: str = ""
     """The fault of the address that this node reports, if any."""
+    ip: str = ""
+    """The IP address that moves with the name, or "" if the pool has none."""
+    lease: LeaseReport = LeaseReport()
+    """The latest report of the root unit on the machine that answered."""
 
 
 NO_KEY = "it lacks the key for HTTPS"

@@ -1,6 +1,7 @@
 """Parses the pool settings under `address`, which hold the pool's name and root certificate. They hold no secret.
 
 - `name` is the host name and the page's port, as in `ralnode.local:9080`.
+- `ip` is the IPv4 address that moves with the name, if the pool has one.
 - `root` is the root certificate as PEM, or `off` after `ralnode https disable`.
 - `recipient.ID` is the name of a machine to which the authority's key was sent.
 """
@@ -15,9 +16,11 @@ from typing import Final
 from cryptography import x509
 
 from ralnode.api import UsageError
+from ralnode.api.peer_text import is_ip
+from ralnode.internal.pool_drive import ADDRESS_OWNER
 from ralnode_address.authority import parse_root
 
-OWNER: Final = "address"
+OWNER: Final = ADDRESS_OWNER
 RECIPIENT: Final = "recipient."
 OFF: Final = "off"
 _NAME: Final = r"[a-z](?:[a-z0-9-]{0,38}[a-z0-9])?\.local"
@@ -37,6 +40,7 @@ class AddressRecord:
     """The names of the machines that were sent the key, by the key of their setting."""
     fault: str = ""
     """The description of a stored value that cannot be used."""
+    ip: str = ""
 
     @classmethod
     def parse(cls, values: Mapping[str, str]) -> AddressRecord:
@@ -44,13 +48,21 @@ class AddressRecord:
         name, port = (match[1], int(match[2])) if match and 0 < int(match[2]) < 2**16 else ("", 0)
         root_pem = values.get("root", OFF)
         root = parse_root(root_pem, name) if name and root_pem != OFF else None
+        ip = values.get("ip", "") if name else ""
         fault = ""
         if "name" in values and not name:
             fault = "the stored name is invalid; run `ralnode address set`"
         elif name and root_pem != OFF and not root:
             fault = f"the stored root certificate is not for {name}; run `ralnode https enable`"
+        if ip and not _is_ipv4(ip):
+            ip = ""
+            fault = "the stored IP address is invalid; run `ralnode address set` with --ip or --no-ip"
         recipients = {key: value for key, value in values.items() if key.startswith(RECIPIENT)}
-        return cls(name, port, root, values.get("root") == OFF, recipients, fault)
+        return cls(name, port, root, values.get("root") == OFF, recipients, fault, ip)
+
+
+def _is_ipv4(text: str) -> bool:
+    return is_ip(text) and ":" not in text
 
 
 def parse_name(text: str) -> str:

@@ -14,7 +14,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager
 from ipaddress import ip_address, ip_network
-from typing import Final
+from typing import Final, NamedTuple
 
 import ifaddr
 from zeroconf import (  # type: ignore[attr-defined]  # its `__all__` omits the DNS classes
@@ -32,7 +32,7 @@ from zeroconf import Error as ZeroconfError
 from zeroconf.asyncio import AsyncZeroconf
 
 from ralnode.api import Identity, LocalError, NodeId
-from ralnode.api.lan import ANY, lan_networks, published_hosts
+from ralnode.api.lan import ANY, has_carrier, lan_networks, published_hosts
 from ralnode.api.peer_text import is_ip
 from ralnode_address.sightings import Sightings
 
@@ -45,8 +45,16 @@ _TYPE_A, _TYPE_TXT, _TYPE_AAAA, _CLASS_IN = 1, 16, 28, 1
 _IP_MULTICAST_ALL: Final = 49
 
 
+class FloatingAddress(NamedTuple):
+    """The pool's IP address, and the network device on which the name gives it."""
+
+    device: str
+    ip: str
+
+
 def lan_addresses(bound_host: str) -> tuple[str, ...]:
-    """Return the LAN addresses of a listener, without those of VPNs and containers. IPv6 counts only without IPv4.
+    """Return the LAN addresses of a listener, without those of VPNs, containers and unplugged devices. IPv6 counts only
+    without IPv4.
 
     The result is sorted, so that a change of routes does not make the holder give up the name.
     """
@@ -54,8 +62,9 @@ def lan_addresses(bound_host: str) -> tuple[str, ...]:
     hosts = published_hosts("", is_dual_stack=bound_host == "::") if bound_host in ANY else [bound_host]
     found = [host for host in hosts if is_ip(host) and any(ip_address(host) in each for each in networks)]
     usable: list[str] = []
-    for addresses in _by_device(found).values():
-        usable += [each for each in addresses if ":" not in each] or addresses
+    for device, addresses in _by_device(found).items():
+        if has_carrier(device):
+            usable += [each for each in addresses if ":" not in each] or addresses
     return tuple(sorted(usable[:_ADDRESSES_MAX]))
 
 
@@ -113,6 +122,9 @@ class Responder(RecordUpdateListener):
         self._service_name = f"{name.removesuffix('.local')}.{_SERVICE_TYPE}"
         self._services: dict[AsyncZeroconf, ServiceInfo] = {}
         """Each interface's instance of zeroconf, and the records that it publishes."""
+        self._interfaces: dict[AsyncZeroconf, tuple[str, list[str]]] = {}
+        """The device and the machine's own addresses for each instance."""
+        self._floating: FloatingAddress | None = None
 
     @asynccontextmanager
     async def open(self) -> AsyncIterator[None]:
@@ -135,13 +147,27 @@ class Responder(RecordUpdateListener):
         for instance in self._services:
             instance.zeroconf.async_send(query)
 
-    async def claim(self) -> None:
+    async def claim(self, floating: FloatingAddress | None = None) -> None:
         """Answer for the name from now on. zeroconf's own probe is skipped, as it would find the last holder in its cache."""
+        self._describe_all(floating)
         announcements = [
             await instance.zeroconf.async_register_service(service, cooperating_responders=True)
             for instance, service in self._services.items()
         ]
         await asyncio.gather(*announcements)
+
+    async def redirect(self, floating: FloatingAddress | None) -> None:
+        """Let the claimed name give the pool's IP address, or the machine's own again."""
+        if floating != self._floating:
+            self._describe_all(floating)
+            updates = [await instance.zeroconf.async_update_service(each) for instance, each in self._services.items()]
+            await asyncio.gather(*updates)
+
+    def _describe_all(self, floating: FloatingAddress | None) -> None:
+        self._floating = floating
+        for instance, (device, addresses) in self._interfaces.items():
+            published = [floating.ip] if floating and floating.device == device else addresses
+            self._services[instance] = self._describe(published)
 
     def announce(self) -> None:
         for instance, service in self._services.items():
@@ -152,6 +178,7 @@ class Responder(RecordUpdateListener):
         version = IPVersion.V6Only if ":" in addresses[0] else IPVersion.V4Only
         instance = AsyncZeroconf(interfaces=addresses, ip_version=version)
         self._services[instance] = service
+        self._interfaces[instance] = (device, addresses)
         await instance.zeroconf.async_wait_for_start()
         _confine(instance.zeroconf, device)
         instance.zeroconf.async_add_listener(self, None)

@@ -11,6 +11,7 @@ from typing import Final
 from ralnode.api import Context, GatewayStatus, ProgramKey, SignIn
 from ralnode.api.lanserver import LanServer
 from ralnode.api.serve import AsgiServer, Limits
+from ralnode.internal.entrances.pool_address import PoolAddress
 from ralnode.util.late_imports import check_installed
 from ralnode_gateway_s3.options import S3Options
 
@@ -30,6 +31,7 @@ class S3Gateway:
     def __init__(self, context: Context, options: S3Options) -> None:
         self._context = context
         self._options = options
+        self._pool = PoolAddress()
         self._server = LanServer("s3", options, self._build_server, self._host, context.log)
         self.start, self.wait, self.stop = self._server.start, self._server.wait, self._server.stop
 
@@ -43,6 +45,9 @@ class S3Gateway:
         """The ports in use, with 0 for a port that is closed."""
         return self._server.listening()
 
+    def use_pool_address(self, address: PoolAddress) -> None:
+        self._pool = address
+
     def sign_in(self, host: str, key: ProgramKey) -> SignIn:
         """Return the settings that a user enters into an S3 client to use this access key."""
         options, open_at = self._options, self._server.listening()
@@ -51,6 +56,10 @@ class S3Gateway:
         if options.tls_certificate:
             endpoint = f"https://{host}:{open_at.tls_port or options.tls_port}"
         fields = {"Endpoint": endpoint, "Region": "ralnode", "Access key": key.name, "Secret key": key.secret}
+        if self._pool.name and not options.tls_certificate:
+            fields["Endpoint of the whole pool"] = (
+                f"http://{self._pool.ip or self._pool.name}:{open_at.port or options.port}"
+            )
         if key.folder:
             fields["Bucket"], _, prefix = key.folder.partition("/")
             fields |= {"Prefix": f"{prefix}/"} if prefix else {}

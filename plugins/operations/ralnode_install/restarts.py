@@ -1,4 +1,4 @@
-"""Restarts the nodes, the reader and the SMB shares that run a replaced program, and tells when the pool has recovered.
+"""Restarts the nodes and their helpers that run a replaced program, and tells when the pool has recovered.
 
 The processes themselves show which code they run. So a repeated `install` finds the restarts that an interrupted one
 has missed, and restarts nothing twice.
@@ -54,6 +54,8 @@ def restart_steps(
     for unit in filter(is_due, node_units.running()):
         yield Step(f"restart {unit} with the new program", partial(_restart_node, layout, unit))
         plan.restarted.append(unit)
+    if layout.lease_unit.exists() and is_due(layout.lease_unit.name):
+        yield Step("restart the unit for the pool's IP address", partial(_try_restart, layout.lease_unit.name))
     shares = sorted(file.name for file in layout.at("/etc/systemd/system").glob(node_units.SHARES))
     if shares:
         yield Step(UPDATE_SHARES, _update_shares)

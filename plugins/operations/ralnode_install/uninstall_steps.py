@@ -5,6 +5,7 @@ program. Blocks, keys and configuration are removed only with `--purge-data`.
 from __future__ import annotations
 
 import shutil
+from functools import partial
 from pathlib import Path
 
 import typer
@@ -42,6 +43,8 @@ def uninstall_steps(layout: Layout, *, purge_data: bool) -> list[Step]:
     if layout.is_running_system:
         if shares := sorted(unit.stem for unit in layout.at("/etc/systemd/system").glob(node_units.SHARES)):
             steps.append(Step(f"remove the SMB shares and their units ({', '.join(shares)})", _remove_shares))
+        if layout.lease_unit.exists():
+            steps.append(Step("give up the pool's IP address", partial(units.remove, layout.lease_unit)))
         steps.append(Step("stop the off-site copy and its timer", node_units.stop_offsite))
         steps.append(Step("stop the nodes, now and at every boot", node_units.stop_for_good))
         steps.append(Step("stop the reader of watched folders", node_units.stop_reader))

@@ -19,6 +19,8 @@ class PoolAddress:
     """The root certificate that devices install. It is empty while HTTPS is off."""
     tls: ssl.SSLContext | None = None
     """This machine's certificate for the name. Only a machine that was given the authority's key has one."""
+    ip: str = ""
+    """The IP address that moves with the name, or "" if the pool has none."""
 
     @property
     def url(self) -> str:

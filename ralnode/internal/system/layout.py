@@ -67,6 +67,11 @@ class Layout:
         return self.drop_in_dir("ralnode-offsite") / "50-repository.conf"
 
     @property
+    def lease_unit(self) -> Path:
+        """Return the unit with which root has accepted the pool's IP address; `ralnode address set --ip` writes it."""
+        return self.at("/etc/systemd/system/ralnode-address.service")
+
+    @property
     def reader_socket(self) -> Path:
         return self.at("/run/ralnode.reader")
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Final
 
 from ralnode.api import LocalError
@@ -42,6 +43,14 @@ def start_now_and_at_boot(unit: str) -> None:
         restart(unit)
 
 
+def remove(unit_file: Path) -> None:
+    """Stop and disable a unit, and delete its file. Raises LocalError."""
+    systemctl("disable", "--now", unit_file.name)
+    systemctl("reset-failed", unit_file.name, may_fail=True)
+    unit_file.unlink()
+    reload_units()
+
+
 def show(unit: str, name: str) -> str:
     """Read one property of a unit."""
     return systemctl("show", "--value", f"--property={name}", unit, may_fail=True).strip()
@@ -61,9 +70,9 @@ def systemctl(*arguments: str, may_fail: bool = False, journal: str = "") -> str
 
 
 def _unit_among(arguments: Sequence[str]) -> str:
-    """Return the unit of a further disk or of SMB if the arguments name one, and otherwise the main service."""
+    """Return the unit of a further disk, of SMB or of the lease if the arguments name one, and otherwise the main service."""
     for word in arguments:
-        if word.startswith(("ralnode@", "ralnode-smb-")) and "*" not in word:
+        if word.startswith(("ralnode@", "ralnode-smb-", "ralnode-address")) and "*" not in word:
             return word
     return "ralnode"
 

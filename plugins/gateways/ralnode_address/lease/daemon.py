@@ -1,0 +1,169 @@
+"""The loop of the root unit, which has the pool's IP address for as long as this machine's node holds the name.
+
+The address has a lifetime of a few seconds, which each answer of the node renews. So the kernel drops it if the node or
+this unit hangs, before another machine can win the name. Whoever meets another device with the address gives it up, and
+probes again after a random pause. A stranger therefore keeps it, and of two machines of the pool one gets it.
+"""
+
+from __future__ import annotations
+
+import os
+import random
+import signal
+import sys
+import time
+from contextlib import suppress
+from dataclasses import asdict
+from ipaddress import IPv4Address
+from pathlib import Path
+from typing import Final
+
+import typer
+
+from ralnode.api import RalnodeError, RefusedError
+from ralnode.core.clock import seconds_since_boot
+from ralnode.core.process.sd_notify import Notifier
+from ralnode.internal.system import node_requests
+from ralnode_address.lease import netlink
+from ralnode_address.lease.arp import ArpLink
+from ralnode_address.lease.subnet import find_device
+from ralnode_address.messages import LeaseAnswer, LeaseReport
+
+LIFETIME_SECONDS: Final = 7
+"""The lifetime of the address. A successor claims the name no sooner than eight seconds after the holder has stopped."""
+_POLL_SECONDS: Final = 1.0
+_ANSWER_SECONDS_MAX: Final = 3.0
+_ANNOUNCE_ROUNDS: Final = 3
+"""The holder probes and announces once in this many rounds, for devices that have missed the takeover."""
+_PAUSE_SECONDS_MAX: Final = 2.0
+_OCCUPANT_SECONDS: Final = 60.0
+
+
+def run(ip: IPv4Address, socket_path: Path) -> None:
+    """Serve until the process is ended, and then remove the address."""
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
+    notifier = Notifier(os.environ)
+    lease = Lease(ip)
+    try:
+        while True:
+            notifier.ping()
+            lease.follow(_ask_node(socket_path, lease.report()))
+    finally:
+        lease.release()
+
+
+def _ask_node(socket_path: Path, report: LeaseReport) -> bool | None:
+    """Tell whether the node holds the name. Return None if it runs but gives no answer."""
+    try:
+        answer = node_requests.ask(socket_path, LeaseAnswer, "address_lease", asdict(report), _ANSWER_SECONDS_MAX)
+    except (RalnodeError, OSError):
+        return None
+    return answer is not None and answer.is_holder
+
+
+class Lease:
+    """This machine's hold on the address."""
+
+    def __init__(self, ip: IPv4Address) -> None:
+        self._ip = ip
+        self._device = ""
+        self._hardware_address = ""
+        self._link: ArpLink | None = None
+        """The socket that watches over the address. It is open exactly while the address is leased."""
+        self._renewed_at = 0.0
+        self._round_count = 0
+        self._fault = "its unit is starting"
+        self._occupant = ""
+        self._occupied_at = float("-inf")
+
+    def report(self) -> LeaseReport:
+        occupant = self._occupant if seconds_since_boot() - self._occupied_at < _OCCUPANT_SECONDS else ""
+        is_leased = self._link is not None
+        return LeaseReport(str(self._ip), is_leased, self._device, self._hardware_address, self._fault, occupant)
+
+    def follow(self, is_holder: bool | None) -> None:
+        """Take, keep or release the address, and spend about a second. With None, a lease is left to run out."""
+        fault = ""
+        try:
+            self._follow(is_holder)
+        except (RefusedError, OSError) as error:
+            self.release()
+            fault = f"it cannot take the address: {error}"
+            time.sleep(_POLL_SECONDS)
+        if fault and fault != self._fault:
+            _log(fault)
+        self._fault = fault
+
+    def _follow(self, is_holder: bool | None) -> None:
+        if is_holder is False or self._has_run_out():
+            self.release()
+        device = find_device(self._ip, may_be_here=self._link is not None)
+        if device != self._device:
+            self.release()
+            self._device = device
+        if self._link is not None:
+            self._keep(self._link, may_renew=bool(is_holder))
+        elif is_holder:
+            self._take()
+        else:
+            time.sleep(_POLL_SECONDS)
+
+    def _has_run_out(self) -> bool:
+        return seconds_since_boot() - self._renewed_at >= LIFETIME_SECONDS
+
+    def _take(self) -> None:
+        link = ArpLink(self._device, self._ip)
+        self._hardware_address = link.hardware_address
+        try:
+            occupant = link.find_occupant()
+            if not occupant:
+                self._renew()
+                self._link = link
+        finally:
+            if self._link is None:
+                link.close()
+        if occupant:
+            self._give_way(occupant)
+            return
+        self._occupant = ""
+        self._round_count = 0
+        link.announce()
+        _log(f"{self._ip} is on {self._device} now.")
+
+    def _keep(self, link: ArpLink, *, may_renew: bool) -> None:
+        if may_renew:
+            self._renew()
+        self._round_count += 1
+        is_due = self._round_count < _ANNOUNCE_ROUNDS or self._round_count % _ANNOUNCE_ROUNDS == 0
+        if is_due:
+            link.probe()
+        if occupant := link.listen(_POLL_SECONDS):
+            self._give_way(occupant)
+        elif is_due and may_renew and not self._has_run_out():
+            link.announce()
+
+    def _renew(self) -> None:
+        self._renewed_at = seconds_since_boot()
+        netlink.add_address(self._device, self._ip, LIFETIME_SECONDS)
+
+    def _give_way(self, occupant: str) -> None:
+        if occupant != self._occupant:
+            _log(f"The device with the MAC address {occupant} has {self._ip}.")
+        self.release()
+        self._occupant = occupant
+        self._occupied_at = seconds_since_boot()
+        time.sleep(random.uniform(0, _PAUSE_SECONDS_MAX))
+
+    def release(self) -> None:
+        """Remove the address if this unit has added it."""
+        if self._link is None:
+            return
+        with suppress(OSError):  # the device has gone, and otherwise the kernel removes the address soon
+            netlink.remove_address(self._link.device, self._ip)
+        self._link.close()
+        self._link = None
+        _log(f"{self._ip} has left this machine.")
+
+
+def _log(line: str) -> None:
+    typer.echo(line, err=True)

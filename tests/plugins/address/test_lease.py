@@ -1,0 +1,64 @@
+"""The addresses that root refuses, and the command that installs the unit. tests/net/test_address.py leases for real."""
+
+from ipaddress import IPv4Address
+
+import ifaddr
+import pytest
+
+from ralnode.api import RefusedError, UsageError, _routes, lan
+from ralnode_address.lease import subnet
+from ralnode_address.record import AddressRecord
+
+ADDRESSES = {
+    "eth0": [("192.168.1.20", 24), ("192.168.1.250", 32)],
+    "docker0": [("172.17.0.1", 16)],
+    "tap0": [("10.9.0.1", 24)],
+}
+
+
+@pytest.fixture(autouse=True)
+def _machine(monkeypatch):
+    adapters = [
+        ifaddr.Adapter(name, name, [ifaddr.IP(ip, prefix, name) for ip, prefix in ips])
+        for name, ips in ADDRESSES.items()
+    ]
+    routes = [_routes.Route("eth0", IPv4Address("192.168.1.1"), is_default=True, metric=0)]
+    monkeypatch.setattr(ifaddr, "get_adapters", lambda: adapters)
+    monkeypatch.setattr(lan, "_flags_of", lambda _name: 0xFFFF)
+    for module in (_routes, subnet):
+        monkeypatch.setattr(module, "gateway_routes", lambda: routes)
+
+
+@pytest.mark.parametrize(
+    ("ip", "words"),
+    [
+        ("192.168.1.1", "router"),
+        ("192.168.1.0", "whole subnet"),
+        ("192.168.1.255", "whole subnet"),
+        ("192.168.1.20", "this machine itself"),
+        *((ip, "in no subnet") for ip in ("192.168.2.9", "172.17.0.9", "10.9.0.9", "127.0.0.2", "224.0.0.251")),
+    ],
+)
+def test_root_takes_only_a_host_address_of_its_own_lan(ip, words):
+    with pytest.raises(RefusedError, match=words):
+        subnet.find_device(IPv4Address(ip), may_be_here=True)
+
+
+def test_an_address_that_is_here_without_a_lease_is_left_alone():
+    assert subnet.find_device(IPv4Address("192.168.1.250"), may_be_here=True) == "eth0"
+    with pytest.raises(RefusedError, match="this machine itself"):
+        subnet.find_device(IPv4Address("192.168.1.250"), may_be_here=False)
+
+
+def test_the_leased_address_is_published_nowhere_but_counts_as_this_machines():
+    assert lan.published_hosts("") == ["192.168.1.20", "10.9.0.1"]
+    assert lan.lan_networks() == ("192.168.1.0/24",)
+    assert IPv4Address("192.168.1.250") in lan.own_addresses()
+
+
+@pytest.mark.parametrize("text", ["192.168.1.250/24", "192.168.001.250", "fd00::1", "nas", "", "192.168.1.250\n"])
+def test_anything_but_a_plain_ipv4_address_is_refused_from_the_owner_and_from_the_pool(text):
+    with pytest.raises(UsageError):
+        subnet.parse_ip(text)
+    record = AddressRecord.parse({"name": "home.local:9080", "ip": text})
+    assert not record.ip and bool(record.fault) == bool(text)
