@@ -207,6 +207,8 @@ class Owner:
         lines = [Line(machine, command) for command in local_remedy(screen)]
         if "firewalls of both machines let TCP 10090 and UDP 9090 through" in text and "does not answer" in text:
             lines = [Line(each, DISABLE_FIREWALL) for each in MACHINES]
+        elif "Copy the whole code that `sudo ralnode invite` prints" in text:
+            lines = [INVITE]
         elif "`ralnode invite`" in text and "If its address has changed" not in text:
             lines = [INVITE, JOIN]
         for line in lines:
