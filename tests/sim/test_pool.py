@@ -159,6 +159,22 @@ def test_a_machine_that_replaces_another_takes_over_its_share_and_moves_nothing_
     assert share <= moved_mib(c) - before <= 1.05 * share
 
 
+def test_a_machine_that_joins_after_a_repair_does_not_wait_for_the_dead_one_again(light_parts: Parts) -> None:
+    c = pool(light_parts, 400, 400, 400)
+    fill(c, "n0", 10, 20)
+    c.settle()
+    dead = c["n1"].engine.me.id
+    c.crash("n1")
+    c.run(120)
+    assert dead not in c["n0"].engine.active_plan.holders
+    new = c.join(NodeSpec(400 * MIB))
+    for _ in range(20):
+        c.run(1)
+        plan = new.engine.active_plan
+        assert plan is None or dead not in plan.holders
+    assert new.engine.active_plan.digest == c["n0"].engine.active_plan.digest
+
+
 # --- members that spoil it ------------------------------------------------------------------------------------------
 
 

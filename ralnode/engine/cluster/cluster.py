@@ -124,6 +124,7 @@ class Cluster:
         if before is member.liveness:
             return
         self._observe_presence(member.id, now)
+        self._adopt_drops()
         state.cached_machines = None
         if member.liveness not in LIVE:
             state.failed_syncs.clear(member.id)
@@ -153,6 +154,13 @@ class Cluster:
         """Tell `Eligibility` whether a node is present. A node that is cut off counts as dead."""
         liveness = Liveness.DEAD if node in self._state.cut_off else self._state.membership.liveness(node)
         self._state.eligibility.observe(node, liveness, now)
+
+    def _adopt_drops(self) -> None:
+        """Tell `Eligibility` which absent nodes the live peers plan without."""
+        state = self._state
+        for info in map(state.node_records.node_info, state.membership.live_others()):
+            if info is not None and info.dropped:
+                state.eligibility.adopt_drops(info.dropped)
 
     def _review_reachability(self, now: Instant) -> None:
         """Publish which peers this node cannot reach, and plan again if that changes which nodes are cut off."""
@@ -429,6 +437,7 @@ class Cluster:
             if info is not None and state.membership.is_live(node):
                 state.losses.reported(node, info.report.nowhere_count, now)
         if merged.nodes:
+            self._adopt_drops()
             state.cached_machines = None
             self.compare_plans(now)
             state.wake_releaser(now)

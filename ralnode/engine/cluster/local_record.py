@@ -29,7 +29,7 @@ from ralnode.engine.cluster.laptops import LaptopReporter
 from ralnode.engine.cluster.membership import LIVE
 from ralnode.engine.cluster.problem_records import bounded, merge
 from ralnode.engine.cluster.record_schedule import published_free_bytes
-from ralnode.engine.cluster.signed_records import UNREACHABLE_MAX
+from ralnode.engine.cluster.signed_records import DROPPED_ID_BYTES, DROPPED_MAX, UNREACHABLE_MAX
 from ralnode.engine.health.headline import listed
 from ralnode.engine.health.pool_status import CHECKING_FILES, DRAINED
 from ralnode.engine.health.replica_reports import DISK_FULL, FULL, ReplicaReports, ReplicaSummary
@@ -84,6 +84,7 @@ class LocalRecord:
             ),
             activity=self._activity(),
             unreachable=self.unreachable(),
+            dropped=self._dropped(),
             disk_total_bytes=state.usage.disk_total_bytes,
             disk_free_bytes=published_free_bytes(state.me, state.usage),
         )
@@ -111,6 +112,11 @@ class LocalRecord:
 
     def unreachable(self) -> tuple[NodeId, ...]:
         return tuple(sorted(self._state.failed_syncs.lasting())[:UNREACHABLE_MAX])
+
+    def _dropped(self) -> tuple[bytes, ...]:
+        state = self._state
+        members = [node for node in state.eligibility.dropped() if state.node(node) is not None]
+        return tuple(node[:DROPPED_ID_BYTES] for node in members[:DROPPED_MAX])
 
     def problems(self) -> Iterator[Problem]:
         """Yield what is wrong with this node's disk and with its connections."""

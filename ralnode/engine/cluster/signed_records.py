@@ -37,6 +37,8 @@ SHORT_TEXT_BYTES_MAX: Final = 256
 FORGOTTEN_MAX: Final = 32
 UNREACHABLE_MAX: Final = 8
 """A node that cannot reach more peers than this has a fault of its own."""
+DROPPED_MAX: Final = 8
+DROPPED_ID_BYTES: Final = 8
 _SUMS_MAX: Final = 16
 _FILES_MAX: Final = 20
 _ABSENCE_MS_MAX: Final = ABSENCE_DAYS_MAX * 86_400_000 + CLOCK_AHEAD_MS_MAX
@@ -160,6 +162,7 @@ def _read(version: int, author: NodeId, clock: int, items: list[Any]) -> tuple[R
 def _pack(record: Record) -> list[Any]:
     info, report = record.info, record.info.report
     by_hand = [True] if info.is_run_by_hand else []
+    dropped = [list(info.dropped)] if info.dropped else []
     return [
         info.name,
         info.capacity_bytes,
@@ -175,7 +178,7 @@ def _pack(record: Record) -> list[Any]:
         info.away_until_ms,
         info.gateway_port,
         [info.disk_total_bytes, info.disk_free_bytes, info.started_unix_ms, info.copied_unix_ms, *by_hand],
-        [info.room_bytes, info.copy_bytes, info.cache_bytes, info.replaces, info.upload_bytes],
+        [info.room_bytes, info.copy_bytes, info.cache_bytes, info.replaces, info.upload_bytes, *dropped],
         [
             report.digest, report.planned_count, report.planned_bytes, report.missing_count, report.missing_bytes,
             report.nowhere_count, list(report.sums), list(report.missing_files), report.nowhere_files,
@@ -205,6 +208,7 @@ def _read_node(author: NodeId, clock: int, items: list[Any]) -> Record:
     draining, away, gateway, machine, blocks, report, forgotten, sharing = items[14:22]
     total, free, started, copied = fields.array(machine, "the machine", 4)[:4]
     room, copies, cache, replaces, uploads = [*fields.array(blocks, "the room", 4), 0][:5]
+    dropped = fields.array(blocks[5], "the dropped nodes", 0, DROPPED_MAX) if blocks[5:] else ()
     host, boot_id = fields.array(items[24], "the host", 2)[:2] if items[24:] else ("", "")
     unreachable = fields.array(items[25], "the unreachable nodes", 0, UNREACHABLE_MAX) if items[25:] else ()
     laptop = _read_laptop(items[26]) if items[26:] and items[26] is not None else None
@@ -239,6 +243,7 @@ def _read_node(author: NodeId, clock: int, items: list[Any]) -> Record:
         unreachable=tuple(fields.binary(node, "a node", NODE_ID_BYTES, NODE_ID_BYTES) for node in unreachable),
         laptop=laptop,
         is_run_by_hand=len(machine) > 4 and machine[4] is True,
+        dropped=tuple(fields.binary(each, "a dropped node", DROPPED_ID_BYTES, DROPPED_ID_BYTES) for each in dropped),
     )
     return Record(
         info,

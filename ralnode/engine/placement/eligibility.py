@@ -38,13 +38,29 @@ class Eligibility:
         self.grace_seconds = grace_seconds
         self.grace_last_copy_seconds = min(grace_last_copy_seconds, grace_seconds)
         self._absent: dict[NodeId, _Absence] = {}
+        self._seen: set[NodeId] = set()
+        """The nodes that have been present since this node started."""
 
     def observe(self, node: NodeId, liveness: Liveness, now: Instant) -> None:
         """Record a node's liveness. A suspect node is not absent; a node not heard from since this node started is."""
         if liveness in (Liveness.ALIVE, Liveness.SUSPECT):
             self._absent.pop(node, None)
+            self._seen.add(node)
         elif node != self.me:
             self._absent.setdefault(node, _Absence(now.seconds))
+
+    def dropped(self) -> list[NodeId]:
+        """Return the absent nodes whose share has moved to others, sorted by id."""
+        return sorted(node for node, absence in self._absent.items() if absence.is_over)
+
+    def adopt_drops(self, id_prefixes: tuple[bytes, ...]) -> None:
+        """Drop the nodes that a live peer has dropped, unless this node has seen them since its start.
+
+        A node that joins or returns cannot know for how long they have been absent, and would wait for them anew.
+        """
+        for node, absence in self._absent.items():
+            if node not in self._seen and node.startswith(id_prefixes):
+                absence.is_over = True
 
     def waited(self, now: Instant) -> Mapping[NodeId, int]:
         """Return how long each node has been absent, for `resume` to take after a restart.
