@@ -48,6 +48,11 @@ install_release_tools() { # what any test needs beside the basic tools
     done
 }
 
+install_qemu() { # the virtual machine in which Linux's own SMB client runs
+    install_packages 'busybox-static cpio qemu-system-x86'
+    [ -d "$tools/linux" ] || attempt "Debian's kernel" "apt-get and its package lists" unpack_kernel
+}
+
 install_s3_peer() { # the program beside which the benchmark of S3 runs
     has garage || attempt Garage micromamba from_conda garage garage=2.2.0
 }
@@ -125,6 +130,13 @@ unpack_moosefs() ( # Installing Debian's packages would add an account and servi
     apt-get download moosefs-master moosefs-chunkserver moosefs-client || exit
     for package in *.deb; do dpkg-deb --extract "$package" tree || exit; done
     mv tree "$tools/moosefs"
+)
+
+unpack_kernel() ( # Installing Debian's package would change how this machine boots.
+    scratch=$(mktemp -d "$tools/linux.XXXXXX") && cd "$scratch" || exit
+    trap 'rm -rf "$scratch"' EXIT
+    apt-get download "$(apt-cache depends linux-image-amd64 | sed -n 's/.*Depends: \(linux-image-[0-9].*\)/\1/p')" &&
+        dpkg-deb --extract linux-image-*.deb tree && mv tree "$tools/linux"
 )
 
 install_helia() (

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from ralnode.files.write.write_path import WritePath
     from ralnode.identity.data_dir import DataDir
     from ralnode.identity.identity import NodeIdentity
+    from ralnode.internal.jobs import Job
     from ralnode.namespace.service.database import NamespaceDb
     from ralnode.namespace.service.folder_dags import FolderDags
     from ralnode.namespace.write.add_rules import AddOutcome
@@ -129,6 +130,10 @@ class NodeExtension:
 
     def problems(self) -> Iterable[Problem]:
         """Return problems for this node's record. The node asks every second and for every status, so do no IO."""
+        return ()
+
+    def jobs(self) -> Iterable[Job] | None:
+        """Return the jobs that this extension does on this machine, without IO, or None while they are not known."""
         return ()
 
     async def open_contents(self) -> Iterable[Root]:

@@ -3,6 +3,8 @@
 # Once it has printed "ready", `FOLDER/NAME COMMAND` runs a shell command there as the user `owner`, who may use sudo and has
 # the executable and the package from dist/ in their home. Each /24 is a site, and only WireGuard's port passes between sites.
 # Each machine has a second file system at /mnt/disk1. `FOLDER/reboot NAME` shuts a machine down and boots it again.
+# `FOLDER/cut NAME` cuts its power, and `FOLDER/boot NAME` switches it on again. `FOLDER/switch COMMAND` runs a shell command
+# in the network between the machines, which has a bridge for each site and the device to-NAME for each machine's cable.
 # RALNODE_SUITE=bookworm boots Debian 12 instead. RALNODE_LAB_BARE=yes leaves out all programs beyond the base system.
 set -eu
 cd "$(dirname "$0")/../.."
@@ -82,14 +84,21 @@ for machine in "$@"; do
     switch_on "${machine%=*}"
 done
 mkfifo "$place/reboots" "$place/rebooted"
-printf '#!/bin/sh\necho "$1" >%s/reboots\nexec timeout %s cat %s/rebooted\n' "$place" "$patience" "$place" >"$entrances/reboot"
-chmod +x "$entrances/reboot"
+for action in reboot cut boot; do
+    printf '#!/bin/sh\necho %s "$1" >%s/reboots\nexec timeout %s cat %s/rebooted\n' $action "$place" "$patience" "$place" \
+        >"$entrances/$action"
+done
+printf '#!/bin/sh\nexec nsenter -t %s -n sh -c "$*"\n' $$ >"$entrances/switch"
+chmod +x "$entrances/reboot" "$entrances/cut" "$entrances/boot" "$entrances/switch"
 echo ready
-while read -r rebooting <&3; do
-    former=$(cat "$place/$rebooting.pid")
-    on "$former" systemctl poweroff 2>/dev/null || true
+while read -r action machine <&3; do
+    former=$(cat "$place/$machine.pid")
+    case $action in
+    reboot) on "$former" systemctl poweroff 2>/dev/null || true ;;
+    cut) ip link set "to-$machine" down && kill -9 "$former" ;; # the cable first, so that no connection is closed in order
+    esac
     until_true "$patience" gone "$former"
     machines=$(echo "$machines " | sed "s/ $former / /")
-    switch_on "$rebooting" >/dev/null 3<&-
+    [ "$action" = cut ] || switch_on "$machine" >/dev/null 3<&-
     : >"$place/rebooted"
 done 3<>"$place/reboots"

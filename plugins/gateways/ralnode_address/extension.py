@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from functools import cached_property
 from typing import Final, cast
@@ -12,6 +12,7 @@ from ralnode.api.problems import ADDRESS_FAILING, Problem
 from ralnode.control.access import ControlAccess
 from ralnode.dag.cid import peer_id
 from ralnode.internal.extension import NodeExtension, override
+from ralnode.internal.jobs import LEASE, Job
 from ralnode.status.text import with_remarks
 from ralnode_address import changes
 from ralnode_address.authority import fingerprint_of
@@ -153,6 +154,10 @@ class AddressExtension(NodeExtension):
             return status
         remarks = [NO_STANDBY] if self.keeper.rivals.lacks_standby() else []
         return replace(with_remarks(status, remarks), pool_url=url)
+
+    @override
+    def jobs(self) -> Iterable[Job]:
+        return [Job(LEASE)] if self.keeper.lease.has_reported else []
 
     def is_drive_served(self) -> bool:
         """Implement `DriveElection`."""

@@ -16,6 +16,8 @@ from ralnode.api import ClusterStatus, Health, NodeCommand
 from ralnode.api.problems import Problem
 from ralnode.api.safety import is_safe
 from ralnode.internal.extension import NodeAccess, NodeExtension, override
+from ralnode.internal.jobs import Job, watch_job
+from ralnode.localfs.walk import text_of
 from ralnode_watch.left_out_handler import LeftOutParams, left_out
 from ralnode_watch.model import FolderState
 from ralnode_watch.originals import OriginalsParams, watched_originals
@@ -63,6 +65,20 @@ class WatchExtension(NodeExtension):
             if watcher not in self._alarms or self._alarms[watcher][0].left_out is not state.left_out:
                 self._alarms[watcher] = (state, list(alarms_of(watcher, state)))
             yield from problems_of(watcher, state, self._alarms[watcher][1])
+
+    @override
+    def jobs(self) -> Iterable[Job]:
+        return [
+            watch_job(
+                text_of(str(watcher.folder.path)),
+                watcher.folder.to,
+                [text_of(pattern) for pattern in watcher.folder.excludes],
+                has_hidden=watcher.folder.includes_hidden,
+                has_private_keys=watcher.files.privacy.includes_private_keys,
+                has_other_users=watcher.files.privacy.includes_other_users,
+            )
+            for watcher in self._stopped or self.node.watchers
+        ]
 
     @override
     def amend_status(self, status: ClusterStatus) -> ClusterStatus:

@@ -17,6 +17,7 @@ from typing import Final
 from ralnode.api import LocalError, PeerError
 from ralnode.api.limits import RESERVED_PREFIX
 from ralnode.control.protocol.jsonable import from_jsonable, to_jsonable
+from ralnode.internal.jobs import Job
 from ralnode_offsite.folder_settings import SCRIPT_NAME, parse_script
 
 HOUSEHOLD_NAME: Final = f"{RESERVED_PREFIX}household.json"
@@ -105,6 +106,8 @@ class SavedMachine:
     """The folder of each share that `ralnode smb add` made, by the share's name."""
     setup: LocalSetup | None = None
     """None if the node did not report its setup, because it was offline or too old."""
+    jobs: tuple[Job, ...] = ()
+    """The jobs in the pool's record, which are known for an offline machine too. Releases up to 0.6.0 record none."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,6 +4,8 @@ to the status. It also answers the control command `offsite`, which reads and ch
 
 from __future__ import annotations
 
+import asyncio
+import os
 import time
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
@@ -19,6 +21,8 @@ from ralnode.api.offsite import OffsiteStatus
 from ralnode.control.streams import Route
 from ralnode.core.clock import clock
 from ralnode.internal.extension import NodeAccess, NodeExtension, override
+from ralnode.internal.jobs import OFFSITE, Job
+from ralnode.internal.system.layout import Layout
 from ralnode.util.ticks import next_tick
 from ralnode_offsite import household_commands, known_snapshots, pool_ids
 from ralnode_offsite.record import OWNER, REPORT_SECONDS, cached_record, load_record, recorded_run, with_offsite
@@ -120,13 +124,26 @@ class OffsiteExtension(NodeExtension):
         *household_commands.COMMANDS,
     )
 
+    def __init__(self, node: NodeAccess) -> None:
+        super().__init__(node)
+        self._has_timer: bool | None = None
+
+    @override
+    def jobs(self) -> Iterable[Job] | None:
+        if self._has_timer is None:
+            return None
+        return [Job(OFFSITE)] if self._has_timer else []
+
     @override
     def routes(self) -> Iterable[StarletteRoute]:
         return [StarletteRoute(ROUTE, Route(partial(receive, self.node), reads_body=True), methods=["POST"])]
 
     @override
     async def run(self) -> None:
+        layout = Layout()
+        is_main_service = self.node.config.path == layout.config  # the nightly unit uses no other node
         while True:
+            self._has_timer = is_main_service and await asyncio.to_thread(os.path.lexists, layout.offsite_timer_link)
             with suppress(RalnodeError):  # while the namespace cannot be read, the last value stays
                 values = await load_record(self.node)
                 await end_silent_run(self.node, values, time.monotonic())

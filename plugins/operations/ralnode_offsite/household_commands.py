@@ -10,6 +10,7 @@ import asyncio
 import os
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Final, cast
 
 from ralnode.access.keys import SCOPES
@@ -35,6 +36,7 @@ from ralnode.control.commands.users import refresh_page
 from ralnode.control.protocol.jsonable import from_jsonable
 from ralnode.control.protocol.links import ListLinksParams
 from ralnode.control.protocol.socket_path import node_socket
+from ralnode.internal.jobs import read_jobs_to_repeat
 from ralnode.internal.system.mount_units import enabled_mounts
 from ralnode.localfs.walk import text_of
 from ralnode.namespace.model.users import user_grant
@@ -114,6 +116,7 @@ async def _saved_machine(node: ControlAccess, machine: NodeStatus) -> SavedMachi
         serves_smb=node_id in await node.api.pool_settings(KEYS_OWNER),
         shares={share.name: share.folder for share in shares.values() if share.node == node_id},
         setup=setup,
+        jobs=tuple(await node.namespace.read(partial(read_jobs_to_repeat, node=bytes.fromhex(node_id)))),
     )
 
 

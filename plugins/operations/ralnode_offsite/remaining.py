@@ -12,6 +12,17 @@ from typing import Final
 from ralnode.cli.advice import as_typed
 from ralnode.core.clock import clock
 from ralnode.core.plugins.planners import DEFAULT_PLANNER
+from ralnode.internal.jobs import (
+    MOUNT,
+    OFFSITE,
+    SMB_SHARE,
+    SMB_USERS,
+    WATCH,
+    Job,
+    describe_steps,
+    spell_command,
+    watch_job,
+)
 from ralnode_offsite.configuration import Configuration, Household, LocalSetup, SavedMachine, SavedWatch
 from ralnode_offsite.variables import SetupFiles
 
@@ -50,42 +61,52 @@ def _machine_steps(machine: SavedMachine, settings: Mapping[str, Mapping[str, in
         yield f"join as a laptop: {_command('join', 'CODE', '--no-storage')}"
     if machine.zone:
         yield f'set zone = "{machine.zone}" in ralnode.toml.'
-    if machine.serves_smb:
-        enable = as_typed("ralnode smb enable", needs_root=True)
-        yield f"serve SMB, which works for each user after one sign-in on the page: {enable}"
-    for name, folder in machine.shares.items():
-        # The pool does not know which shares were for Time Machine, but their folders have these two settings.
-        own, hint = settings.get(folder, {}), ""
-        if own.get("keep_seconds") == 0 and own.get("quota_bytes"):
-            hint = f", with `--time-machine --quota={own['quota_bytes']}B` if it held a Mac's backups"
-        add = _command("smb add", folder or "/", f"--name={name}", "--user=ACCOUNT", needs_root=True)
-        yield f"add a share{hint}: {add}"
+    recorded = [job for job in machine.jobs if job.kind != OFFSITE]  # `_timer_step` covers that
+    yield from describe_steps(recorded, as_typed)
+    yield from _unrecorded_steps(machine, settings)
     if machine.setup is None:
-        yield "check for watched folders, mounts and keys of its page. It did not report them to the snapshot."
-    else:
-        yield from _setup_steps(machine.setup)
-
-
-def _setup_steps(setup: LocalSetup) -> Iterator[str]:
-    for watch in setup.watches:
-        yield f"watch a folder: {_watch_command(watch)}"
-    for unit, mount_point in setup.mounts.items():
-        if not unit.startswith("ralnode-smb"):  # `ralnode smb` makes its own mounts
-            yield f"make the unit {unit}, which mounted {mount_point}. See: ralnode mount --help"
-    for name, scopes in setup.page_keys.items():
+        unknown = "keys of its page" if machine.jobs else "watched folders, mounts and keys of its page"
+        yield f"check for {unknown}. It did not report them to the snapshot."
+        return
+    for name, scopes in machine.setup.page_keys.items():
         yield f"add a key of its page: {_command('key add', name, *(f'--scope={each}' for each in scopes))}"
-    for where, folder in setup.lists.items():
+    for where, folder in machine.setup.lists.items():
         yield f"follow the list {where} into {folder}."
 
 
-def _watch_command(watch: SavedWatch) -> str:
-    flags = {
-        "--no-hidden": not watch.includes_hidden,
-        "--private-keys": watch.includes_private_keys,
-        "--other-users": watch.includes_other_users,
-    }
-    options = [f"--to={watch.to or '/'}", *(f"--exclude={pattern}" for pattern in watch.excludes)]
-    return _command("watch add", watch.path, *options, *(flag for flag, is_set in flags.items() if is_set))
+def _unrecorded_steps(machine: SavedMachine, settings: Mapping[str, Mapping[str, int]]) -> Iterator[str]:
+    """Yield the steps for what the pool's record of jobs lacked, as it does for a machine of release 0.6.0."""
+    recorded = {(job.kind, job.name or job.subject) for job in machine.jobs}
+    if machine.serves_smb and (SMB_USERS, "") not in recorded:
+        yield from describe_steps([Job(SMB_USERS)], as_typed)
+    for name, folder in machine.shares.items():
+        if (SMB_SHARE, name) not in recorded:
+            yield _share_step(name, folder, settings.get(folder, {}))
+    setup = machine.setup or LocalSetup()
+    yield from describe_steps([_as_job(each) for each in setup.watches if (WATCH, each.path) not in recorded], as_typed)
+    for unit, mount_point in setup.mounts.items():
+        if not unit.startswith("ralnode-smb") and (MOUNT, unit) not in recorded:  # `ralnode smb` makes its own mounts
+            yield f"make the unit {unit}, which mounted {mount_point}. See: ralnode mount --help"
+
+
+def _share_step(name: str, folder: str, settings: Mapping[str, int]) -> str:
+    hint = ""
+    if settings.get("keep_seconds") == 0 and settings.get("quota_bytes"):  # a folder for Time Machine has both
+        hint = f", with `--time-machine --quota={settings['quota_bytes']}B` if it held a Mac's backups"
+    return (
+        f"add a share{hint}: {_command('smb add', folder or '/', f'--name={name}', '--user=ACCOUNT', needs_root=True)}"
+    )
+
+
+def _as_job(watch: SavedWatch) -> Job:
+    return watch_job(
+        watch.path,
+        watch.to,
+        watch.excludes,
+        has_hidden=watch.includes_hidden,
+        has_private_keys=watch.includes_private_keys,
+        has_other_users=watch.includes_other_users,
+    )
 
 
 def _pool_steps(saved: Household) -> Iterator[str]:
@@ -112,6 +133,4 @@ def _link_steps(saved: Household, now_ms: int) -> Iterator[str]:
 
 
 def _command(name: str, argument: str, *options: str, needs_root: bool = False) -> str:
-    """Return a command that is safe to paste into a shell, whatever a user has called a file."""
-    words = [*options, "--", argument] if argument.startswith("-") else [argument, *options]
-    return as_typed(f"ralnode {name} {shlex.join(words)}", needs_root=needs_root)
+    return as_typed(spell_command(name, argument, *options), needs_root=needs_root)

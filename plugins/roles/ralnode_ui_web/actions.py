@@ -390,6 +390,13 @@ def _drained(answer: Mapping[str, Any]) -> str:
     return f"{answer['node']} is being drained. Leave it on until this page says that you can switch it off"
 
 
+def _forgotten(answer: Mapping[str, Any]) -> str:
+    steps = "; ".join(answer.get("steps", ()))
+    return f"{answer['node']} was forgotten" + (
+        steps and f". To have another machine do its jobs, do this there: {steps}"
+    )
+
+
 _DONE: Final[Mapping[str, Callable[[Mapping[str, Any]], str]]] = {
     "remove": lambda answer: (
         f"deleted {answer['path']}{' for good' if not any(answer['keep_seconds']) else '. It is in the trash'}"
@@ -405,7 +412,7 @@ _DONE: Final[Mapping[str, Callable[[Mapping[str, Any]], str]]] = {
     "undrain": _drained,
     "stop": lambda answer: f"{answer['node']} is stopping",
     "restart": lambda answer: f"{answer['node']} is restarting",
-    "forget": lambda answer: f"{answer['node']} was forgotten",
+    "forget": _forgotten,
     "share": lambda answer: f"{READERS_SHORT[answer['readers']]} {answer['unheard']}".strip(),
     "scrub": lambda answer: f"the check of {answer['node']} is {answer['state']}",
     "planner": lambda answer: (

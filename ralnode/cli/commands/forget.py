@@ -7,9 +7,10 @@ from typing import Annotated
 import typer
 
 from ralnode.cli.confirmation import Yes, confirm_change
-from ralnode.cli.console import plain
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
+from ralnode.cli.render.jobs import format_steps
+from ralnode.cli.text import clean
 from ralnode.control.protocol.answers import ForgottenAnswer
 
 
@@ -19,7 +20,7 @@ def command(
     yes: Yes = False,
 ) -> None:
     """The others replace its copies at once if they can, and it disappears from all lists. If it does come back, it is a member again, with
-    everything on its disk.
+    everything on its disk. The output has the commands that set up its shares, watched folders and other jobs elsewhere.
 
     \b
     Examples:
@@ -29,4 +30,9 @@ def command(
     client = node_client(ctx)
     for node in nodes:
         confirm_change(client, "forget", {"node": node}, yes=yes)
-        show(ctx, client.ask(ForgottenAnswer, "forget", {"node": node}), lambda done: plain(f"forgot {done.node}"))
+        show(ctx, client.ask(ForgottenAnswer, "forget", {"node": node}), _format)
+
+
+def _format(answer: ForgottenAnswer) -> str:
+    steps = format_steps("To have another machine do its jobs, do this there:", answer.steps)
+    return "\n".join([f"forgot {clean(answer.node)}", *steps])

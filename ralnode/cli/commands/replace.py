@@ -7,12 +7,12 @@ from __future__ import annotations
 from typing import Annotated
 
 import typer
-from rich.text import Text
 
 from ralnode.cli.advice import with_sudo
 from ralnode.cli.confirmation import OneCopy
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
+from ralnode.cli.render.jobs import format_steps
 from ralnode.cli.text import clean
 from ralnode.control.protocol.answers import ReplacedAnswer
 
@@ -24,6 +24,7 @@ def command(
 ) -> None:
     """It gets the blocks that the old machine had, and nothing else has to move. If the old machine is still on, it hands them over;
     `ralnode status` says when you can switch it off. As with `drain`, the remaining machines must have room for two copies of everything.
+    The output has the commands that set up the old machine's shares, watched folders and other jobs.
 
     \b
     Examples:
@@ -34,16 +35,16 @@ def command(
     show(ctx, node_client(ctx).ask(ReplacedAnswer, "replace", params), _format)
 
 
-def _format(answer: ReplacedAnswer) -> Text:
+def _format(answer: ReplacedAnswer) -> str:
     new, old = clean(answer.node), clean(answer.old)
+    if new == old:
+        old = f"the earlier {old}"
     if answer.was_live:
-        return Text(
-            with_sudo(
-                f"{new} takes over from {old}. Leave {old} on until `ralnode status` says that you can switch it off"
-            )
+        advice = f"Leave {old} on until `ralnode status` says that you can switch it off"
+    else:
+        advice = (
+            "The copies that were there are made again from the other machines, as far as there is room; "
+            "`ralnode status` shows that"
         )
-    return Text(
-        with_sudo(
-            f"{new} takes over from {old}. The copies that were there are made again from the other machines, as far as there is room; `ralnode status` shows that"
-        )
-    )
+    steps = format_steps(f"To take over its jobs too, do this on {new}:", answer.steps)
+    return "\n".join([with_sudo(f"{new} takes over from {old}. {advice}"), *steps])

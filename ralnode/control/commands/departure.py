@@ -11,6 +11,7 @@ import asyncio
 import time
 from collections import Counter
 from dataclasses import asdict
+from functools import partial
 from typing import Final
 
 from ralnode.api import Liveness, NodeId, RefusedError, UnavailableError, Usage
@@ -18,7 +19,7 @@ from ralnode.api.quantities import format_size
 from ralnode.blocks.capacity import refusal
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
-from ralnode.control.commands.lookup import find_node
+from ralnode.control.commands.lookup import find_replaced_node
 from ralnode.control.commands.room_gain import Gain, gain_by_offer
 from ralnode.control.protocol import answers, parameters
 from ralnode.control.protocol.wire import decode_answer, encode
@@ -28,6 +29,7 @@ from ralnode.engine.cluster.hosts import disks_in_use_beside
 from ralnode.engine.placement.plan_scheduler import ActivePlan
 from ralnode.engine.placement.space_offer import estimate_offer, within_disk
 from ralnode.engine.pool_view import PoolView
+from ralnode.internal import jobs
 from ralnode.status.room import RoomBalance, bytes_by_copies
 
 _PLAN_WAIT_SECONDS: Final = 10.0
@@ -107,7 +109,7 @@ async def storage(node: ControlAccess, params: parameters.StorageParams) -> answ
 async def replace(node: ControlAccess, params: parameters.ReplaceParams) -> answers.ReplacedAnswer:
     """Give this node the share of another one, and drain that one if it is online. Raises RefusedError as `drain` does."""
     engine = node.engine
-    old = find_node(engine.nodes(), params.node)
+    old = find_replaced_node(engine, params.node)
     if old.id == engine.me.id:
         raise RefusedError(f"{old.name} cannot replace itself: run this on the new machine. Nothing was changed")
     if engine.me.laptop:
@@ -115,10 +117,13 @@ async def replace(node: ControlAccess, params: parameters.ReplaceParams) -> answ
     if old.laptop:
         raise RefusedError(f"{old.name} is a laptop, and has no copies to take over. Nothing was changed")
     is_live = engine.liveness(old.id) in (Liveness.ALIVE, Liveness.SUSPECT)
+    await node.catch_up.wait_or_go_on()  # a node that has just joined does not have the record of jobs yet
+    old_jobs = await node.namespace.read(partial(jobs.read_jobs_to_repeat, node=old.id))
     if is_live:
         await _drain_replaced(node, old.id, one_copy=params.one_copy)
     await node.admin.take_over(old.id)
-    return answers.ReplacedAnswer(engine.me.name, old.name, cid.peer_id(old.id), is_live)
+    steps = tuple(jobs.describe_steps(old_jobs))
+    return answers.ReplacedAnswer(engine.me.name, old.name, cid.peer_id(old.id), is_live, steps)
 
 
 async def _drain_replaced(node: ControlAccess, old: NodeId, *, one_copy: bool) -> None:

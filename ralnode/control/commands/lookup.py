@@ -41,5 +41,13 @@ def find_dead_node(engine: PoolView, name_or_id: str) -> NodeInfo:
     return found
 
 
+def find_replaced_node(engine: PoolView, name_or_id: str) -> NodeInfo:
+    """Find the node that this one should replace. Of several with one name, a dead one comes first, and this one last."""
+    nodes = engine.nodes()
+    others = [node for node in nodes if node.id != engine.me.id and node.name == name_or_id]
+    dead = [node for node in others if engine.liveness(node.id) in (Liveness.DEAD, Liveness.LEFT)]
+    return find_node(dead or others or nodes, name_or_id)
+
+
 def _quoted(name_or_id: str) -> str:
     return repr(name_or_id if len(name_or_id) <= _QUOTED_CHARS_MAX else name_or_id[:_QUOTED_CHARS_MAX] + "…")

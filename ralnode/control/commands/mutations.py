@@ -6,7 +6,9 @@ from __future__ import annotations
 
 import asyncio
 import os
+from contextlib import suppress
 from dataclasses import asdict
+from functools import partial
 from typing import Final, Protocol
 
 from ralnode.api import (
@@ -15,6 +17,7 @@ from ralnode.api import (
     ManagedUi,
     NodeInfo,
     NotFoundError,
+    RalnodeError,
     RefusedError,
     Ui,
     UnavailableError,
@@ -31,6 +34,7 @@ from ralnode.engine.health.headline import listed
 from ralnode.engine.pool_view import PoolView
 from ralnode.identity.identity import SECRET_BYTES
 from ralnode.identity.join_code import JoinCode
+from ralnode.internal import jobs
 from ralnode.util.optional import offers
 
 NO_PAGE: Final = "this node has no status page with sign-in; see [use] ui in the configuration"
@@ -63,8 +67,12 @@ async def stop(node: ControlAccess, params: parameters.StopParams) -> answers.St
 async def forget(node: ControlAccess, params: parameters.NodeParams) -> answers.ForgottenAnswer:
     """Remove a dead node from the cluster. Raise RefusedError if it is online."""
     found = find_dead_node(node.engine, params.node)
+    own_jobs = await node.namespace.read(partial(jobs.read_jobs_to_repeat, node=found.id))
     await node.admin.forget(found.id)
-    return answers.ForgottenAnswer(found.name, cid.peer_id(found.id))
+    if own_jobs:
+        with suppress(RalnodeError):  # nothing shows the jobs of a node that is no member
+            await node.namespace.remove(partial(jobs.write_jobs, node=found.id, jobs=()))
+    return answers.ForgottenAnswer(found.name, cid.peer_id(found.id), tuple(jobs.describe_steps(own_jobs)))
 
 
 @command("share", from_page=True)

@@ -204,6 +204,8 @@ class ReplacedAnswer:
     old_id: str
     was_live: bool
     """Whether the old node was online. It is then being drained, and reports when it can be switched off."""
+    steps: tuple[str, ...] = ()
+    """What to do for each job of the old node, with the command."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -217,6 +219,8 @@ class DoneAnswer:
 class ForgottenAnswer:
     node: str
     id: str
+    steps: tuple[str, ...] = ()
+    """What to do on another machine for each job of the node, with the command."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -67,6 +67,11 @@ class Layout:
         return self.drop_in_dir("ralnode-offsite") / "50-repository.conf"
 
     @property
+    def offsite_timer_link(self) -> Path:
+        """Return the link that exists while the timer of the off-site copy is enabled."""
+        return self.at("/etc/systemd/system/timers.target.wants/ralnode-offsite.timer")
+
+    @property
     def lease_unit(self) -> Path:
         """Return the unit with which root has accepted the pool's IP address; `ralnode address set --ip` writes it."""
         return self.at("/etc/systemd/system/ralnode-address.service")

@@ -35,6 +35,8 @@ class MountUnit:
     is_up: bool
     is_outdated: bool
     """Whether the unit is from 0.3.0 or earlier, and so does not start before the services that use it."""
+    options: tuple[str, ...] = ()
+    """The options of its command, each as one word, without those that choose the node."""
 
 
 def enabled_mounts() -> list[MountUnit]:
@@ -66,7 +68,14 @@ def parse_unit(text: str) -> MountUnit | None:
         Path(socket[1]) if socket else SYSTEM_SOCKET,
         is_up=values["ActiveState"] == "active",
         is_outdated=values["NotifyAccess"] != "all",
+        options=_split_options(command["options"] or ""),
     )
+
+
+def _split_options(text: str) -> tuple[str, ...]:
+    """Split the options as systemd shows them, which is without quotes. A value may have spaces."""
+    words = (re.sub(r"^([a-z-]+) ", r"\1=", each) for each in re.split(r" --(?=[a-z])", text)[1:])
+    return tuple(f"--{word}" for word in words if word.partition("=")[0] not in ("socket", "config", "node"))
 
 
 def _may_be_mount(unit_file: Path) -> bool:

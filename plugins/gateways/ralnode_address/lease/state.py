@@ -31,6 +31,11 @@ class LeaseState:
         return self._report if time.monotonic() - self._reported_at < SILENCE_SECONDS_MAX else LeaseReport()
 
     @property
+    def has_reported(self) -> bool:
+        """Tell whether a unit has reported since the node's start."""
+        return bool(self._report.ip)
+
+    @property
     def lasting_occupant(self) -> str:
         """The MAC address of another device that keeps the address, or ""."""
         return self.report.occupant if time.monotonic() - self._occupied_since >= OCCUPATION_SECONDS else ""

@@ -19,6 +19,7 @@ from ralnode.api import NodeCommand, Root, UnavailableError
 from ralnode.api.problems import Problem
 from ralnode.engine.cluster.features import LARGE_FACTS
 from ralnode.internal.extension import NodeAccess, NodeExtension, override
+from ralnode.internal.jobs import SMB_USERS, Job
 from ralnode.internal.pool_drive import Drive
 from ralnode_command_mount.control_messages import SOCKET_ROUTE, UnstoredAnswer
 from ralnode_command_mount.node.drive import DriveMonitor
@@ -100,6 +101,15 @@ class MountExtension(NodeExtension):
     @override
     def problems(self) -> Iterable[Problem]:
         return [*self.unstored.problems(), *self._units.problems]
+
+    @override
+    def jobs(self) -> Iterable[Job] | None:
+        if self._units.jobs is None:
+            return None
+        if not self._units.serves_smb_users:
+            return self._units.jobs
+        options = ("--encrypt",) if self.drive.requires_encryption else ()
+        return [*self._units.jobs, Job(SMB_USERS, options=options)]
 
     async def describe_drive(self, *, needs_all_addresses: bool) -> Drive:
         """Implement `DriveServer`."""

@@ -13,13 +13,15 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from ralnode.api import ConfigError, LocalError
+from ralnode.api import ConfigError, LocalError, RalnodeError
 from ralnode.api.problems import MOUNT_DOWN, SMB_CLOSED, STRAY_FILES, Problem
 from ralnode.control.protocol.socket_path import node_socket
 from ralnode.internal.extension import NodeAccess
+from ralnode.internal.jobs import Job
 from ralnode.internal.system.mount_units import MountUnit, enabled_mounts
 from ralnode.localfs.walk import text_of
 from ralnode_command_mount.guard import stray_folders
+from ralnode_command_mount.node.jobs import find_jobs
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.state import read_report
 
@@ -29,10 +31,12 @@ GRACE_SECONDS: Final = 30.0
 
 
 class UnitMonitor:
-    """The state of the mounts' units. `problems` is the result of the latest look at them."""
+    """The state of the mounts' units. `problems` and `jobs` are the result of the latest look at them."""
 
     def __init__(self) -> None:
         self.problems: list[Problem] = []
+        self.jobs: list[Job] | None = None
+        self.serves_smb_users = False
         self._down_since: dict[str, float] = {}
         self._was_smb_closed = False
 
@@ -41,7 +45,10 @@ class UnitMonitor:
         try:
             socket = node_socket(None, os.environ, node.data.path)
         except ConfigError:  # the node was started by hand, with --socket
+            self.jobs = []
             return
+        if not Places().has_systemd:
+            self.jobs = []
         has_warned = False
         while True:
             await asyncio.sleep(_POLL_SECONDS)
@@ -49,7 +56,9 @@ class UnitMonitor:
                 units, strays = await asyncio.to_thread(_survey, socket)
                 smb_fault = await asyncio.to_thread(find_smb_fault, Places(), units, socket)
                 self.update(units, strays, time.monotonic(), smb_fault)
-            except (LocalError, OSError) as error:
+                self.serves_smb_users = any(unit.name == Places().pool_unit.name for unit in units)
+                self.jobs = await find_jobs(node, Places(), units)
+            except (RalnodeError, OSError) as error:
                 if not has_warned:
                     node.log_event("warning", f"a mount that is down may go unreported: {error}")
                 has_warned = True

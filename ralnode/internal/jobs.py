@@ -1,0 +1,148 @@
+"""The pool's record of each machine's jobs, and the commands that set a job up again.
+
+A *job* is something that one machine does apart from keeping copies, and that stops with it. Extensions describe their
+jobs, the plugin `ralnode_jobs` records them, and `forget`, `replace` and the off-site copy read them.
+
+Each job is a pool setting without secrets. Any member can write it, so its kind alone decides the command, and its
+arguments are always quoted.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+import shlex
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import Final
+
+from ralnode.access.shares import shares_in
+from ralnode.api import NodeId, PeerError
+from ralnode.control.protocol.jsonable import from_jsonable, to_jsonable
+from ralnode.internal.pool_drive import ADDRESS_OWNER
+from ralnode.namespace.model.pool_settings import VALUE_BYTES_MAX, read_settings, write_settings
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.write.batch import WriteBatch
+
+OWNER: Final = "jobs"
+SMB_USERS: Final = "smb users"
+SMB_SHARE: Final = "smb share"
+WATCH: Final = "watch"
+MOUNT: Final = "mount"
+OFFSITE: Final = "offsite"
+LEASE: Final = "lease"
+_UNIT_NAME: Final = re.compile(r"\w[\w@.:-]*\.service", re.ASCII)
+
+
+@dataclass(frozen=True, slots=True)
+class Job:
+    kind: str
+    subject: str = ""
+    """The command's argument, such as the watched folder."""
+    options: tuple[str, ...] = ()
+    """The command's options, each as one word."""
+    name: str = ""
+    """The name of a share, or of a mount's unit."""
+    is_cut_short: bool = False
+    """Whether the options were left out because they did not fit the record."""
+
+
+def watch_job(
+    path: str, to: str, excludes: Sequence[str], *, has_hidden: bool, has_private_keys: bool, has_other_users: bool
+) -> Job:
+    """Return the job of a watched folder. The flags say which files it includes."""
+    flags = {"--no-hidden": not has_hidden, "--private-keys": has_private_keys, "--other-users": has_other_users}
+    options = [f"--to={to or '/'}", *(f"--exclude={pattern}" for pattern in excludes)]
+    return Job(WATCH, path, (*options, *(flag for flag, is_set in flags.items() if is_set)))
+
+
+def write_jobs(batch: WriteBatch, node: NodeId, jobs: Iterable[Job]) -> None:
+    """Replace the recorded jobs of a node. Only the rows that differ are written."""
+    prefix = f"{node.hex()}."
+    values = map(_encode, jobs)
+    wanted = {prefix + hashlib.sha256(value.encode()).hexdigest()[:16]: value for value in values}
+    stored = {key for key in read_settings(ReadTransaction(batch.table), OWNER) if key.startswith(prefix)}
+    changes: dict[str, str | None] = dict.fromkeys(stored - wanted.keys())
+    changes |= {key: value for key, value in wanted.items() if key not in stored}
+    write_settings(batch, OWNER, changes)
+
+
+def _encode(job: Job) -> str:
+    text = json.dumps(to_jsonable(job))
+    if len(text) <= VALUE_BYTES_MAX:
+        return text
+    shorter = replace(job, options=(), is_cut_short=True)
+    if job.is_cut_short:
+        shorter = Job(job.kind, "FOLDER", is_cut_short=True)
+    return _encode(shorter)
+
+
+def read_jobs(txn: ReadTransaction) -> dict[str, list[Job]]:
+    """Return the recorded jobs by their node's id in hexadecimal. A row that cannot be read is left out."""
+    jobs = defaultdict(list)
+    for key, value in read_settings(txn, OWNER).items():
+        with suppress(ValueError, RecursionError, PeerError):
+            jobs[key.partition(".")[0]].append(from_jsonable(Job, json.loads(value)))
+    return {node: sorted(each, key=lambda job: (job.kind, job.subject, job.name)) for node, each in jobs.items()}
+
+
+def read_jobs_to_repeat(txn: ReadTransaction, node: NodeId) -> list[Job]:
+    """Return a node's jobs as another machine must set them up. Shares and the address may have changed since."""
+    folders = {share.name: share.folder for share in shares_in(txn.table).values() if share.node == node.hex()}
+    address = read_settings(txn, ADDRESS_OWNER)
+    jobs = []
+    for job in read_jobs(txn).get(node.hex(), ()):
+        if job.kind == SMB_SHARE and job.name in folders:
+            jobs.append(replace(job, subject=folders[job.name] or "/"))
+        elif job.kind != LEASE:
+            jobs.append(job)
+        elif address.keys() >= {"name", "ip"}:
+            name = address["name"].partition(":")[0].removesuffix(".local")
+            jobs.append(Job(LEASE, name, (f"--ip={address['ip']}",)))
+    return jobs
+
+
+def _with_sudo_for_root(command: str, *, needs_root: bool = False) -> str:
+    return f"sudo {command}" if needs_root else command
+
+
+def describe_steps(jobs: Iterable[Job], as_typed: Callable[..., str] = _with_sudo_for_root) -> list[str]:
+    """Return a clause for each job that says what to do, and ends with the command. Unknown kinds are named."""
+    steps = []
+    for job in jobs:
+        purpose, command = _describe(job, as_typed)
+        remark = ", with its options, which were too long to record" if job.is_cut_short else ""
+        steps.append(f"{purpose}{remark}: {command}")
+    return steps
+
+
+def _describe(job: Job, as_typed: Callable[..., str]) -> tuple[str, str]:
+    def for_root(command: str) -> str:
+        return as_typed(command, needs_root=True)
+
+    if job.kind == SMB_USERS:
+        enable = shlex.join(["ralnode", "smb", "enable", *job.options])
+        return "serve SMB, which works for each user after one sign-in on the page", for_root(enable)
+    if job.kind == SMB_SHARE:
+        add = spell_command("smb add", job.subject, f"--name={job.name}", *job.options)
+        return "add a share, once its Unix account exists", for_root(add)
+    if job.kind == WATCH:
+        return "watch a folder", as_typed(spell_command("watch add", job.subject, *job.options))
+    if job.kind == MOUNT and _UNIT_NAME.fullmatch(job.name):
+        mount = for_root(spell_command("mount", job.subject, *job.options, "--unit"))
+        save = for_root(f"tee /etc/systemd/system/{job.name}")
+        return "mount the pool", f"{mount} | {save} && {for_root(f'systemctl enable --now {job.name}')}"
+    if job.kind == OFFSITE:
+        return "make the off-site copy, with the same repository", for_root("ralnode offsite setup REPOSITORY")
+    if job.kind == LEASE:
+        return "stand by for the pool's IP address", for_root(spell_command("address set", job.subject, *job.options))
+    return "repeat a job for which this release has no command", repr(f"{job.kind} {job.subject} {job.name}".strip())
+
+
+def spell_command(name: str, argument: str, *options: str) -> str:
+    """Return a command of ralnode that is safe to paste into a shell, whatever a user has called a file."""
+    words = [*options, "--", argument] if argument.startswith("-") else [argument, *options]
+    return f"ralnode {name} {shlex.join(words)}"
