@@ -79,6 +79,7 @@ set_up() { # NEED
     release-tools) install_release_tools ;;
     bench-peers) install_s3_peer && install_mount_peers ;;
     debootstrap) install_packages debootstrap ;;
+    qemu) install_qemu ;;
     build) build_unless_current dist build_all ;;
     arm64-build) build_unless_current dist/arm64 build_arm64 ;;
     *) refuse "parts.toml names an unknown set-up: $1" ;;
