@@ -3,8 +3,8 @@
 A *job* is something that one machine does apart from keeping copies, and that stops with it. Extensions describe their
 jobs, the plugin `ralnode_jobs` records them, and `forget`, `replace` and the off-site copy read them.
 
-Each job is a pool setting without secrets. Any member can write it, so its kind alone decides the command, and its
-arguments are always quoted.
+Each job is a pool setting without secrets. Any member can write it, so its kind alone decides the command and the
+options that it may have, and its arguments are always quoted.
 """
 
 from __future__ import annotations
@@ -34,7 +34,14 @@ WATCH: Final = "watch"
 MOUNT: Final = "mount"
 OFFSITE: Final = "offsite"
 LEASE: Final = "lease"
-_UNIT_NAME: Final = re.compile(r"\w[\w@.:-]*\.service", re.ASCII)
+_OPTIONS: Final = {
+    SMB_USERS: "--encrypt",
+    SMB_SHARE: "--user --time-machine --quota",
+    WATCH: "--to --exclude --no-hidden --private-keys --other-users",
+    MOUNT: "--folder --read-only --all-users --shared --uid --gid --umask --hard-links",
+    OFFSITE: "",
+    LEASE: "--ip",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +53,7 @@ class Job:
     """The command's options, each as one word."""
     name: str = ""
     """The name of a share, or of a mount's unit."""
-    is_cut_short: bool = False
+    lacks_options: bool = False
     """Whether the options were left out because they did not fit the record."""
 
 
@@ -74,9 +81,9 @@ def _encode(job: Job) -> str:
     text = json.dumps(to_jsonable(job))
     if len(text) <= VALUE_BYTES_MAX:
         return text
-    shorter = replace(job, options=(), is_cut_short=True)
-    if job.is_cut_short:
-        shorter = Job(job.kind, "FOLDER", is_cut_short=True)
+    shorter = replace(job, options=(), lacks_options=True)
+    if job.lacks_options:
+        shorter = Job(job.kind, "FOLDER", lacks_options=True)
     return _encode(shorter)
 
 
@@ -114,7 +121,7 @@ def describe_steps(jobs: Iterable[Job], as_typed: Callable[..., str] = _with_sud
     steps = []
     for job in jobs:
         purpose, command = _describe(job, as_typed)
-        remark = ", with its options, which were too long to record" if job.is_cut_short else ""
+        remark = ", with its options, which were too long to record" if job.lacks_options else ""
         steps.append(f"{purpose}{remark}: {command}")
     return steps
 
@@ -123,6 +130,11 @@ def _describe(job: Job, as_typed: Callable[..., str]) -> tuple[str, str]:
     def for_root(command: str) -> str:
         return as_typed(command, needs_root=True)
 
+    known_options = _OPTIONS.get(job.kind, "").split()
+    if job.kind not in _OPTIONS or any(option.partition("=")[0] not in known_options for option in job.options):
+        return "repeat a job for which this release has no command", repr(
+            " ".join([job.kind, job.subject, *job.options])
+        )
     if job.kind == SMB_USERS:
         enable = shlex.join(["ralnode", "smb", "enable", *job.options])
         return "serve SMB, which works for each user after one sign-in on the page", for_root(enable)
@@ -131,15 +143,20 @@ def _describe(job: Job, as_typed: Callable[..., str]) -> tuple[str, str]:
         return "add a share, once its Unix account exists", for_root(add)
     if job.kind == WATCH:
         return "watch a folder", as_typed(spell_command("watch add", job.subject, *job.options))
-    if job.kind == MOUNT and _UNIT_NAME.fullmatch(job.name):
+    if job.kind == MOUNT:
+        unit = _own_unit_name(job.name)
         mount = for_root(spell_command("mount", job.subject, *job.options, "--unit"))
-        save = for_root(f"tee /etc/systemd/system/{job.name}")
-        return "mount the pool", f"{mount} | {save} && {for_root(f'systemctl enable --now {job.name}')}"
+        save = for_root(f"tee /etc/systemd/system/{unit}")
+        return "mount the pool", f"{mount} | {save} && {for_root(f'systemctl enable --now {unit}')}"
     if job.kind == OFFSITE:
         return "make the off-site copy, with the same repository", for_root("ralnode offsite setup REPOSITORY")
-    if job.kind == LEASE:
-        return "stand by for the pool's IP address", for_root(spell_command("address set", job.subject, *job.options))
-    return "repeat a job for which this release has no command", repr(f"{job.kind} {job.subject} {job.name}".strip())
+    return "stand by for the pool's IP address", for_root(spell_command("address set", job.subject, *job.options))
+
+
+def _own_unit_name(name: str) -> str:
+    """Return a name for a mount's unit that needs no quotes, and that cannot replace the unit of another program."""
+    stem = re.sub(r"[^A-Za-z0-9_-]", "_", name.removesuffix(".service").removeprefix("ralnode-"))
+    return f"ralnode-{stem}.service"
 
 
 def spell_command(name: str, argument: str, *options: str) -> str:

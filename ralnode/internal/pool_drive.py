@@ -17,7 +17,7 @@ ADDRESS_OWNER: Final = "address"
 class Drive:
     """One machine's ability to serve the drive."""
 
-    is_in_pool: bool = False
+    pool_has_smb: bool = False
     """Whether any member of the pool has SMB enabled for the users."""
     closed_because: str = ""
     """The reason why this machine's shares are not open, with the remedy. It is empty while they are open."""

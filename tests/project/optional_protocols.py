@@ -39,12 +39,15 @@ from ralnode.internal.entrances.repeated_uploads import FollowsUploads, ReadsLat
 from ralnode.internal.entrances.reverse_proxy import ProxyHeaders
 from ralnode.internal.entrances.small_reads import ReadsSmallBlocks, ReadsSmallFiles
 from ralnode.internal.extension import Importer
+from ralnode.internal.pool_drive import DriveElection, DriveServer
 from ralnode.node.api import Api, Peers
 from ralnode.node.node import Node
 from ralnode.node.waiting_tree import WaitingTree
 from ralnode.testing.memory_storage import MemoryStorage
 from ralnode.util.planner_flags import NeedsFiles, NeedsGroupBytes, RanksByHost, ReusesPlans
 from ralnode.util.stored_mode import HasMode
+from ralnode_address.extension import AddressExtension
+from ralnode_command_mount.node.extension import MountExtension
 from ralnode_gateway_ipfs.server import IpfsGateway
 from ralnode_gateway_libp2p.gateway import Libp2pGateway
 from ralnode_gateway_s3.server import S3Gateway
@@ -112,7 +115,13 @@ def check_gateways(ipfs: IpfsGateway, libp2p: Libp2pGateway, s3: S3Gateway, webd
     Implements[BlockSource](libp2p)
     Implements[Door](s3)
     Implements[Door](webdav)
+    Implements[AddressUser](s3)
     Implements[AddressUser](webdav)
+
+
+def check_drive(mount: MountExtension, address: AddressExtension) -> None:
+    Implements[DriveServer](mount)
+    Implements[DriveElection](address)
 
 
 def check_page(page: WebUi, app: ProxyHeaders) -> None:

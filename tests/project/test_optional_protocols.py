@@ -39,6 +39,7 @@ MOUNT_FIELDS = {
     "first_index": "Borrow",
     "is_repeated": "Link Make Remove Rename",
     "kept_bytes": "Commit",
+    "mount": "Hello Report",
     "new_bytes": "Reserve",
     "new_path": "Link Rename",
     "offset": "Read",

@@ -282,7 +282,7 @@ def _format_address(answer: AddressAnswer) -> str:
         lines.append("Warning: no machine answers for the name now.")
     elif sum(not each.obstacle for each in answer.machines) < 2:
         lines.append("Warning: no other machine can take over, so the address fails with that machine.")
-    elif all(each.shortcomings for each in answer.machines if not (each.is_holder or each.obstacle)):
+    elif not any(each.is_standby for each in answer.machines):
         lines.append(
             "Warning: no other machine stands by, so a takeover would keep only a part of the pool's services."
         )

@@ -45,7 +45,7 @@ async def show(node: ControlAccess, _params: object = None) -> AddressAnswer:
     if not record.name:
         return AddressAnswer()
     candidacies = await ask_candidacies(node) | {node.identity.id: keeper.candidacy()}
-    has_smb = keeper.drive.is_in_pool
+    has_smb = keeper.drive.pool_has_smb
     holder = find_holder(candidacies)
     standbys = find_standbys(candidacies, holder, has_smb=has_smb) if holder else []
     machines = []

@@ -60,7 +60,7 @@ class AddressKeeper:
         self._key_fault = ""
         self._is_vacant = False
         self._leased_at = time.monotonic()
-        """The latest time at which the pool's IP address needed no help from this node."""
+        """The latest time at which some machine had the pool's IP address, or this node did not hold the name."""
         self._applied_change_count: int | None = None
         """The namespace's count of changes when the settings in `record` were read."""
 
@@ -153,7 +153,7 @@ class AddressKeeper:
         report = self.lease.report
         if report.ip != self.record.ip:
             command = f"sudo ralnode address set {self.record.name.removesuffix('.local')} --ip {self.record.ip}"
-            return f"its unit for {self.record.ip} is not running; run `{command}` there"
+            return f"it has not accepted {self.record.ip}, or its unit has stopped; run `{command}` there"
         return self.listening_obstacle() or report.fault
 
     def should_lease(self) -> bool:
@@ -247,8 +247,7 @@ class AddressKeeper:
         """Follow the other candidates, and notice when no machine has the pool's IP address."""
         while True:
             await next_tick(POLL_SECONDS)
-            has_unequal_candidates = self.record.ip or (self.record.name and self.drive.is_in_pool)
-            if has_unequal_candidates and not self.node.engine.me.laptop:
+            if self.record.ip or (self.record.name and self.drive.pool_has_smb):
                 await self.rivals.refresh()
             else:
                 self.rivals.forget()

@@ -32,7 +32,7 @@ class Rivals:
         self._own_candidacy = own_candidacy
         self._answers: dict[NodeId, Candidacy] = {}
         self._asked_at = float("-inf")
-        self._asked_in: object = None
+        self._last_situation: object = None
         """The situation at the last poll. A change of it makes the next one due."""
         self._outdone_since: float | None = None
         """The time of the poll since which a standby has served more than this holder."""
@@ -42,11 +42,11 @@ class Rivals:
         own = self._own_candidacy()
         situation = (frozenset(self._node.engine.live_storing()), own.heard_holders, own.held_url, own.lease.is_leased)
         interval_seconds = URGENT_POLL_SECONDS if self._is_urgent(own) else POLL_SECONDS
-        if situation == self._asked_in and time.monotonic() - self._asked_at < interval_seconds:
+        if situation == self._last_situation and time.monotonic() - self._asked_at < interval_seconds:
             return
         self._answers = await ask_candidacies(self._node)
         self._asked_at = time.monotonic()
-        self._asked_in = situation
+        self._last_situation = situation
         self.unheard_holder = self._find_unheard_holder()
         if not self._is_outdone():
             self._outdone_since = None
@@ -56,7 +56,7 @@ class Rivals:
     def forget(self) -> None:
         """Drop all answers, because the pool no longer needs them."""
         self._answers = {}
-        self._asked_in = self._outdone_since = self.unheard_holder = None
+        self._last_situation = self._outdone_since = self.unheard_holder = None
 
     def candidacies(self) -> dict[NodeId, Candidacy]:
         """Return the latest candidacy of each node that is online, this one included."""
@@ -82,13 +82,13 @@ class Rivals:
         """Tell whether the pool has SMB and a holder, but no machine that stands by."""
         candidacies = self.candidacies()
         holder = standbys.find_holder(candidacies)
-        if holder is None or self._asked_in is None or not self._has_smb():
+        if holder is None or self._last_situation is None or not self._has_smb():
             return False
         return not standbys.find_standbys(candidacies, holder, has_smb=True)
 
     def _has_smb(self) -> bool:
         drive = self._own_candidacy().drive
-        return drive is not None and drive.is_in_pool
+        return drive is not None and drive.pool_has_smb
 
     def _is_urgent(self, own: Candidacy) -> bool:
         lacks_drive = self._has_smb() and not standbys.merit_of(own).serves_drive
@@ -112,6 +112,6 @@ class Rivals:
         own = candidacies.pop(self._node.identity.id)
         for peer, each in candidacies.items():
             is_neighbour = peer == self.unheard_holder or each.lease.hardware_address == own.lease.occupant
-            if each.lease.is_leased and is_neighbour and peer.hex() not in own.heard_holders:
+            if each.held_url and each.lease.is_leased and is_neighbour and peer.hex() not in own.heard_holders:
                 return peer
         return None

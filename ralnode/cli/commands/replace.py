@@ -40,11 +40,11 @@ def _format(answer: ReplacedAnswer) -> str:
     if new == old:
         old = f"the earlier {old}"
     if answer.was_live:
-        advice = f"Leave {old} on until `ralnode status` says that you can switch it off"
+        advice = with_sudo(f"Leave {old} on until `ralnode status` says that you can switch it off")
     else:
-        advice = (
+        advice = with_sudo(
             "The copies that were there are made again from the other machines, as far as there is room; "
             "`ralnode status` shows that"
         )
     steps = format_steps(f"To take over its jobs too, do this on {new}:", answer.steps)
-    return "\n".join([with_sudo(f"{new} takes over from {old}. {advice}"), *steps])
+    return "\n".join([f"{new} takes over from {old}. {advice}", *steps])

@@ -29,7 +29,7 @@ ADAPTERS = [
 def _machine(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(ifaddr, "get_adapters", lambda: ADAPTERS)
     monkeypatch.setattr(lan, "_is_ethernet", lambda name: name not in ("lo", "wg0"))
-    monkeypatch.setattr(lan, "_has_carrier", lambda name: name != "unplugged")
+    monkeypatch.setattr(lan, "has_carrier", lambda name: name != "unplugged")
     monkeypatch.setattr(_routes, "_FOLDER", tmp_path)
 
 

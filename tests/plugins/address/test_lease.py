@@ -33,8 +33,8 @@ def _machine(monkeypatch):
     ("ip", "words"),
     [
         ("192.168.1.1", "router"),
-        ("192.168.1.0", "whole subnet"),
-        ("192.168.1.255", "whole subnet"),
+        ("192.168.1.0", "broadcast address"),
+        ("192.168.1.255", "broadcast address"),
         ("192.168.1.20", "this machine itself"),
         *((ip, "in no subnet") for ip in ("192.168.2.9", "172.17.0.9", "10.9.0.9", "127.0.0.2", "224.0.0.251")),
     ],

@@ -10,6 +10,8 @@ from samples.typed_names import TWINS
 from ralnode.access import nt_hashes
 from ralnode.access.user_names import normalize_name
 from ralnode.api import ConfigError, LocalError, OccupiedError, PeerError
+from ralnode.internal.system.layout import Layout
+from ralnode.internal.system.lease_unit import accepted_ip
 from ralnode.internal.system.mount_units import MountUnit
 from ralnode_command_mount.node.unit_monitor import UnitMonitor, find_smb_fault
 from ralnode_command_mount.smb import accounts, enabling, samba, user_shares
@@ -17,7 +19,7 @@ from ralnode_command_mount.smb.machine import write_shares_config
 from ralnode_command_mount.smb.places import Places
 from ralnode_command_mount.smb.state import Report, write_report
 from ralnode_command_mount.smb.user_plan import make_plan
-from ralnode_command_mount.smb_accounts.messages import PoolNames, SmbAccount, SmbAccounts
+from ralnode_command_mount.smb_accounts.messages import PoolNames, SmbAccount
 
 KEY = nt_hashes.new_private_key()
 
@@ -217,8 +219,6 @@ def test_a_name_that_means_another_folder_stays_but_is_a_conflict(is_only_server
     plan = plan_for(user(write=BOTH_PHOTOS), earlier=earlier, pool=RECORDED, is_only_server=is_only_server)
     assert plan.folders == earlier and not plan.unrecorded
     assert "'photos' is the folder 'anna/photos', but the pool's is the folder 'ben/photos'" in plan.conflict
-    refused = [user_shares.refused_ip(plan, SmbAccounts("", (), pool_ip=ip)) for ip in ("10.0.0.9", "../x", "")]
-    assert refused == ["10.0.0.9", "", ""]
 
 
 def test_an_own_share_with_the_pools_name_is_a_conflict_unless_no_other_machine_serves_smb():
@@ -226,6 +226,18 @@ def test_an_own_share_with_the_pools_name_is_a_conflict_unless_no_other_machine_
     assert "has a share 'Old Music' of its own" in plan_for(owner, pool=pool).conflict
     alone = plan_for(owner, pool=pool, is_only_server=True)
     assert (alone.conflict, alone.unrecorded) == ("", {"Old Music": "pool-Old Music"})
+
+
+def test_a_name_that_only_one_machine_must_avoid_does_not_become_the_pools():
+    assert plan_for(user(write=("Old Music", "family"))).unrecorded == {"family": "family"}
+
+
+def test_root_refuses_clients_only_at_the_address_that_it_has_accepted(tmp_path):
+    layout = Layout(tmp_path)
+    assert accepted_ip(layout) == ""
+    layout.lease_unit.parent.mkdir(parents=True)
+    layout.lease_unit.write_text("[Service]\nExecStart=/usr/bin/ralnode address lease 10.0.0.9 --socket=/run/a.sock\n")
+    assert accepted_ip(layout) == "10.0.0.9"
 
 
 def test_the_pools_name_follows_a_rename_above_its_folder():

@@ -21,7 +21,7 @@ DOWN = MountUnit("films.service", Path("/mnt/my films"), Path("/run/a"), is_up=F
 
 
 def test_a_unit_is_recognised_by_its_command():
-    assert parse_unit(SHOWN) == DOWN
+    assert parse_unit(SHOWN) == replace(DOWN, options=("--shared",))
 
 
 @pytest.mark.parametrize("change", [("=enabled", "=masked"), ("=notify", "=oneshot"), ("mount /", "mount remote: /")])

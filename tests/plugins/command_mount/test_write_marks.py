@@ -81,6 +81,12 @@ def check_refusals(mount, folder):
         os.pwrite(number, b"again", 0)
     write_at(mount / folder / "retried", 5, b"!")
     assert mount.node.read(f"{folder}/retried") == b"again!"
+    (mount / folder / "log").unlink()
+    (mount / folder / "log").write_bytes(b"a new file")
+    (mount / folder / "new").write_bytes(b"a new file")
+    (mount / folder / "new").replace(mount / folder / "replaced")
+    for name in ("log", "replaced"):
+        write_at(mount / folder / name, 0, b"A")
     write_at(mount / folder / "closed", 20, b"resumed")
 
 

@@ -31,7 +31,8 @@ def test_a_command_stays_one_command_whatever_a_member_has_recorded():
         "--no-hidden",
         "--other-users",
     ]
-    for job in (Job(jobs.MOUNT, "/mnt/a", name="a.service; reboot"), Job("; reboot")):
+    assert describe_steps([Job(jobs.MOUNT, "/mnt/a", name="ssh; reboot")])[0].endswith(" ralnode-ssh__reboot.service")
+    for job in (Job(jobs.MOUNT, "/mnt/a", ("--config=/tmp/x",)), Job("; reboot")):
         assert "no command" in describe_steps([job])[0]
 
 

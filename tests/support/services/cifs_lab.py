@@ -26,9 +26,10 @@ _DEFINE_COPY = (
 )
 """Files with an even number are synced before they are closed."""
 _PLAY = (
-    "(while [ ! -e /tmp/end ]; do dd bs=64k count=1 status=none || echo stalled >&2; sleep 0.5; done; cat) "
+    "(while [ ! -e /tmp/end ]; do dd bs=64k count=1 status=none || echo stalled >&2; sleep 0.5; done; dd bs=1M status=none) "
     "</mnt/film 2>/tmp/film.errors | md5sum >/tmp/film.sum &"
 )
+"""BusyBox's `cat` would use sendfile, which gives wrong bytes from a share into a pipe under Linux 6.1."""
 
 
 def mount_options():
@@ -120,10 +121,9 @@ def main():
             numbers = range(index * FILE_COUNT // len(POOL) + 1, (index + 1) * FILE_COUNT // len(POOL) + 1)
             kill_during_work(pool, client, machine, numbers)
         pool.wait_until_all_stand_by()
-        assert client.run(
-            "touch /tmp/end; until [ -s /tmp/film.sum ]; do sleep 1; done; cat /tmp/film.errors /tmp/film.sum"
-        ).endswith(film_sum)
-        assert not client.run("cat /tmp/film.errors")
+        client.run("touch /tmp/end; until [ -s /tmp/film.sum ]; do sleep 1; done")
+        played = client.run("cat /tmp/film.errors /tmp/film.sum")
+        assert played == film_sum, f"{played}{client.run('dmesg | tail -n 30')}"
         passed("the film has played to its end from one open file, without an error")
         check_copies(client)
 

@@ -54,7 +54,7 @@ def set_up(pool):
     pool.install()
     refusals = {
         "192.168.1.1": "the router",
-        "192.168.1.255": "whole subnet",
+        "192.168.1.255": "broadcast address",
         "192.168.7.250": "in no subnet",
         MACHINES["nas"]: "this machine itself",
         MACHINES["desktop"]: "MAC address",
@@ -232,7 +232,7 @@ def other_share_names(pool, holder):
     pool.wait_for_words(holder, ADDRESS, f"{odd} is no standby: its share 'photos' is the folder 'anna/photos'")
     remedy = re.search(r"run `(sudo ralnode smb disable.*?)` there", pool.says(holder, ADDRESS))[1]
     pool.on_all("sudo systemctl stop ralnode", (holder, third))
-    assert pool.wait_for_holder() == odd
+    wait_for(lambda: pool.machines_with_ip() == [odd], TAKEOVER_SECONDS_MAX, explain=pool.explain)
     assert pool.run("desktop", f"curl -fs http://{IP}:9080/healthz") == "ok\n"
     assert not has_note(pool) and has_note(pool, MACHINES[odd])
     passed("a machine whose share names differ serves the page at the address, and SMB only at its own")
@@ -265,7 +265,10 @@ def replaced_machine(pool, _holder):
     unit = "ralnode mount /mnt/ralnode-films/films --folder family --read-only --all-users --unit"
     pool.run("garage", f"{prepare}; sudo ralnode watch add 'My Pictures' --to pictures --exclude '*.tmp'")
     pool.run("garage", "sudo ralnode smb add backups/mac --user mac --time-machine --quota 50GB")
-    pool.run("garage", f"sudo {unit} | sudo tee /etc/systemd/system/films.service; sudo systemctl enable --now films")
+    pool.run(
+        "garage",
+        f"sudo {unit} | sudo tee /etc/systemd/system/ralnode-films.service; sudo systemctl enable --now ralnode-films",
+    )
     pool.run("garage", "sudo systemctl enable ralnode-offsite.timer; sleep 20")
     pool.cut_power("garage")
     down = "garage is offline, so an SMB share, a watched folder, a mount and the off-site copy are down there."

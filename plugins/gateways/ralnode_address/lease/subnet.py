@@ -33,7 +33,7 @@ def find_device(ip: IPv4Address, *, may_be_here: bool) -> str:
         raise RefusedError(f"{ip} is in no subnet of this machine's LAN ({networks})")
     device, own = matching[0]
     if ip in (own.network.network_address, own.network.broadcast_address):
-        raise RefusedError(f"{ip} stands for the whole subnet {own.network}")
+        raise RefusedError(f"{ip} is the network or broadcast address of {own.network}")
     if any(route.gateway == ip for route in gateway_routes()):
         raise RefusedError(f"{ip} is the address of the router")
     is_fixed = any(each.ip == ip for _, each in interfaces)

@@ -35,8 +35,8 @@ class DriveMonitor:
     def __init__(self, node: NodeAccess, is_mounted: Callable[[], bool]) -> None:
         self.report = ServingParams()
         """The helper's latest report."""
-        self.requires_encryption = False
-        """Whether the shares required encryption when they were last open."""
+        self.requires_encryption: bool | None = None
+        """Whether the shares refuse clients that do not encrypt; None until the helper has said so."""
         self._node = node
         self._is_mounted = is_mounted
         self._reported_at = float("-inf")
@@ -47,7 +47,7 @@ class DriveMonitor:
         """Note the helper's report, and record its new names. Raise RalnodeError if they cannot be stored now."""
         self.report = report
         self._reported_at = time.monotonic()
-        if not report.closed_because:
+        if report.requires_encryption is not None:
             self.requires_encryption = report.requires_encryption
         if report.unrecorded and not self._node.catch_up.is_behind():  # the pool may have names that have not arrived
             names = {share.folder: share.name for share in report.unrecorded}

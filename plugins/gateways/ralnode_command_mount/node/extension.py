@@ -108,6 +108,8 @@ class MountExtension(NodeExtension):
             return None
         if not self._units.serves_smb_users:
             return self._units.jobs
+        if self.drive.requires_encryption is None:
+            return None
         options = ("--encrypt",) if self.drive.requires_encryption else ()
         return [*self._units.jobs, Job(SMB_USERS, options=options)]
 

@@ -271,10 +271,22 @@ class MountConnection(FrameProtocol):
             case messages.Report():
                 return await self._take_report(request, folder)
             case messages.Stage() | messages.Commit():
-                return await self._store(request, data)
+                written = await self._store(request, data)
+                if isinstance(request, messages.Commit) and not request.base:
+                    await self._note_replaced(request.path)
+                return written
             case messages.Make() | messages.SetAttributes() | messages.Remove() | messages.Rename() | messages.Link():
-                return await self._change(request, [getattr(request, name) for name in paths])
+                written = await self._change(request, [getattr(request, name) for name in paths])
+                if isinstance(request, messages.Rename) and request.root:
+                    await self._note_replaced(request.new_path)
+                return written
         return await self._handlers[type(request)](request)
+
+    async def _note_replaced(self, path: str) -> None:
+        """Let an SMB client write again at a path where it has put a new file in place of an interrupted one."""
+        if self._hello is not None and self._hello.follows_renames:  # only mounts for SMB ask for that
+            with suppress(RalnodeError):  # the change itself has succeeded, and the marks expire
+                await self._server.marks.note_replaced(self.writer, path)
 
     async def _change(self, request: Any, paths: list[str]) -> Any:
         """Make a change of rows. If a folder that was added by its CID is in the way, expand it and try again."""

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple, cast
 
 from ralnode.access.smb_passwords import KEYS_OWNER
-from ralnode.api import NodeCommand, NodeId, RalnodeError
+from ralnode.api import NodeCommand, NodeId, RalnodeError, UnavailableError
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands import registry
 from ralnode.control.commands.lookup import find_node
@@ -32,8 +32,10 @@ OWNER: Final = "smb-writes"
 REFUSAL_SECONDS: Final = 600.0
 """The time for which the marks of a vanished mount count. Clients reconnect within a few minutes, or give up."""
 _EXPIRY_POLL_SECONDS: Final = 15.0
-_DELIVERY_SECONDS: Final = 2.0
-"""The longest wait for another SMB server to fetch a mark. A server that hangs must not stop the writes here."""
+_DELIVERY_SECONDS: Final = 10.0
+"""The longest wait for another SMB server to fetch a mark. By then, a server that has died counts as offline."""
+_RESPITE_SECONDS: Final = 60.0
+"""The time for which a server that has missed that limit is not waited for. It must not stop the writes here."""
 _KEY: Final = re.compile(r"(?P<node>[0-9a-f]{64})\.(?P<mount>[0-9a-f]{1,16})\.(?P<path>[0-9a-f]{32})")
 _FOR_USERS: Final = "users"
 _FOR_ACCOUNT: Final = "account"
@@ -72,6 +74,8 @@ class WriteMarks:
         self._missed_since: dict[str, float] = {}
         """The monotonic time at which the mount of a mark was first missed, by the mark's key."""
         self._expired: set[str] = set()
+        self._stalled_at: dict[NodeId, float] = {}
+        """The monotonic time at which each SMB server last failed to fetch a mark in time."""
 
     async def add(self, writer: Writer, path: str, *, is_emptied: bool) -> None:
         """Mark a file, and wait for the other SMB servers to learn of it. Emptying a file ends its other marks."""
@@ -85,6 +89,12 @@ class WriteMarks:
 
     async def remove(self, writer: Writer, path: str) -> None:
         await self._node.api.change_pool_settings(OWNER, {self._key(writer, path): None})
+
+    async def note_replaced(self, writer: Writer, path: str) -> None:
+        """End the other mounts' marks of a path at which this mount has put a new file."""
+        others = [mark.key for mark in await self._marks_of(path) if mark.key != self._key(writer, path)]
+        if others:
+            await self._node.api.change_pool_settings(OWNER, dict.fromkeys(others))
 
     async def is_interrupted(self, writer: Writer, path: str) -> bool:
         """Tell whether a client of this mount may have written bytes to a file through another mount, which are not stored."""
@@ -131,10 +141,17 @@ class WriteMarks:
         return mark.node not in self._node.engine.live()
 
     async def _deliver(self, peer: NodeId) -> None:
+        """Have a peer fetch this node's changes. If that fails, it gets them with the usual exchange."""
+        if time.monotonic() - self._stalled_at.get(peer, float("-inf")) < _RESPITE_SECONDS:
+            return
         params = {"node": peer_id(self._node.identity.id)}
-        with suppress(RalnodeError, OSError):  # it then gets the mark with the usual exchange of changes
+        try:
             async with asyncio.timeout(_DELIVERY_SECONDS):
                 await registry.dispatch(cast("ControlAccess", self._node), SMB_PULL.name, params, peer_id(peer))
+        except TimeoutError:
+            self._stalled_at[peer] = time.monotonic()
+        except (RalnodeError, OSError):
+            pass  # it has just gone offline, or runs an earlier release
 
     async def _all_marks(self) -> list[_Mark]:
         marks = []
@@ -159,9 +176,11 @@ def _digest(path: str) -> str:
 async def pull_changes(node: NodeAccess, params: PullParams) -> dict[str, object]:
     """Fetch the changes of a peer at once, because a write over SMB waits there until this node has its mark."""
     peer = find_node(node.engine.nodes(), params.node)
-    with suppress(TimeoutError):
+    try:
         async with asyncio.timeout(_DELIVERY_SECONDS):
             await node.catch_up.pull_while_live(peer.id)
+    except TimeoutError:
+        raise UnavailableError(f"cannot fetch the changes of {peer.name}") from None
     return {}
 
 

@@ -21,6 +21,8 @@ from ralnode.api import LocalError, RalnodeError
 from ralnode.cliapi.terminal import clean
 from ralnode.core.process.sd_notify import Notifier
 from ralnode.internal.system import node_requests
+from ralnode.internal.system.layout import Layout
+from ralnode.internal.system.lease_unit import accepted_ip
 from ralnode.internal.system.units import systemctl
 from ralnode_command_mount.smb import renames, samba, sharing, state, user_shares
 from ralnode_command_mount.smb.places import Places
@@ -77,6 +79,7 @@ class UserFollower:
         self._plan: SambaPlan | None = None
         """The plan that Samba has, or None while the shares are closed."""
         self._answer: SmbAccounts | None = None
+        self._pool_ip = ""
         self._due_at = 0.0
         self._report = state.Report()
         self._serving = ServingParams()
@@ -89,10 +92,14 @@ class UserFollower:
             return
         try:
             answer = node_requests.ask(self._socket, SmbAccounts, "smb_accounts", {}, _ANSWER_SECONDS_MAX)
+            pool_ip = accepted_ip(Layout(self._places.root))
             if answer is None:  # without its node the mount serves nothing, so sessions may wait for a restart
                 self._answer = None
                 self._publish(state.Report("the node is not running"))
-            elif self._plan is None or answer != self._answer or now_seconds >= self._due_at:
+            elif (
+                self._plan is None or (answer, pool_ip) != (self._answer, self._pool_ip) or now_seconds >= self._due_at
+            ):
+                self._pool_ip = pool_ip
                 self._apply(answer)
                 self._answer, self._due_at = answer, now_seconds + _REVIEW_SECONDS
         except (RalnodeError, OSError) as error:  # any other error ends the process, and its unit closes the shares
@@ -109,17 +116,19 @@ class UserFollower:
 
     def _apply(self, answer: SmbAccounts) -> None:
         setup = state.read_setup(self._places)
+        if setup is not None:
+            self._serving = replace(self._serving, requires_encryption=setup.requires_encryption)
         if setup is None or answer.public_key != public_key_of(setup.private_key):
             raise LocalError("the pool does not have this machine's key. Run `sudo ralnode smb enable` again")
-        plan = user_shares.apply(self._places, setup, answer, self._plan or SambaPlan())
+        plan = user_shares.apply(self._places, setup, answer, self._plan or SambaPlan(), self._pool_ip)
         if self._plan is None:  # closing may have stopped the mount
             systemctl("start", "--no-block", self._places.pool_unit.name, may_fail=True)
         self._plan = plan
-        self._serving = ServingParams(
+        self._serving = replace(
+            self._serving,
             users=tuple(login.name for login in plan.logins),
             conflict=plan.conflict,
-            refused_ip=user_shares.refused_ip(plan, answer),
-            requires_encryption=setup.requires_encryption,
+            refused_ip=self._pool_ip if plan.conflict else "",
             unrecorded=tuple(starmap(NamedShare, plan.unrecorded.items())),
         )
         self._publish(_describe(plan))

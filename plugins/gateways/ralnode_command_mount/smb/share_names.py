@@ -2,7 +2,7 @@
 
 Network drives remember names. So a machine never changes the name of a share that it has, and never gives a former name
 to another folder. A new share takes the name that the pool has recorded for its folder. If there is none, every machine
-derives the same name, and the first to do so records it.
+derives the same name, unless it has a share of its own with that name. The first to derive it records it.
 """
 
 from __future__ import annotations
@@ -83,14 +83,17 @@ def find_conflict(shares: Mapping[str, str], taken: Collection[str], pool: PoolN
             continue
         if comparable(wanted) in taken:
             return f"it has a share {wanted[:80]!r} of its own; remove that share, and then {_RENAME}"
-        return f"it calls the pool's share {wanted[:80]!r} {name!r}; {_RENAME}"
+        return f"its share {name!r} is called {wanted[:80]!r} in the pool; {_RENAME}"
     return ""
 
 
-def find_unrecorded(shares: Mapping[str, str], earlier_folders: Mapping[str, str], pool: PoolNames) -> dict[str, str]:
+def find_unrecorded(
+    shares: Mapping[str, str], earlier_folders: Mapping[str, str], pool: PoolNames, *, own_names: Collection[str]
+) -> dict[str, str]:
     """Return the names that the pool should record for a machine without a conflict, by folder.
 
-    Former names are among them, so that no other machine gives one to a new folder.
+    Former names are among them, so that no other machine gives one to a new folder. A share that has avoided one of
+    `own_names`, which only this machine has, is left out: the other machines derive another name for it.
     """
     recorded = set(map(comparable, (*pool.by_folder.values(), *shares)))
     former = {
@@ -102,6 +105,7 @@ def find_unrecorded(shares: Mapping[str, str], earlier_folders: Mapping[str, str
         folder: name
         for name, folder in shares.items()
         if comparable(pool.by_folder.get(folder, "")) != comparable(name)
+        and comparable(default_name(folder)) not in own_names
     }
     return former | present
 

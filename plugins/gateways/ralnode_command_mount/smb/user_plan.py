@@ -109,7 +109,8 @@ def make_plan(
     earlier_shares = {name: new_paths.get(folder, folder) for name, folder in earlier_folders.items()}
     shares = name_shares(folders, taken_names, earlier_shares, pool_names)
     conflict = find_conflict(shares, taken_names, pool_names, is_only_server=is_only_server)
-    unrecorded = {} if conflict else find_unrecorded(shares, earlier_shares, pool_names)
+    own_names = () if is_only_server else taken_names
+    unrecorded = {} if conflict else find_unrecorded(shares, earlier_shares, pool_names, own_names=own_names)
     return SambaPlan(tuple(logins), shares, (*user_notes, *folder_notes), holders, conflict, unrecorded)
 
 

@@ -11,7 +11,6 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from ipaddress import IPv4Address
 from itertools import starmap
 from typing import Final
 
@@ -30,8 +29,11 @@ _FORMER_NAMES_MAX: Final = 4096
 _REFUSE_ALL: Final = {"hosts allow": "", "hosts deny": "ALL"}
 
 
-def apply(places: Places, setup: state.Setup, answer: SmbAccounts, before: SambaPlan) -> SambaPlan:
-    """Bring Samba from the plan `before` to one for the node's answer, and return it. After an error, call `close`."""
+def apply(places: Places, setup: state.Setup, answer: SmbAccounts, before: SambaPlan, pool_ip: str) -> SambaPlan:
+    """Bring Samba from the plan `before` to one for the node's answer, and return it. After an error, call `close`.
+
+    If the shares' names differ from the pool's, Samba refuses all clients at `pool_ip`.
+    """
     places.users_config.parent.parent.mkdir(parents=True, exist_ok=True)
     places.users_config.parent.mkdir(0o700, exist_ok=True)
     others, hashes = other_sections(places), accounts.read_hashes(places)
@@ -45,7 +47,7 @@ def apply(places: Places, setup: state.Setup, answer: SmbAccounts, before: Samba
         pool_names=answer.names,
         is_only_server=not answer.other_machines,
     )
-    _refuse_clients_at(places, refused_ip(plan, answer))
+    _refuse_clients_at(places, pool_ip if plan.conflict else "")
     accounts.write_hashes(places, {login.account: login.nt_hash for login in plan.logins})
     former_names = [name for name in before.folders if comparable(name) not in map(comparable, others)]
     _publish(places, plan, former_names, requires_encryption=setup.requires_encryption)
@@ -58,14 +60,6 @@ def apply(places: Places, setup: state.Setup, answer: SmbAccounts, before: Samba
     if (changed := replace(setup, folders={**dict(former), **plan.folders}, holders=dict(plan.holders))) != setup:
         state.write_setup(places, changed)
     return plan
-
-
-def refused_ip(plan: SambaPlan, answer: SmbAccounts) -> str:
-    """Return the pool's IP address if the plan's shares must not be reached there, and otherwise ""."""
-    try:
-        return str(IPv4Address(answer.pool_ip)) if plan.conflict else ""
-    except ValueError:
-        return ""
 
 
 def _refuse_clients_at(places: Places, ip: str) -> None:

@@ -12,8 +12,6 @@ from ralnode.api import NodeCommand, UsageError
 from ralnode.api.access import Right, User
 from ralnode.engine.cluster.features import SMB_USERS
 from ralnode.internal.extension import NodeAccess
-from ralnode.internal.pool_drive import ADDRESS_OWNER
-from ralnode.namespace.model.pool_settings import read_settings
 from ralnode.namespace.model.users import users_in
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode_command_mount.smb_accounts.messages import PoolNames, RegisterParams, SmbAccount, SmbAccounts
@@ -41,7 +39,7 @@ async def withdraw(node: NodeAccess, _params: object) -> SmbAccounts:
 
 async def list_accounts(node: NodeAccess, _params: object = None) -> SmbAccounts:
     """Return the users with the hashes that are sealed to this machine's key."""
-    users, stored, names, address = await node.namespace.read(_read_all)
+    users, stored, names = await node.namespace.read(_read_all)
     public_key = stored.public_keys.get(node.identity.id.hex(), "")
     accounts = tuple(
         SmbAccount(
@@ -60,13 +58,13 @@ async def list_accounts(node: NodeAccess, _params: object = None) -> SmbAccounts
         for machine, name in trusted_machines(node.engine).items()
         if machine != node.identity.id and machine.hex() in stored.public_keys
     )
-    return SmbAccounts(public_key, accounts, others, names, address.get("ip", ""))
+    return SmbAccounts(public_key, accounts, others, names)
 
 
-def _read_all(txn: ReadTransaction) -> tuple[dict[str, User], SmbPasswords, PoolNames, dict[str, str]]:
-    """Read the users, their hashes, the shares' names and the pool's address as of one moment."""
+def _read_all(txn: ReadTransaction) -> tuple[dict[str, User], SmbPasswords, PoolNames]:
+    """Read the users, their hashes and the shares' names as of one moment."""
     stored = SmbPasswords.read(txn)
-    return users_in(txn.table), stored, read_pool_names(txn, stored.public_keys), read_settings(txn, ADDRESS_OWNER)
+    return users_in(txn.table), stored, read_pool_names(txn, stored.public_keys)
 
 
 COMMANDS: Final = (

@@ -52,7 +52,8 @@ class ServingParams:
     users: tuple[str, ...] = ()
     conflict: str = ""
     refused_ip: str = ""
-    requires_encryption: bool = False
+    requires_encryption: bool | None = None
+    """None if the helper has not read its setup."""
     unrecorded: tuple[NamedShare, ...] = ()
     """The names that the pool should record."""
 
@@ -70,5 +71,3 @@ class SmbAccounts:
     other_machines: tuple[str, ...] = ()
     """The names of the other machines that serve SMB to the pool's users."""
     names: PoolNames = field(default_factory=PoolNames)
-    pool_ip: str = ""
-    """The IP address of `ralnode address set --ip`, or "" if the pool has none."""
