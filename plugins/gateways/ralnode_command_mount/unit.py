@@ -16,8 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.cli.arguments import GlobalOptions
-from ralnode.cliapi.process import program
-from ralnode.internal.system.units import quoted
+from ralnode.internal.system.units import program_for_units, quoted
 
 WAIT_VARIABLE: Final = "MOUNT_WAITS_FOR_NODE"
 """The variable with which a unit makes the mount wait for its node. Unlike an option, earlier releases ignore it."""
@@ -68,7 +67,7 @@ def mount_unit(target: Path, arguments: Sequence[str], options: GlobalOptions | 
     """Return the unit for `ralnode mount TARGET ARGUMENTS`, with the node that the global options select."""
     options = options or GlobalOptions()
     words = [
-        *program(),
+        *program_for_units(),
         "mount",
         str(target),
         *arguments,

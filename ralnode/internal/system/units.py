@@ -6,12 +6,14 @@ Callers first check that systemd runs on this machine, for example with `Layout.
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
 from ralnode.api import LocalError
 from ralnode.cli import system
+from ralnode.internal.system.layout import Layout
 
 WATCH_UPGRADE: Final = "ralnode-watch-upgrade.service"
 
@@ -82,3 +84,15 @@ def quoted(word: str) -> str:
     for each in ("\\", '"', "%", "$"):
         word = word.replace(each, ("\\" if each in '"\\' else each) + each)
     return f'"{word}"' if re.search(r"[\s'\"\\;]", word) else word
+
+
+def program_for_units(layout: Layout | None = None) -> list[str]:
+    """Return the command line with which a unit starts ralnode.
+
+    An executable names the installed one, if there is one. It may itself be a download, which its owner can change or delete.
+    """
+    layout = layout or Layout()
+    installed = [path for path in (layout.program, layout.debian_program) if path.exists()]
+    if getattr(sys, "frozen", False) and installed and Path(sys.executable) not in installed:
+        return [str(installed[0])]
+    return system.program()

@@ -1,5 +1,6 @@
 """What `install` says about the pool after an upgrade. tests/system/scenarios/installing.sh restarts real services."""
 
+import sys
 from types import SimpleNamespace
 from unittest.mock import Mock
 
@@ -8,6 +9,7 @@ import pytest
 from ralnode.api import UnavailableError
 from ralnode.cli.client import NodeClient
 from ralnode.internal.system.layout import Layout
+from ralnode.internal.system.units import program_for_units
 from ralnode_install import restarts
 
 
@@ -17,3 +19,14 @@ def test_an_upgrade_is_under_way_while_the_machines_run_different_releases(monke
     monkeypatch.setattr(NodeClient, "ask", Mock(side_effect=[status, UnavailableError("no node is running")]))
     assert restarts.has_mixed_releases(Layout(tmp_path)) == is_mixed
     assert not restarts.has_mixed_releases(Layout(tmp_path))
+
+
+@pytest.mark.parametrize("installed", ["opt/ralnode/ralnode", "usr/lib/ralnode/ralnode"])
+def test_a_unit_names_the_installed_program_and_never_the_download_that_writes_it(monkeypatch, tmp_path, installed):
+    layout = Layout(tmp_path)
+    monkeypatch.setattr(sys, "frozen", True, raising=False)
+    monkeypatch.setattr(sys, "executable", "/home/owner/ralnode")
+    assert program_for_units(layout) == ["/home/owner/ralnode"]
+    (tmp_path / installed).parent.mkdir(parents=True)
+    (tmp_path / installed).touch()
+    assert program_for_units(layout) == [str(tmp_path / installed)]

@@ -10,9 +10,9 @@ from typing import Final
 
 from ralnode.api import LocalError, OccupiedError, RefusedError, UnavailableError
 from ralnode.api.files import atomic_write
-from ralnode.cliapi.process import program
 from ralnode.internal.system import units
 from ralnode.internal.system.layout import Layout
+from ralnode.internal.system.units import program_for_units
 from ralnode_address.lease.arp import ArpLink
 from ralnode_address.lease.subnet import find_device
 
@@ -79,7 +79,7 @@ def require_root(purpose: str) -> None:
 
 def install(layout: Layout, ip: IPv4Address, socket_path: Path) -> None:
     """Accept an address, now and at every boot. A unit that runs with it already keeps its lease. Raises LocalError."""
-    words = [*program(), "address", "lease", str(ip), f"--socket={socket_path}"]
+    words = [*program_for_units(), "address", "lease", str(ip), f"--socket={socket_path}"]
     text = _UNIT.format(ip=ip, command=" ".join(map(units.quoted, words)))
     unit = layout.lease_unit
     try:

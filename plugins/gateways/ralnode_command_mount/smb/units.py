@@ -16,10 +16,9 @@ from typing import Final
 
 from ralnode.api import LocalError, PeerError
 from ralnode.cli import system
-from ralnode.cliapi import process
 from ralnode.control.protocol.jsonable import from_jsonable
 from ralnode.control.protocol.socket_path import SYSTEM_SOCKET
-from ralnode.internal.system.units import quoted
+from ralnode.internal.system.units import program_for_units, quoted
 from ralnode_command_mount.client.file_numbers import NUMBERS_VARIABLE
 from ralnode_command_mount.client.presentation import SMB_VARIABLE
 from ralnode_command_mount.smb import samba
@@ -97,7 +96,7 @@ def pool_unit_text(places: Places, owner: pwd.struct_passwd, socket: Path) -> st
 
 def helper_unit_text(places: Places) -> str:
     runtime_dir = places.users_config.parent.relative_to(places.root / "run")
-    return _HELPER.format(program=" ".join(map(quoted, process.program())), runtime_dir=runtime_dir)
+    return _HELPER.format(program=" ".join(map(quoted, program_for_units())), runtime_dir=runtime_dir)
 
 
 def refreshed(places: Places, text: str, socket: Path) -> str:
