@@ -75,6 +75,9 @@ def check_refusals(mount, folder):
                     change()
             with fails_with(errno.EIO):
                 os.fsync(number)
+    for renamed in (mount / folder / "log", mount / folder):  # the client would reopen its file under the new name
+        with fails_with(errno.EBUSY):
+            renamed.rename(mount / "rotated")
     assert mount.node.read(f"{folder}/log") == b"old"
     with descriptor(mount / folder / "retried") as number:  # Samba empties a file after opening it
         os.ftruncate(number, 0)

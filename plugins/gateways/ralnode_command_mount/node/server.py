@@ -276,15 +276,21 @@ class MountConnection(FrameProtocol):
                     await self._note_replaced(request.path)
                 return written
             case messages.Make() | messages.SetAttributes() | messages.Remove() | messages.Rename() | messages.Link():
+                if isinstance(request, messages.Rename) and self._is_for_smb:
+                    await self._server.marks.check_rename(self.writer, request.path)
                 written = await self._change(request, [getattr(request, name) for name in paths])
                 if isinstance(request, messages.Rename) and request.root:
                     await self._note_replaced(request.new_path)
                 return written
         return await self._handlers[type(request)](request)
 
+    @property
+    def _is_for_smb(self) -> bool:
+        return self._hello is not None and self._hello.follows_renames  # only mounts for SMB ask for that
+
     async def _note_replaced(self, path: str) -> None:
         """Let an SMB client write again at a path where it has put a new file in place of an interrupted one."""
-        if self._hello is not None and self._hello.follows_renames:  # only mounts for SMB ask for that
+        if self._is_for_smb:
             with suppress(RalnodeError):  # the change itself has succeeded, and the marks expire
                 await self._server.marks.note_replaced(self.writer, path)
 

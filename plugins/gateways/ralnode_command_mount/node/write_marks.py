@@ -10,10 +10,11 @@ Each mark is a pool setting, so it outlasts the machine. Its node deletes it ten
 from __future__ import annotations
 
 import asyncio
+import errno
 import hashlib
 import re
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final, NamedTuple, cast
@@ -26,6 +27,7 @@ from ralnode.control.commands.lookup import find_node
 from ralnode.dag.cid import peer_id
 from ralnode.internal.extension import NodeAccess
 from ralnode.internal.pool_drive import ADDRESS_OWNER
+from ralnode.namespace.model.rows import folders_above
 from ralnode.util.ticks import next_tick
 
 OWNER: Final = "smb-writes"
@@ -37,6 +39,8 @@ _DELIVERY_SECONDS: Final = 10.0
 _RESPITE_SECONDS: Final = 60.0
 """The time for which a server that has missed that limit is not waited for. It must not stop the writes here."""
 _KEY: Final = re.compile(r"(?P<node>[0-9a-f]{64})\.(?P<mount>[0-9a-f]{1,16})\.(?P<path>[0-9a-f]{32})")
+_FOLDERS_MAX: Final = 100
+"""The most folders above a file that its mark names. More would not fit a pool setting."""
 _FOR_USERS: Final = "users"
 _FOR_ACCOUNT: Final = "account"
 
@@ -55,6 +59,8 @@ class _Mark(NamedTuple):
     node: NodeId
     writer: Writer
     path_digest: str
+    folder_digests: Collection[str]
+    """The short digests of the folders above the file."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +86,8 @@ class WriteMarks:
     async def add(self, writer: Writer, path: str, *, is_emptied: bool) -> None:
         """Mark a file, and wait for the other SMB servers to learn of it. Emptying a file ends its other marks."""
         others = [mark.key for mark in await self._marks_of(path)] if is_emptied else []
-        value = _FOR_USERS if writer.serves_users else _FOR_ACCOUNT
+        kind = _FOR_USERS if writer.serves_users else _FOR_ACCOUNT
+        value = " ".join([kind, *map(_short_digest, folders_above(path)[:_FOLDERS_MAX])])
         await self._node.api.change_pool_settings(OWNER, {**dict.fromkeys(others), self._key(writer, path): value})
         if writer.serves_users:
             servers = await self._node.api.pool_settings(KEYS_OWNER)
@@ -98,7 +105,22 @@ class WriteMarks:
 
     async def is_interrupted(self, writer: Writer, path: str) -> bool:
         """Tell whether a client of this mount may have written bytes to a file through another mount, which are not stored."""
-        for mark in await self._marks_of(path):
+        return await self._has_interruption(writer, await self._marks_of(path))
+
+    async def check_rename(self, writer: Writer, path: str) -> None:
+        """Raise EBUSY for an interrupted file or a folder above one. Under a new name, the file would have no mark."""
+        digest, short_digest = _digest(path), _short_digest(path)
+        marks = [
+            mark
+            for mark in await self._all_marks()
+            if mark.path_digest == digest or short_digest in mark.folder_digests
+        ]
+        if await self._has_interruption(writer, marks):
+            raise OSError(errno.EBUSY, "another mount for SMB has accepted writes here that are not stored")
+
+    async def _has_interruption(self, writer: Writer, marks: Iterable[_Mark]) -> bool:
+        """Tell whether any of these marks stands for bytes that this mount's clients may have lost."""
+        for mark in marks:
             if mark.key in self._expired:
                 continue
             if mark.node == self._node.identity.id:
@@ -157,8 +179,9 @@ class WriteMarks:
         marks = []
         for key, value in (await self._node.api.pool_settings(OWNER)).items():
             if found := _KEY.fullmatch(key):
-                writer = Writer(int(found["mount"], 16), serves_users=value == _FOR_USERS)
-                marks.append(_Mark(key, bytes.fromhex(found["node"]), writer, found["path"]))
+                kind, *folder_digests = value.split(" ")
+                writer = Writer(int(found["mount"], 16), serves_users=kind == _FOR_USERS)
+                marks.append(_Mark(key, bytes.fromhex(found["node"]), writer, found["path"], folder_digests))
         return marks
 
     async def _marks_of(self, path: str) -> list[_Mark]:
@@ -171,6 +194,10 @@ class WriteMarks:
 
 def _digest(path: str) -> str:
     return hashlib.sha256(path.encode()).hexdigest()[:32]
+
+
+def _short_digest(folder: str) -> str:
+    return _digest(folder)[:16]
 
 
 async def pull_changes(node: NodeAccess, params: PullParams) -> dict[str, object]:
