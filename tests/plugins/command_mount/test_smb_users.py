@@ -235,3 +235,15 @@ def test_a_failed_enable_and_disable_leave_the_machine_as_it_was():
             machine.ralnode("smb", "disable")
             wait_for_end(session)
         assert describe() == before
+
+
+def test_a_client_that_became_a_guest_while_the_shares_were_closed_must_sign_in_again(machine, add_user):
+    """Without the map of names, Samba takes a user for a guest, and Linux's client keeps such a session for good."""
+    add_user("eager", "eager")
+    machine.run("systemctl", "stop", HELPER)
+    with machine.session("IPC$", "unmapped", PASSWORD) as stranded, machine.session("public", "guest", "") as guest:
+        assert "NT_STATUS" not in stranded("echo 1 hello") + guest("ls")
+        machine.run("systemctl", "start", HELPER)
+        machine.wait_for_share("eager", "eager")
+        wait_for(lambda: "NT_STATUS" in stranded("echo 1 hello"), seconds=15)
+        assert "NT_STATUS" not in guest("ls")

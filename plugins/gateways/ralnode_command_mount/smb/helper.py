@@ -123,6 +123,7 @@ class UserFollower:
         plan = user_shares.apply(self._places, setup, answer, self._plan or SambaPlan(), self._pool_ip)
         if self._plan is None:  # closing may have stopped the mount
             systemctl("start", "--no-block", self._places.pool_unit.name, may_fail=True)
+            samba.end_idle_guests(self._places.samba_config)
         self._plan = plan
         self._serving = replace(
             self._serving,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import pwd
 import re
 import shutil
 import signal
@@ -103,6 +104,19 @@ def end_sessions(config: Path, uids: Collection[int]) -> None:
     _signal(ending, signal.SIGKILL)
 
 
+def end_idle_guests(config: Path) -> None:
+    """End the sessions of the account `nobody` that use no share. Raise RalnodeError.
+
+    While the map of names is missing, Samba may take a user for a guest. Linux's client would keep that session for good.
+    """
+    with suppress(KeyError):  # there is no such account
+        guests = _processes_of(config, [pwd.getpwnam("nobody").pw_uid])
+        listing = run("smbstatus", f"--configfile={config}", "--shares") if guests else ""
+        lines = [line for line in listing.split("\n") if not line.startswith("IPC$ ")]
+        busy = {int(word) for line in lines for word in line.split() if word.isascii() and word.isdecimal()}
+        _signal(guests - busy, signal.SIGTERM)
+
+
 def _processes_of(config: Path, uids: Collection[int]) -> set[int]:
     listing = run("smbstatus", f"--configfile={config}", "--processes", "--numeric")
     return {int(pid) for pid, uid in re.findall(r"(?m)^([1-9]\d*) +(\d+) ", listing) if int(uid) in uids}
@@ -132,5 +146,5 @@ def _run(name: str, *arguments: str) -> subprocess.CompletedProcess[str]:
 def _missing(what: str) -> UnavailableError:
     return UnavailableError(
         f"this needs {what}, which this machine does not have. Nothing was changed. "
-        f"On Debian and Ubuntu: {INSTALL_COMMAND}"
+        f"On Debian 13, also install samba-vfs-glusterfs. On Debian and Ubuntu: {INSTALL_COMMAND}"
     )
