@@ -68,11 +68,15 @@ async def forget(node: ControlAccess, params: parameters.NodeParams) -> answers.
     """Remove a dead node from the cluster. Raise RefusedError if it is online."""
     found = find_dead_node(node.engine, params.node)
     own_jobs = await node.namespace.read(partial(jobs.read_jobs_to_repeat, node=found.id))
+    repeated_jobs = []
+    for successor in [info.id for info in node.engine.nodes() if info.replaces == found.id]:
+        repeated_jobs += await node.namespace.read(partial(jobs.read_jobs_to_repeat, node=successor))
+    left_jobs = [job for job in own_jobs if job not in repeated_jobs]
     await node.admin.forget(found.id)
     if own_jobs:
         with suppress(RalnodeError):  # nothing shows the jobs of a node that is no member
             await node.namespace.remove(partial(jobs.write_jobs, node=found.id, jobs=()))
-    return answers.ForgottenAnswer(found.name, cid.peer_id(found.id), tuple(jobs.describe_steps(own_jobs)))
+    return answers.ForgottenAnswer(found.name, cid.peer_id(found.id), tuple(jobs.describe_steps(left_jobs)))
 
 
 @command("share", from_page=True)

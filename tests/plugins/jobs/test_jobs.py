@@ -54,6 +54,9 @@ async def test_a_job_that_is_too_long_to_record_says_so(tmp_path):
 @pytest.mark.slow
 async def test_the_jobs_of_a_dead_machine_are_named_until_a_successor_of_its_name_has_them(tmp_path, monkeypatch):
     monkeypatch.setattr(extension, "POLL_SECONDS", 0.1)
+    read_settings = jobs.read_settings
+    pretended = {jobs.ADDRESS_OWNER: {"name": "ralnode.local", "ip": "192.168.1.250"}}
+    monkeypatch.setattr(jobs, "read_settings", lambda txn, owner: pretended.get(owner) or read_settings(txn, owner))
     home = Home(tmp_path)
 
     def give_jobs(node, *own):
@@ -76,14 +79,15 @@ async def test_the_jobs_of_a_dead_machine_are_named_until_a_successor_of_its_nam
         await until(lambda: successor.engine.liveness(nas.identity.id) is Liveness.DEAD)
         replaced = await run(successor, "replace", {"node": "nas"})
         await until(lambda: successor.engine.me.replaces == nas.identity.id)
-        assert [step.partition(": ")[2] for step in replaced["steps"]][:2] == [
+        assert [step.partition(": ")[2] for step in replaced["steps"]][:3] == [
+            "sudo ralnode address set ralnode --ip=192.168.1.250",
             "sudo ralnode smb add renamed --name=photos --user=anna",
             "sudo ralnode smb enable",
         ]
-        give_jobs(successor, WATCH, Job(jobs.SMB_USERS))
+        give_jobs(successor, WATCH, Job(jobs.SMB_USERS), Job(jobs.LEASE))
         await until(lambda: "nas is offline, so an SMB share is down there." in words_of(attic.status()))
 
-        assert (await run(attic, "forget", {"node": "nas"}))["steps"] == replaced["steps"]
+        assert (await run(attic, "forget", {"node": "nas"}))["steps"] == replaced["steps"][1:2]
         assert nas.identity.id.hex() not in await attic.namespace.read(jobs.read_jobs)
         with pytest.raises(RefusedError, match="cannot replace itself"):
             await run(attic, "replace", {"node": "attic"})
