@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 import time
 from collections.abc import Sequence
@@ -9,7 +10,7 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from ralnode.api import NotFoundError, RefusedError, UsageError
+from ralnode.api import NotFoundError, RalnodeError, RefusedError, UsageError
 from ralnode.cli.advice import with_sudo
 from ralnode.cli.confirmation import Yes, confirm
 from ralnode.cli.context import global_options, node_client
@@ -67,11 +68,18 @@ def set_name(
     """
     if ip is not None and no_ip:
         raise UsageError("give either --ip or --no-ip. Nothing was changed")
+    if re.fullmatch(r"\d+(\.\d+){3}", name, re.ASCII):
+        raise UsageError(f"give a name too, as in `sudo ralnode address set ralnode --ip {name}`. Nothing was changed")
     _refuse_other_node(ctx)
     new_ip = None if ip is None else parse_ip(ip)
     before = _ask(ctx)
     if new_ip:
-        unit.check_machine(LAYOUT, new_ip, is_pools_address=ip == before.ip)
+        try:
+            unit.check_machine(LAYOUT, new_ip, is_pools_address=ip == before.ip)
+        except RalnodeError:  # the same command on another machine may have leased the address meanwhile
+            if _ask(ctx).ip != ip:
+                raise
+            unit.check_machine(LAYOUT, new_ip, is_pools_address=True)
     if no_ip:
         _check_unit_is_removable()
     if before.url.startswith("http://") and f"//{name.lower().removesuffix('.local')}.local:" not in before.url:

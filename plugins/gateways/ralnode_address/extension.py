@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import cached_property
 from typing import Final, cast
 
-from ralnode.api import ClusterStatus, NodeCommand, UsageError
+from ralnode.api import ClusterStatus, NodeCommand, NodeInfo, UsageError
 from ralnode.api.problems import ADDRESS_FAILING, Problem
 from ralnode.control.access import ControlAccess
 from ralnode.dag.cid import peer_id
@@ -51,6 +51,8 @@ async def show(node: ControlAccess, _params: object = None) -> AddressAnswer:
     machines = []
     for info in sorted(node.engine.nodes(), key=lambda each: each.name):
         if not info.laptop and (own := candidacies.get(info.id)):
+            if own.obstacle and _is_further_disk(info, node.engine.nodes()):
+                continue  # it has no page, and its machine has a line of its own
             host = info.addresses[0].host if info.addresses else ""
             shortcomings = [] if own.obstacle else find_shortcomings(candidacies, info.id, holder, has_smb=has_smb)
             line = MachineLine(
@@ -79,6 +81,10 @@ async def show(node: ControlAccess, _params: object = None) -> AddressAnswer:
         record.ip,
         keeper.lease.report,
     )
+
+
+def _is_further_disk(info: NodeInfo, nodes: Iterable[NodeInfo]) -> bool:
+    return any(info.host and other.host == info.host and info.name.startswith(f"{other.name}-") for other in nodes)
 
 
 async def change(node: ControlAccess, params: ChangeParams) -> AddressAnswer:

@@ -209,7 +209,7 @@ class AddressKeeper:
             return f"multicast DNS does not pass between this machine and {holder.name}"
         if self.election.is_holder and (occupant := self.lease.lasting_occupant):
             return f"another device, with the MAC address {occupant}, has {self.record.ip}"
-        if time.monotonic() - self._leased_at > VACANCY_SECONDS:
+        if not self.lease.report.is_leased and time.monotonic() - self._leased_at > VACANCY_SECONDS:
             return f"no machine answers at {self.record.ip}"
         return ""
 

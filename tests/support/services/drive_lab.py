@@ -21,7 +21,10 @@ NO_STANDBY = "No machine stands by"
 
 
 def smb(pool, commands, host=IP, share="family"):
-    return pool.attempt("desktop", f"timeout 4 smbclient //{host}/{share} --user 'parent%{PASSWORD}' -c '{commands}'")
+    options = (
+        f"--user 'parent%{PASSWORD}' --option 'name cache timeout=0'"  # smbclient would remember a name for 11 min
+    )
+    return pool.attempt("desktop", f"timeout 4 smbclient //{host}/{share} {options} -c '{commands}'")
 
 
 def has_note(pool, host=IP):

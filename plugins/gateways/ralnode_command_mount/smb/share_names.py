@@ -16,7 +16,10 @@ from ralnode.api import UsageError
 from ralnode_command_mount.smb.share import OWNER, check_name, comparable, default_name
 from ralnode_command_mount.smb_accounts.messages import PoolNames
 
-_RENAME: Final = "run `sudo ralnode smb disable && sudo ralnode smb enable` there, which changes its shares' names"
+_RENAME: Final = (
+    "run `sudo ralnode smb disable && sudo ralnode smb enable` there, which changes its shares' names; "
+    "each user must then sign in on the page once more"
+)
 
 
 def name_shares(
