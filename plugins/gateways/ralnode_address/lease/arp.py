@@ -41,11 +41,14 @@ class ArpLink:
     def close(self) -> None:
         self._socket.close()
 
-    def find_occupant(self) -> str:
-        """Probe for about a second. Return the MAC address of a device that has the address or also probes for it, or ""."""
+    def find_occupant(self, *, counts_probes: bool = True) -> str:
+        """Probe for about a second. Return the MAC address of a device that has the address, or "".
+
+        With `counts_probes`, a device that also probes for the address counts too.
+        """
         for _ in range(_PROBE_COUNT):
             self.probe()
-            if occupant := self.listen(_PROBE_SECONDS, counts_probes=True):
+            if occupant := self.listen(_PROBE_SECONDS, counts_probes=counts_probes):
                 return occupant
         return ""
 

@@ -63,7 +63,7 @@ def check_machine(layout: Layout, ip: IPv4Address, *, is_pools_address: bool) ->
         return
     try:
         with closing(ArpLink(device, ip)) as link:
-            occupant = link.find_occupant()
+            occupant = link.find_occupant(counts_probes=False)  # the other machines may be running the same command
     except OSError as error:
         raise LocalError(f"cannot ask the network who has {ip}: {error}. Nothing was changed") from None
     if occupant:
