@@ -264,10 +264,10 @@ def name_alone(pool, holder):
 
 def replaced_machine(pool, _holder):
     """Give `garage` further jobs, lose it, and set a successor of the same name up with the printed commands."""
-    prepare = "mkdir -p 'My Pictures'; sudo useradd mac"
+    prepare = "mkdir -p 'My Pictures'; sudo useradd anna"
     unit = "ralnode mount /mnt/ralnode-films/films --folder family --read-only --all-users --unit"
     pool.run("garage", f"{prepare}; sudo ralnode watch add 'My Pictures' --to pictures --exclude '*.tmp'")
-    pool.run("garage", "sudo ralnode smb add backups/mac --user mac --time-machine --quota 50GB")
+    pool.run("garage", "sudo ralnode smb add backups/mac --user anna --time-machine --quota 50GB")
     pool.run(
         "garage",
         f"sudo {unit} | sudo tee /etc/systemd/system/ralnode-films.service; sudo systemctl enable --now ralnode-films",
@@ -287,7 +287,8 @@ def replaced_machine(pool, _holder):
             pool.run("cellar", command)
     assert pool.run("cellar", "cat /mnt/ralnode-films/films/note") == "a note\n"
     pool.wait_for_words("nas", STATUS, "garage is offline, so the off-site copy is down there.")
-    assert re.findall(r"(?m)^  .*?: (sudo .*)$", pool.run("nas", "sudo ralnode forget garage --yes")) == commands
+    remaining = re.findall(r"(?m)^  .*?: (sudo .*)$", pool.run("nas", "sudo ralnode forget garage --yes"))
+    assert remaining == [command for command in commands if "REPOSITORY" in command], remaining
     passed("the status names the jobs of a dead machine, and the commands of `replace` set them up on its successor")
 
     pool.running.add("cellar")
