@@ -23,6 +23,7 @@ from ralnode.files.tree.policies import PathPolicies
 from ralnode.identity.rotation import Rotation
 from ralnode.internal.extension import NodeAccess
 from ralnode.internal.extension_loader import Extensions
+from ralnode.monitoring.holdings import HoldingsCounter
 from ralnode.monitoring.recorder import HistoryRecorder
 
 
@@ -83,6 +84,7 @@ class ControlAccess(NodeAccess, Protocol):
     finder: BlockFinder
     verify_job: VerifyJob
     history: HistoryRecorder
+    holdings: HoldingsCounter
 
     @property
     def admin(self) -> AdminAccess: ...

@@ -98,6 +98,7 @@ from ralnode.identity.join_source import find_join_code
 from ralnode.identity.last_start import check_data_dir, is_service_start, record_start
 from ralnode.identity.rotation import Rotation
 from ralnode.internal.entrances.small_reads import ReadsSmallBlocks
+from ralnode.monitoring.holdings import HoldingsCounter
 from ralnode.monitoring.recorder import HistoryRecorder
 from ralnode.namespace.integrity.salvage import open_table
 from ralnode.namespace.model.content_refs import START
@@ -348,6 +349,7 @@ def open_cluster(node: Node, names: NamespaceStore) -> None:
     node.peer_calls = PeerCalls(node.bare_transport, engine)
     node.saver = StateSaver(node.storage, node.log_event)
     node.history = HistoryRecorder(node.storage, engine, engine.events, clock, node.log_event)
+    node.holdings = HoldingsCounter(engine, clock)
     node.namespace_sync = NamespaceSync(
         node.namespace_db, node.peer_vectors, node.inbox, node.tasks, lambda: engine.active_features, engine.is_outdated
     )

@@ -88,6 +88,7 @@ from ralnode.identity.data_dir import DataDir
 from ralnode.identity.identity import NodeIdentity
 from ralnode.identity.rotation import Rotation
 from ralnode.internal.extension_loader import BUNDLED_COMMANDS, Extensions
+from ralnode.monitoring.holdings import HoldingsCounter
 from ralnode.monitoring.recorder import HistoryRecorder
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.service.folder_dags import FolderDags
@@ -155,6 +156,7 @@ class Node:
     core_loop: CoreLoop
     saver: StateSaver
     history: HistoryRecorder
+    holdings: HoldingsCounter
     namespace_sync: NamespaceSync
     catch_up: CatchUp
     effects: Dispatcher

@@ -5,13 +5,23 @@ setting with its origin. registry.py runs the handlers.
 
 from __future__ import annotations
 
+import heapq
+from dataclasses import replace
+from operator import attrgetter
+from typing import Final
+
 from ralnode.api import ClusterStatus
+from ralnode.api.ordering import is_macos_metadata
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.protocol import answers, parameters
 from ralnode.core.plugins.host import PluginsAnswer
 from ralnode.core.plugins.selection import effective
 from ralnode.monitoring.recorder import UsageAnswer
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.status.holdings import Holdings
+
+_LATEST_FILES: Final = 8
 
 
 @command("status", from_page=True)
@@ -28,6 +38,33 @@ async def nodes(node: ControlAccess, _params: parameters.Nothing) -> answers.Nod
 async def usage_history(node: ControlAccess, _params: parameters.Nothing) -> UsageAnswer:
     """Show the pool's daily usage, and when the pool will be full."""
     return node.history.usage()
+
+
+@command("holdings", from_page=True)
+async def holdings(node: ControlAccess, _params: parameters.Nothing) -> Holdings:
+    """Show what this node stores and lacks of the largest top-level names, and how fast it transfers."""
+    counted = await node.holdings.read()
+    me = next(each for each in node.status().nodes if each.is_me)
+    return replace(
+        counted, receive_bytes_per_second=me.receive_bytes_per_second, send_bytes_per_second=me.send_bytes_per_second
+    )
+
+
+@command("latest_files", from_peer=False, from_page=True, needs_names=True)
+async def latest_files(node: ControlAccess, _params: parameters.Nothing) -> answers.LatestFilesAnswer:
+    """Show the files that were saved last."""
+    entries = heapq.nlargest(_LATEST_FILES, node.engine.content_set.entries.values(), attrgetter("changed_unix_ms"))
+
+    def read(txn: ReadTransaction) -> answers.LatestFilesAnswer:
+        rows = [row for entry in entries for row in txn.latest_files(entry.name)]
+        rows = [row for row in rows if not is_macos_metadata(row.path)]
+        files = (
+            answers.LatestFile(row.path, row.content.size_bytes, row.born, txn.table.machine_of(row.id.writer))
+            for row in heapq.nlargest(_LATEST_FILES, rows, attrgetter("born"))
+        )
+        return answers.LatestFilesAnswer(tuple(files))
+
+    return await node.namespace.read(read)
 
 
 @command("plugins", from_page=True)

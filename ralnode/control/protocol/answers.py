@@ -17,6 +17,21 @@ class NodesAnswer:
 
 
 @dataclass(frozen=True, slots=True)
+class LatestFile:
+    path: str
+    size_bytes: int
+    saved_unix_ms: int
+    machine: str
+    """The name of the machine on which it was saved, or "" if that is unknown."""
+
+
+@dataclass(frozen=True, slots=True)
+class LatestFilesAnswer:
+    files: tuple[LatestFile, ...]
+    """The files that were saved last, newest first."""
+
+
+@dataclass(frozen=True, slots=True)
 class CapacityAnswer(Usage):
     node: str = ""
     before_bytes: int | None = None

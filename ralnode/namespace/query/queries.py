@@ -286,6 +286,11 @@ class ReadTransaction:
         links = LinkMoves(self.table)
         return [self._with_author_and_rename(event, links) for _, event in events[:limit]]
 
+    def latest_files(self, entry: str) -> list[Row]:
+        """List the current files among the newest rows of a top-level name. The cost does not grow with the pool."""
+        where = "r.entry = (SELECT id FROM entries WHERE name = :entry) ORDER BY r.born DESC LIMIT 50"
+        return [row for row in self.table.rows(where, entry=entry) if row.ended == NEVER and row.content.root]
+
     def _with_author_and_rename(self, version: Version, links: LinkMoves) -> Version:
         """Return the event with its author's machine, and as a rename if it was one. This reads all rows with the same
         content.
