@@ -155,6 +155,8 @@ class RemovedAnswer:
     """The room that these names took, as a quota counts it."""
     remains: tuple[str, ...] = ()
     """After an erase, the sentences that say what may still be on the machines' disks."""
+    removed_unix_ms: int = 0
+    """The pool's time of a removal. The path as it was a millisecond earlier is exactly what was removed."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -109,7 +109,7 @@ class History:
         removed_ms = await self._namespace.remove(work)
         freed = await self._namespace.former_names.free(path, removed_ms) if for_good else (0, 0)
         remains = await self._finish_erase(path) if for_good else ()
-        return RemovedAnswer(path, *found, for_good, kept, *freed, remains)
+        return RemovedAnswer(path, *found, for_good, kept, *freed, remains, removed_ms)
 
     async def restore(self, path: str, *, trash_later: bool = False) -> BroughtBackAnswer:
         path, time_ms = await self._split_time(path)
