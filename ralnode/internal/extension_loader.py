@@ -45,6 +45,7 @@ BUNDLED_COMMANDS: Final = {
     "address_key": "address",
     "address_lease": "address",
     "smart.disks": "smart",
+    "jobs.list": "jobs",
 }
 """The extension of each bundled control command. No third party may provide these, even while the extension is missing."""
 BUNDLED_ROUTES: Final = {

@@ -133,7 +133,7 @@ class AddressExtension(NodeExtension):
     """The extension that every node loads. Like a control command, it also uses the node's page and transport."""
 
     commands = (
-        NodeCommand("address_show", show, from_peer=True),
+        NodeCommand("address_show", show, from_peer=True, from_page=True),
         NodeCommand("address_change", change, ChangeParams),  # it sends the key, so neither peers nor the page may ask
         NodeCommand("address_candidacy", tell_candidacy, from_peer=True),
         NodeCommand("address_key", take_key, KeyParams, from_peer=True),

@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from ralnode.api import ClusterStatus, Liveness, NodeInfo, RalnodeError
+from ralnode.api import ClusterStatus, Liveness, NodeCommand, NodeInfo, RalnodeError
+from ralnode.control.commands.lookup import find_node
 from ralnode.internal import jobs
 from ralnode.internal.extension import NodeAccess, NodeExtension, override
 from ralnode.internal.jobs import Job
@@ -28,8 +30,23 @@ _NOUNS: Final = {
 """The words for one job of each kind that the status names, and for several. They name no folder, since viewers read them."""
 
 
+@dataclass(frozen=True, slots=True)
+class JobsParams:
+    node: str
+    """The name or id of the node whose jobs are asked for. It may be offline."""
+
+
+async def list_jobs(node: NodeAccess, params: JobsParams) -> dict[str, list[str]]:
+    """Show a node's recorded jobs, each with the command that sets it up."""
+    wanted = find_node(node.engine.nodes(), params.node)
+    recorded = await node.namespace.read(partial(jobs.read_jobs_to_repeat, node=wanted.id))
+    return {"steps": jobs.describe_steps(recorded)}
+
+
 class JobsExtension(NodeExtension):
     """The extension that every node loads through the entry point group `ralnode.extensions`."""
+
+    commands = (NodeCommand("jobs.list", list_jobs, JobsParams, from_page=True),)
 
     def __init__(self, node: NodeAccess) -> None:
         super().__init__(node)
