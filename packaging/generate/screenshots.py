@@ -70,8 +70,9 @@ gossip_port = {gossip}
 page_port = {page}
 known_peers = [{peers}]
 join_code = "{code}"
-repair_grace = "40s"
-repair_grace_last_copy = "25s"
+repair_grace = "15s"
+repair_grace_last_copy = "15s"
+bandwidth_limit = "1.5MB/s"
 [use]
 gateway = []
 discovery = ["static"]
@@ -151,10 +152,11 @@ def sit_for(house: House, folder: Path) -> None:
             taken = time.time() - 86_400 * (40 - number // 5)
             os.utime(photo, (taken, taken))
 
-        def look(name: str, path: str, wait: float, last: str, **options: Any) -> None:
+        def look(name: str, path: str, wait: float, last: str, showing: str = "main", **options: Any) -> None:
             place = browser.new_context(storage_state=state, **options)
             view = place.new_page()
             view.goto(f"http://127.0.0.1:{house.seeder.ports.page}/{path}")
+            view.wait_for_selector(showing, timeout=120_000)
             time.sleep(wait)
             bottom = view.locator(last).first.bounding_box()
             clip = {
@@ -170,7 +172,7 @@ def sit_for(house: House, folder: Path) -> None:
         house.seed()
         desk = {"width": 1100, "height": 900}
         time.sleep(4)
-        until(lambda: house.status()["health"] == "healthy", "two copies of everything")
+        until(lambda: house.status()["health"] == "healthy", "two copies of everything", 300)
         look("light", "files/Photos/Norway", 3, "#list", viewport=desk)
         phone = {"width": 390, "height": 1100}
         look(
@@ -185,7 +187,7 @@ def sit_for(house: House, folder: Path) -> None:
         )
         house.nodes[3].kill()
         until(lambda: any(n["liveness"] == "dead" for n in house.status()["nodes"]), "a node that is away")
-        look("dark", "machines", 6, "#nodes", viewport=desk, color_scheme="dark")
+        look("overview", "overview", 4, ".glance", viewport={"width": 1280, "height": 900}, showing=".rate")
         browser.close()
 
 

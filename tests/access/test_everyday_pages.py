@@ -23,7 +23,7 @@ async def test_ipfs_appears_on_the_everyday_pages_once_the_network_may_read(hous
     parent = await house.add_user("parent", admin=True)
     for url in ("/files", "/files/own/a.jpg", "/machines"):
         assert not re.search(r"\b(IPFS|CID|S3|readers=lan)\b", (await parent.get(url)).text), url
-    assert "readers=lan" in (await parent.get("/details")).text
+    assert "readers=lan" in (await parent.get(f"/machines/{(await house.run('status'))['me']}")).text
     await house.run("share", readers="lan")
 
     async def warns():

@@ -30,7 +30,11 @@ PAGE = (
     (VIEWERS | USERS, "GET", "/trash /trash/{path} /damaged /damaged/{path} /api/v1/me /api/v1/files"),
     (VIEWERS | USERS, "GET", "/api/v1/files/{path} /api/v1/content/{path} /api/v1/versions/{path} /api/v1/trash"),
     (VIEWERS | USERS, "GET", "/api/v1/trash/{path} /api/v1/damaged /api/v1/damaged/{path}"),
-    (VIEWERS, "GET", "/machines /machines/{node} /details /live /watched /settings/{path} /why/{path} /api/v1/status"),
+    (
+        VIEWERS,
+        "GET",
+        "/overview /machines /machines/{node} /details /live /watched /settings/{path} /why/{path} /api/v1/status",
+    ),
     (VIEWERS, "GET", "/api/v1/plan /api/v1/events /api/v1/usage /api/v1/why/{path} /api/v1/sources/{source}"),
     (VIEWERS, "GET", "/api/v1/sources/{source}/why /dashboard/live /dashboard/source/{source} /dashboard/why"),
     (VIEWERS, "GET", "/dashboard/events.{form}"),

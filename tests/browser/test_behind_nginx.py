@@ -112,7 +112,7 @@ def crawl(proxy: ProxiedNode, start: str, headers: dict[str, str]) -> set[str]:
 def test_no_url_of_the_page_leaves_the_prefix(proxy, admin) -> None:
     paths = crawl(proxy, f"{proxy.origin}/nas/", admin)
     sections = {path.split("/")[2] for path in paths}
-    assert sections >= {"files", "content", "trash", "machines", "details", "account", "actions", "live", "static"}
+    assert sections >= {"files", "content", "trash", "machines", "overview", "account", "actions", "live", "static"}
     assert "/nas/manual/pictures/light.png" in paths
 
 

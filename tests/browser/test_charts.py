@@ -1,4 +1,4 @@
-"""The charts of the details tab are legible on a desk and on a phone, in both colour schemes."""
+"""The charts of the overview are legible on a desk and on a phone, in both colour schemes."""
 
 from dataclasses import replace
 from itertools import combinations
@@ -40,7 +40,3 @@ def test_every_chart_has_two_legible_axes(chromium, watch, tmp_path, width, sche
                 assert a["right"] <= b["left"] or b["right"] <= a["left"] or abs(a["top"] - b["top"]) >= a["height"]
             assert page.evaluate("document.documentElement.scrollWidth") <= width
         assert page.evaluate(SCRIPT_FINDS_FAINT_TEXT) == []
-
-        page.goto(f"{served.address}/machines")
-        button, card = page.eval_on_selector_all("a[href$='/watched'], #sharing .card", SCRIPT_LISTS_BOXES)
-        assert card["top"] - button["bottom"] >= 12, "the button keeps clear of the card below it"

@@ -18,6 +18,7 @@ def add_user(page, address, name):
     if name == "parent":
         page.check("[name=admin]")
     else:
+        page.click("#typed-rights summary")
         page.fill("#write", f"home/{name}")
     page.click("text=Add user")
     page.wait_for_selector(f"text=Added the user {name}")
@@ -44,10 +45,11 @@ def test_each_uploads_shares_and_restores_and_no_user_finds_the_other(chromium, 
         file.write_text(f"written by {name}")
         own.set_input_files("#add-files", file)
         own.click(f"#list a:text('{file.name}')")
+        own.wait_for_url(f"**/{file.name}")
         file_url = own.url
 
         own.click("main a[href^='/actions/remove']")
-        own.click("main button:text('Delete')")
+        own.click("#sheet button:text('Delete')")
         own.wait_for_selector("text=It is in the trash")
         own.goto(f"{address}/trash")
         own.click(f"button:has-text('Bring back'):has-text('{file.name}')")

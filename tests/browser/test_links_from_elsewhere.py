@@ -25,7 +25,7 @@ def test_a_sign_in_and_a_links_password_hold_for_a_link_but_not_for_a_form(chrom
         page.fill("#name", "ann")
         page.fill("#password", PASSWORD)
         page.click("main button")
-        page.wait_for_url("**/files")
+        page.wait_for_url("**/overview")
         for link in ("/machines", "/sign-in?next=/machines"):
             click_elsewhere(page, f'<a href="{address}{link}">Open</a>')
             assert page.url == f"{address}/machines"

@@ -105,7 +105,7 @@ def test_every_trouble_has_contrast_and_fits_a_phone(
     try:
         for health in Health:
             served.node.set_status(replace(troubled(), health=health, sentence=f"It is {health.value}."))
-            for tab in ("files", "machines", "details"):
+            for tab in ("files", "overview", "machines/12D3KooWattic"):
                 page.goto(f"{served.address}/{tab}")
                 assert page.evaluate(SCRIPT_FINDS_FAINT_TEXT) == [], (tab, health)
                 assert page.evaluate("document.documentElement.scrollWidth") <= 320

@@ -56,6 +56,7 @@ def navigate(control: Any) -> None:
     """
     control.click()
     control.page.wait_for_load_state()
+    control.page.wait_for_selector("main:not([aria-busy])")
 
 
 def retry(check: Callable[[], None]) -> None:
@@ -78,12 +79,12 @@ def entry_names(cluster: Any) -> list[str]:
 
 
 def differences(page: Any, address: str) -> list[str]:
-    """What the three tabs say otherwise than the status."""
+    """What the pages say otherwise than the status."""
     page.goto(f"{address}/files")
     files = sorted(page.locator(".file .name").all_inner_texts())
-    page.goto(f"{address}/details")
-    plan, events = text(page, "#plan"), text(page, "#events")
-    page.goto(f"{address}/machines")
+    page.goto(f"{address}/machines/{page.request.get(f'{address}/api/v1/status').json()['me']}")
+    plan, events = text(page, "section:has(h2:text-is('Plan'))"), text(page, "#events")
+    page.goto(f"{address}/overview")
     status = page.request.get(f"{address}/api/v1/status").json()
     shown = {
         "files": (files, sorted(entry["name"] for entry in status["entries"])),
@@ -94,8 +95,8 @@ def differences(page: Any, address: str) -> list[str]:
     parts = {"planner": (plan, status["planner"]), "digest": (plan, status["plan_digest"][:12])}
     parts["event"] = (events, status["events"][-1]["text"])
     for node in status["nodes"]:
-        for fact in (f"{format_size(node['copy_bytes'])} used", node["activity"]):
-            parts[f"{node['name']}: {fact}"] = (" ".join(card(page, node["name"]).inner_text().split()), fact)
+        parts[f"{node['name']}: state"] = (card(page, node["name"]).inner_text(), node["activity"])
+        parts[f"{node['name']}: used"] = (page.inner_html(".disks"), f"{format_size(node['copy_bytes'])} used")
     found = [f"{what}: {here} is not {there}" for what, (here, there) in shown.items() if here != there]
     return found + [f"{what} is not in {here!r}" for what, (here, there) in parts.items() if there not in here]
 
@@ -111,17 +112,15 @@ def test_every_part_is_there_without_scripts(chromium: Any, cluster: Any, signed
     context = watch.follow(chromium.new_context(storage_state=signed_in, java_script_enabled=False))
     page = context.new_page()
     page.goto(cluster.address)
-    navigate(page.get_by_role("link", name="Details"))
-    headings = page.locator("h2").all_inner_texts()
-    assert headings == ["Copies", "Files that need attention", "Usage", "Free space", "Planner", "Events"]
-    navigate(page.get_by_role("link", name="Machines"))
-    assert page.locator("h2").all_inner_texts() == ["Your machines"]
+    headings = ["Where your files are", "Free room", "Protections", "Planner", "Latest changes", "Usage", "Copies"]
+    assert page.locator("h2").all_inner_texts()[:7] == headings
+    wait_for(lambda: page.reload() and page.locator(".share").count() > 1, what="the map")
     wait_for(
         lambda: page.reload() and page.locator("h1").inner_text() == cluster.status()["sentence"], what="the headline"
     )
     navigate(page.get_by_role("link", name="Files", exact=True))
     page.fill("#q", "LETTERS")
-    page.click(".search button")
+    page.press("#q", "Enter")
     page.wait_for_url("**q=LETTERS**")
     assert page.locator(".file .name").all_inner_texts() == ["letters.tar"]
     navigate(page.get_by_role("link", name="letters.tar", exact=True))
@@ -175,15 +174,18 @@ def test_on_a_phone_the_first_button_of_a_folder_uploads(page: Any, cluster: Any
     for folder in ("empty", "letters", "gallery"):
         page.goto(f"{cluster.address}/files/phone/{folder}")
         buttons = page.locator("main > :not(section) :is(button, .button, .tool):visible").all()
-        first = min(buttons, key=lambda each: each.bounding_box()["y"])
+        first = buttons[0]
         assert first.inner_text() == "Upload files"
-        assert page.get_by_role("link", name="Download folder").is_visible() == (folder == "letters")
+        middles = [box["y"] + box["height"] / 2 for box in (each.bounding_box() for each in buttons)]
+        assert max(middles) - min(middles) < 8, "the controls take one row"
+        page.click("summary:text-is('More')")
+        assert page.get_by_role("link", name="Download folder").is_visible() == (folder != "empty")
         with page.expect_file_chooser():
             first.click()
 
 
 def test_the_page_of_a_file_shows_which_machines_have_it(page: Any, cluster: Any) -> None:
-    navigate(page.get_by_role("link", name="holiday.mp4", exact=True))
+    navigate(page.get_by_role("link", name="Details of holiday.mp4"))
 
     def check() -> None:
         page.goto(page.url)
@@ -259,7 +261,7 @@ def test_a_phone_needs_no_sideways_scrolling(
     page = context.new_page()
     me = cluster.status()["me"]
     places = (
-        "files", "machines", "details", f"machines/{me}", "machines/add", "files/holiday.mp4", "files/album", "trash",
+        "files", "overview", "account/users", f"machines/{me}", "machines/add", "files/holiday.mp4", "files/album", "trash",
         "why/holiday.mp4?index=0", "account", "account/keys", "sign-in", f"actions/drain?node={me}", "nothing-here",
     )  # fmt: skip
     for place in places:
@@ -287,7 +289,7 @@ def test_every_text_has_contrast_and_every_field_a_label(
     page = context.new_page()
     me = cluster.status()["me"]
     places = (
-        "files", "machines", "details", f"machines/{me}", "machines/add", "files/holiday.mp4", "files/album", "trash", "account",
+        "files", "overview", "account/users", f"machines/{me}", "machines/add", "files/holiday.mp4", "files/album", "trash", "account",
         "account/keys", f"actions/drain?node={me}",
     )  # fmt: skip
     for place in places:
@@ -303,23 +305,23 @@ def test_every_text_has_contrast_and_every_field_a_label(
 
 def confirm(page: Any, typed: str = "") -> None:
     """On the confirmation page: it says what would happen; a wrong name is refused, the right one does it."""
-    page.locator("main .lines li").first.wait_for()
+    page.locator("article .lines li").first.wait_for()
     if typed:
         page.fill("#typed", "another name")
-        navigate(page.locator("main form button"))
+        navigate(page.locator("article.sheet form button"))
         page.locator(".problem").wait_for()
         page.fill("#typed", typed)
-    navigate(page.locator("main form button"))
+    navigate(page.locator("article.sheet form button"))
     page.locator(".flashes").wait_for()
 
 
 def card(page: Any, name: str) -> Any:
-    return page.locator(".node", has=page.locator("h3", has_text=name))
+    return page.locator(".node", has=page.locator("a", has_text=name))
 
 
 def manage(page: Any, name: str) -> Any:
     """The page of another machine, as this one shows it."""
-    navigate(page.get_by_role("link", name="Machines", exact=True).first)
+    navigate(page.get_by_role("link", name="Overview", exact=True).first)
     navigate(page.get_by_role("link", name=name, exact=True))
     return page.locator("article")
 
@@ -370,38 +372,73 @@ def test_a_deleted_file_comes_back_and_then_goes_for_good(page: Any, cluster: An
 
 
 def test_a_file_is_renamed(page: Any) -> None:
-    navigate(page.get_by_role("link", name="holiday.mp4", exact=True))
+    navigate(page.get_by_role("link", name="Details of holiday.mp4"))
     assert page.locator("#new").is_hidden()
     page.click("summary:text-is('Rename')")
     page.fill("#new", f"{ODD}.mp4")
-    navigate(page.get_by_role("button", name="Rename"))
+    navigate(page.locator(".rename button"))
     page.locator(".crumbs b", has_text=f"{ODD}.mp4").wait_for()
 
 
-def test_a_killed_node_goes_grey_and_its_copies_are_replaced(page: Any, cluster: Any) -> None:
-    page.goto(f"{cluster.address}/machines")
-    assert page.locator(".node.down").count() == 0
-    cluster.demo.nodes[3].kill()
-    grey = page.locator(".node.down")
-    grey.wait_for()
-    assert grey.locator("h3").inner_text() == cluster.demo.nodes[3].name
-    assert grey.locator(".state").inner_text() == "offline"
-    assert "offline for" in grey.locator(".absence").inner_text().lower()
-    page.locator(".node.down .absence", has_text="all files have enough copies without it").wait_for()
+SCRIPT_READS_THE_MAP = """[...document.querySelectorAll('.node a')].map((link, column) => ({
+  name: link.title,
+  cells: [...document.querySelectorAll(`.held td:nth-of-type(${column + 1})`)].map((cell) => cell.textContent.trim()),
+}))"""
+
+
+def drawn_as(page: Any, nodes: list[Any]) -> bool:
+    """Tell whether the map shows each node's own count of the film, with nothing left to copy."""
+    names = [each.strip() for each in page.locator(".held th a").all_text_contents()]
+    film = next(name for name in names if name.endswith(".mp4"))
+    drawn = {column["name"]: column["cells"][names.index(film)] for column in page.evaluate(SCRIPT_READS_THE_MAP)}
+    for node in nodes:
+        line = next(each for each in node.client.command("plan")["entries"] if each["name"] == film)
+        size = format_size(line["planned_bytes"]) if line["planned_bytes"] else "–nothing"
+        if line["missing_count"] or line["extra_count"] or drawn[node.name] != size:
+            return False
+    return True
+
+
+def test_the_map_follows_a_repair_and_a_swap_of_the_planner_without_loading(page: Any, cluster: Any) -> None:
+    *survivors, victim = cluster.demo.nodes
+    page.set_viewport_size({"width": 1366, "height": 768})
+    page.goto(f"{cluster.address}/overview")
+    wait_for(lambda: drawn_as(page, cluster.demo.nodes))
+    for planner in ("random", "rendezvous"):
+        before = page.evaluate(SCRIPT_READS_THE_MAP)
+        page.wait_for_selector(".truth.healthy")
+        cluster.first.client.command("plan_use", {"name": planner, "force": True})
+        page.locator("#plan b", has_text=planner).wait_for()
+        wait_for(
+            lambda before=before: drawn_as(page, cluster.demo.nodes) and page.evaluate(SCRIPT_READS_THE_MAP) != before
+        )
+
+    page.wait_for_selector(".truth.healthy")
+    before = page.evaluate(SCRIPT_READS_THE_MAP)
+    victim.kill()
+    page.locator(".node.down", has_text=victim.name).wait_for()
+    assert set(page.evaluate(SCRIPT_READS_THE_MAP)[-1]["cells"]) == {"unknown"}
+    page.locator(".repairs", has_text="All files have enough copies without it").wait_for()
+    wait_for(lambda: drawn_as(page, survivors))
+    repaired = page.evaluate(SCRIPT_READS_THE_MAP)
+    assert [column for column in repaired[:-1] if column not in before]
+    assert page.evaluate("document.querySelector('.glance').getBoundingClientRect().bottom") <= 768
     page.locator(".truth.healthy").wait_for()
+    navigate(page.get_by_role("link", name="Files", exact=True))
+    assert text(page, ".truth .offline") == f"{victim.name} is offline"
 
 
 def test_another_node_is_stopped(page: Any) -> None:
     navigate(manage(page, "cellar").get_by_role("link", name="Stop", exact=True))
     confirm(page, "cellar")
-    page.locator(".node.down h3", has_text="cellar").wait_for()
+    page.locator(".node.down a", has_text="cellar").wait_for()
 
 
 def test_a_viewer_can_look_and_change_nothing(chromium: Any, cluster: Any, watch: Any) -> None:
     context = watch.follow(chromium.new_context())
     page = context.new_page()
     me, admins_only = cluster.status()["me"], "main form[method=post], a[href*='/actions/'], a[href='/machines/add']"
-    for place in ("files", "files/album", "machines", f"machines/{me}", "details", "trash"):
+    for place in ("files", "files/album", "overview", f"machines/{me}", "trash"):
         assert page.goto(f"{cluster.address}/{place}").ok
         assert page.locator(admins_only).count() == 0, place
     page.goto(f"{cluster.address}/machines/add")

@@ -31,14 +31,13 @@ def test_on_a_phone_sharp_photos_begin_in_the_top_quarter(
     )
     first = page.locator(".thumb").first.bounding_box()
     assert first["y"] < 760 / 4 and first["width"] * 3 <= 560
-    assert not page.is_visible("#q")
-    page.click("label[for=tools]")
     assert page.is_visible("#q") and page.is_visible("#add")
     context.close()
 
 
 def names(page: Any) -> list[str]:
     page.wait_for_load_state()
+    page.wait_for_selector("main:not([aria-busy])")
     found: list[str] = page.locator(".file .name").all_inner_texts()
     return found
 
@@ -84,10 +83,13 @@ def test_photos_are_selected_copied_shared_and_downloaded(
     visitor.get_by_label("Select DSC11.jpg").check()
     assert visitor.evaluate("document.documentElement.scrollWidth") <= width
     assert download_selection(visitor) == ["DSC11.jpg"]
-    visitor.get_by_role("link", name="DSC9.jpg").click()
-    visitor.wait_for_url("**/DSC9.jpg")
-    visitor.keyboard.press("ArrowRight") if has_scripts else visitor.get_by_role("link", name="Next").click()
-    visitor.wait_for_url(f"**/{chosen[1]}")
+    visitor.get_by_role("link", name="DSC9.jpg", exact=True).click()
+    if has_scripts:
+        visitor.keyboard.press("ArrowRight")
+        wait_for(lambda: visitor.locator(f"#viewer img[alt='{chosen[1]}']").evaluate("image => image.naturalWidth"))
+    else:
+        visitor.get_by_role("link", name="Next").click()
+        visitor.wait_for_url(f"**/{chosen[1]}")
     for each in (owner, visitor):
         each.context.close()
 
@@ -110,7 +112,7 @@ def test_without_the_live_stream_an_upload_appears_unselected_and_sizes_line_up(
 
 def swipe(page: Any, *fingers: tuple[int, int]) -> None:
     """Put fingers on the photo, and move each by its distance to the right and down."""
-    session, box = page.context.new_cdp_session(page), page.locator(".preview").bounding_box()
+    session, box = page.context.new_cdp_session(page), page.locator("#viewer img").bounding_box()
     for kind, part in (("touchStart", 0), ("touchMove", 0.5), ("touchMove", 1)):
         points = [
             {"id": index, "x": 195 + right * part, "y": box["y"] + 50 + 60 * index + down * part}
@@ -131,16 +133,15 @@ def test_the_owner_and_a_visitor_swipe_to_a_heic_photo_and_see_it(
         upload = f"{cluster.address}/actions/upload?folder=swiped&name={name}"
         assert page.request.put(upload, data=data, headers={"Origin": cluster.address}).ok
     secret = cluster.first.client.command("link_add", {"path": "swiped"})["url"].partition("/s/")[2]
-    turns: list[str] = []
-    page.on("request", lambda request: request.is_navigation_request() and turns.append(request.url.split("/")[-1]))
     for folder in ("files/swiped", f"s/{secret}"):
-        page.goto(f"{cluster.address}/{folder}/c.jpg")
+        page.goto(f"{cluster.address}/{folder}")
+        page.get_by_role("link", name="c.jpg", exact=True).click()
+        wait_for(lambda: page.locator("#viewer img").evaluate("image => image.naturalHeight"))
         swipe(page, (120, 10))
-        page.wait_for_url("**/b.heic")
-        assert page.locator(".preview").evaluate("image => image.naturalHeight") == 1600
+        wait_for(lambda: page.locator("#viewer img[alt='b.heic']").evaluate("image => image.naturalHeight") == 1600)
         for fingers in ([(20, 0)], [(80, 150)], [(120, 0), (120, 0)]):  # a slip, scrolling, and two fingers
             swipe(page, *fingers)
+        assert page.inner_text("#viewer .title") == "b.heic"
         swipe(page, (-120, 0))
-        page.wait_for_url("**/c.jpg")
-    assert turns == ["c.jpg", "b.heic", "c.jpg"] * 2
+        page.locator("#viewer img[alt='c.jpg']").wait_for()
     page.context.close()

@@ -25,8 +25,8 @@ def test_an_admin_renames_a_shared_folder_moves_a_file_out_and_deletes_watched_p
         page.wait_for_selector(f"article li:has-text('{text}')")
         page.screenshot(path=tmp_path / f"{picture}.png")
         assert page.evaluate("document.documentElement.scrollWidth") <= width
-        page.click("article button")
-        page.wait_for_selector("article.sheet", state="detached")
+        page.click("article.sheet button")
+        page.wait_for_selector("article.sheet", state="hidden")
 
     page.goto(f"{cluster.address}/files/{family}")
     page.click("summary:has-text('More')")
@@ -40,7 +40,7 @@ def test_an_admin_renames_a_shared_folder_moves_a_file_out_and_deletes_watched_p
     page.click("#list a:text('salary.txt')")
     page.click("main a:text('Move')")
     page.click(".picker .crumbs a")
-    page.wait_for_url("**to=&*")
+    page.wait_for_selector(".picker [name=to][value='']", state="attached")
     page.fill("#name", f"papers{width}")
     page.click("text=Move here")
     page.check("[name=erase_history]")
@@ -51,7 +51,7 @@ def test_an_admin_renames_a_shared_folder_moves_a_file_out_and_deletes_watched_p
     page.click("main a[href^='/actions/remove']")
     confirm(f"stays on {watching.name}", "delete")
     page.check("#list [name=pick]")
-    page.click("button[value=delete]")
+    page.keyboard.press("Delete")
     confirm(f"stays on {watching.name}", "delete-selection")
 
     def reasons():

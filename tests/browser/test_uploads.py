@@ -92,9 +92,13 @@ def photos(folder, count, size_bytes):
     return paths
 
 
+def wait_for_entries(page, count):
+    wait_for(lambda: page.locator("#list .file").count() == count, 60, explain=lambda: page.inner_text("body"))
+
+
 def assert_arrived(page, paths):
     page.locator(".uploads .done", has_text=f"{len(paths)} added").wait_for(timeout=FAILOVER_MS)
-    wait_for(lambda: page.locator("#list .file").count() == len(paths))
+    wait_for_entries(page, len(paths))
     for path in paths:
         is_same = (
             page.request.get(f"{page.url.replace('/files/', '/content/')}/{path.name}").body() == path.read_bytes()
@@ -110,7 +114,9 @@ def test_every_failure_is_listed_with_its_reason_and_can_be_retried(person, clus
     page.get_by_text("0 added, 12 failed").wait_for()
     page.screenshot(path=tmp_path / "failures.png")
     assert page.locator(".uploads .failed", has_text="does not fit the folder's quota").count() == 12
-    assert page.locator(".uploads .name").first.bounding_box()["width"] > width / 2
+    assert (
+        page.locator(".uploads .name").first.bounding_box()["width"] > page.locator("#tray").bounding_box()["width"] / 2
+    )
     assert page.evaluate("document.documentElement.scrollWidth") <= width
     cluster.first.client.command("set", {"path": name, "settings": {"quota_bytes": 100_000_000}})
     page.get_by_label(f"Retry {paths[0].name}").click()
@@ -149,7 +155,7 @@ def test_uploads_follow_an_admins_rename_of_their_folder(person, cluster, tmp_pa
     page.locator(".uploads .done", has_text="40 added").wait_for(timeout=FAILOVER_MS)
     page.screenshot(path=tmp_path / "renamed.png")
     page.click(".uploads a:text('Our #1 home')")
-    wait_for(lambda: page.locator("#list .file").count() == 40)
+    wait_for_entries(page, 40)
     assert "family" not in [entry["name"] for entry in cluster.status()["entries"]]
 
 

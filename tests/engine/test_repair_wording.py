@@ -20,6 +20,7 @@ from ralnode_service_notify.incidents import status_lines
 from ralnode_ui_web.fragments import View, fragments_of
 from ralnode_ui_web.history import RecentSamples
 from ralnode_ui_web.pages import Page, make_templates
+from ralnode_ui_web.survey import Survey
 
 FULL = {"used_bytes": 10**12, "cache_bytes": 0}
 SMALL = {"capacity_bytes": 10**9, "used_bytes": 0, "copy_bytes": 0, "cache_bytes": 0}
@@ -33,7 +34,10 @@ def printed(renderable):
 
 
 def on_page(now):
-    return str(fragments_of(make_templates(), Page(now, RecentSamples()), View("machines")))
+    page = Page(now, RecentSamples(), Survey(None))
+    views = (View("overview"), View("machine", now.nodes[1].id))
+    html = str([fragments_of(make_templates(), page, view) for view in views])
+    return html.replace('class="copies repairing"', "")  # the colour of a file that "needs new copies"
 
 
 def one_of_two_offline():

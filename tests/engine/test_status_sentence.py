@@ -28,6 +28,7 @@ from ralnode_service_notify.model import NotifyOptions
 from ralnode_ui_web.fragments import View, fragments_of
 from ralnode_ui_web.history import RecentSamples
 from ralnode_ui_web.pages import Page, make_templates
+from ralnode_ui_web.survey import Survey
 
 WORDS_MAX, CHARS_MAX = 20, 160
 SMART_TEXT_OF_0_4 = (
@@ -91,11 +92,11 @@ def test_the_check_prints_the_details_after_the_sentence_in_its_one_line(problem
     assert lines == [f"NOT SAFE: {now.sentence} cellar: {problem.text}."]
 
 
-@pytest.mark.parametrize("tab", ["files", "machines", "details"])
+@pytest.mark.parametrize("tab", ["files", "overview", "details"])
 @pytest.mark.parametrize("is_me", [False, True])
 def test_each_tab_shows_a_cause_once_and_not_in_its_headline(problem, tab, is_me):
     now = with_problems(replace(status(1), nodes=(node("cellar", problems=(problem,), is_me=is_me),)))
-    parts = fragments_of(make_templates(), Page(now, RecentSamples()), View(tab))
+    parts = fragments_of(make_templates(), Page(now, RecentSamples(), Survey(None)), View(tab))
     cause = problem.text.partition("`")[0]
     assert cause not in parts["truth"].partition("</h1>")[0]
     assert sum(unescape(str(parts.get(name, ""))).count(cause) for name in ("truth", "warning", "repairs")) == 1
@@ -117,7 +118,7 @@ def test_a_machine_that_may_lack_changes_is_named_once_with_the_time(since, othe
     words = f"may lack changes made since {since}"
     assert others or now.sentence == f"cellar {words}. See `ralnode doctor`."
     assert in_terminal(now).count(words) == 1
-    page = fragments_of(make_templates(), Page(now, RecentSamples()), View("machines"))
+    page = fragments_of(make_templates(), Page(now, RecentSamples(), Survey(None)), View("overview"))
     incidents = Incidents(NotifyOptions(), now, 0)
     incidents.observe(now, 3600)
     for text in (in_terminal(now), str(page), incidents.due({}).message.text):

@@ -72,7 +72,7 @@ async def test_events_and_usage_survive_a_restart_in_another_folder(tmp_path):
         node.history._clock = days_later(1)
         client = await page_of(node)
         assert 300_000 in [day["used_bytes"] for day in (await client.get("/api/v1/usage")).json["days"]]
-        assert "diary was removed" in (await client.get("/details")).text
+        assert "diary was removed" in (await client.get(f"/machines/{node.status().me}")).text
         assert not any(path.stat().st_mode & 0o077 for path in node.data.path.glob("index.db*"))
 
 

@@ -30,6 +30,8 @@ from ralnode.api import (
 from ralnode.api.policy import PolicyChange
 from ralnode.api.policy_text import SETTINGS, format_change, format_loss, parse_setting
 from ralnode.api.quantities import format_size, parse_size
+from ralnode.api.tree_answers import RemovedAnswer
+from ralnode.control.protocol.jsonable import from_jsonable
 from ralnode.util.folders import joined
 from ralnode_ui_web import compat, hashing
 from ralnode_ui_web.guard import Form
@@ -44,6 +46,7 @@ from ralnode_ui_web.side_effects import (
     preview_moves,
 )
 from ralnode_ui_web.text_format import address, sentence
+from ralnode_ui_web.undo import offer_undo
 
 _RESTART_MINUTES: Final = 5
 """The time for which the others move no copies while a node restarts."""
@@ -452,7 +455,9 @@ class ActionViews(Views):
         answer, text = await Actions(node_of(request)).perform(change, request.state.who.name)
         notes = answer["notes"] if change.action == "move" else ()
         untold = (note for note in notes if name_hash(note) not in form.text("told"))
-        request.state.who.flash(" ".join([sentence(text), *untold, *answer.get("remains", ())]))
+        is_undoable = change.action == "remove" and "removed_unix_ms" in answer
+        deletion_id = offer_undo(request.state.who, [from_jsonable(RemovedAnswer, answer)]) if is_undoable else ""
+        request.state.who.flash(" ".join([sentence(text), *untold, *answer.get("remains", ())]), deletion_id)
         return go_to(address("files", answer["new"]) if change.action == "move" else form.text("back", "/files"))
 
     async def json(self, request: Request) -> Response:

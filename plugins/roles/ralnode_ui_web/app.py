@@ -108,8 +108,9 @@ class Site:
         await self._status_views.stop()
         await self._contents.thumbnails.decoders.stop()
 
-    async def root(self, _request: Request) -> Response:
-        return RedirectResponse("/files", 302)
+    async def root(self, request: Request) -> Response:
+        """Lead to the visitor's first screen."""
+        return RedirectResponse("/overview" if request.state.who.is_admin else "/files", 302)
 
     async def healthz(self, _request: Request) -> Response:
         """Answer 200 while the process runs."""

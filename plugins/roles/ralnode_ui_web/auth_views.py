@@ -64,7 +64,7 @@ class AuthViews(Views):
 
     async def form(self, request: Request) -> Response:
         """Show the form. A visitor who is signed in is passed on instead, unless `again` asks for another sign-in."""
-        where = safe_path(request.query_params.get("next", ""))
+        where = safe_path(request.query_params.get("next") or "/")
         if request.state.who.is_signed_in and "again" not in request.query_params:
             return go_to(where)
         return self._form(request, where)
@@ -73,7 +73,7 @@ class AuthViews(Views):
         """Sign in a user. If the name is empty, "admin" or "viewer", try the shared passwords instead."""
         form, who = _form_and_visitor(request)
         name, password = normalize_name((form.text("name") or form.text("role"))[:128]), form.text("password")
-        where = safe_path(form.text("next"))
+        where = safe_path(form.text("next") or "/")
         if not self._attempts.take(who.address, time.monotonic()):
             self._warn_once(f"too many attempts to sign in from {who.address}")
             return self._form(request, where, _TOO_MANY, 429, {"Retry-After": "60"})
@@ -101,7 +101,7 @@ class AuthViews(Views):
             self._warn_once(f"{who.address} tried a sign-in link that was already used or has expired")
             problem = "This link was already used, or it is more than 15 minutes old."
             return self._replies.page(request, "link.html", 401, code="", problem=problem)
-        return await self._signed_in(request, "admin", "/files")
+        return await self._signed_in(request, "admin", "/overview")
 
     async def reset_form(self, request: Request) -> Response:
         return await self._reset_page(request, request.query_params.get("code", ""))

@@ -13,6 +13,7 @@ from unicodedata import normalize
 
 from ralnode.api import Condition, NodeApi, PoolTree, RalnodeError, RefusedError, numbered_paths
 from ralnode.api.policy_text import undo_sentence
+from ralnode.api.tree_answers import RemovedAnswer
 from ralnode.util.folders import is_within, joined
 from ralnode_ui_web.side_effects import SideEffects, move_params, preview_moves
 from ralnode_ui_web.text_format import listed, sentence
@@ -24,6 +25,8 @@ class Outcome:
 
     text: str
     error: RalnodeError | None = None
+    removals: Sequence[RemovedAnswer] = ()
+    """What a deletion has removed."""
 
     def with_remark(self, remark: str) -> Outcome:
         return replace(self, text=f"{self.text.removesuffix('.')}. {remark}")
@@ -38,12 +41,13 @@ async def delete_all(tree: PoolTree, folder: str, names: Sequence[str]) -> Outco
                 f"deleting {joined(folder, name)} could not be undone, because keep is 0 there. Open it and delete it "
                 "on its own page. Nothing was changed"
             )
-    keep_seconds: set[int] = set()
+    removals: list[RemovedAnswer] = []
 
     async def delete(name: str) -> None:
-        keep_seconds.update((await tree.remove(joined(folder, name))).keep_seconds)
+        removals.append(await tree.remove(joined(folder, name)))
 
-    return (await _apply(names, delete, "deleted")).with_remark(undo_sentence(keep_seconds))
+    outcome = replace(await apply_each(names, delete, "deleted"), removals=removals)
+    return outcome.with_remark(undo_sentence({seconds for each in removals for seconds in each.keep_seconds}))
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +87,7 @@ class Transfer:
                 renamed.append(new_names[name])
 
         verb = "copied" if self.is_copy else "moved"
-        outcome = await _apply(self.names, transfer, verb, f" to {self.destination or 'the top'}")
+        outcome = await apply_each(self.names, transfer, verb, f" to {self.destination or 'the top'}")
         if renamed:
             outcome = outcome.with_remark(f"Where a name was taken, both were kept: see {listed(renamed)}")
         if erased:
@@ -113,7 +117,9 @@ class Transfer:
         return new_names
 
 
-async def _apply(names: Sequence[str], change: Callable[[str], Awaitable[None]], verb: str, where: str = "") -> Outcome:
+async def apply_each(
+    names: Sequence[str], change: Callable[[str], Awaitable[None]], verb: str, where: str = ""
+) -> Outcome:
     """Change each entry in turn, until one fails. If the first fails, raise its error, since nothing was done."""
     for count, name in enumerate(names):
         try:

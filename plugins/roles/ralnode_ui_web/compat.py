@@ -56,10 +56,10 @@ class OldRoutes:
         return as_json(dict(await self._node.command("plan_why", {**request.path_params, "index": index})))
 
     async def dashboard(self, request: Request) -> Response:
-        """Open the machines for visitors who may see them. A query is an old search, and so leads to the files."""
+        """Open the overview for visitors who may see it. A query is an old search, and so leads to the files."""
         if request.url.query:
             return RedirectResponse(f"/files?{request.url.query}", 302)
-        return RedirectResponse("/machines" if request.state.who.sees_pool else "/files", 302)
+        return RedirectResponse("/overview" if request.state.who.sees_pool else "/files", 302)
 
     async def live(self, _request: Request) -> Response:
         raise NotFoundError("this stream sent parts of a page that no longer exists; programs read /api/v1/status")

@@ -31,7 +31,7 @@ from ralnode.internal.entrances.range_response import range_response
 from ralnode.util.wall_clock import wall_ms
 from ralnode_ui_web.bounds import SMALL_PICTURE_BYTES_MAX, TEXT_BYTES_MAX
 from ralnode_ui_web.damaged import readable_part
-from ralnode_ui_web.media import DECODED, HEIC, PDF, TEXT, type_of
+from ralnode_ui_web.media import DECODED, HEIC, PDF, PREVIEWED, TEXT, type_of
 from ralnode_ui_web.replies import NO_STORE, node_of
 from ralnode_ui_web.thumbnails import Thumbnails
 from ralnode_ui_web.zip_archive import Member, write_zip
@@ -84,7 +84,8 @@ class Contents:
 
         The path may be a CID, or end in `@TIME`. `readable` leaves damaged files out of an archive and lists them in it.
         `show` displays pictures, films, sound, PDF and text in a sandbox instead of saving them.
-        `preview` sends a HEIC photo as a smaller WebP, if this machine can decode it.
+        `preview` sends a HEIC photo as a smaller WebP, if this machine can decode it. `preview=all` does the same for
+        JPEG, PNG and WebP.
         """
         found = await node_of(request).open(request.path_params["path"])
         if found.kind == "file" and "zip" in request.query_params:
@@ -104,7 +105,8 @@ class Contents:
         If no preview can be made, the photo is sent as it is, since the browser may know its format.
         """
         tag = tag or cid.to_text(found.cid)
-        if "preview" in request.query_params and type_of(found.name) == HEIC:
+        wish = request.query_params.get("preview")
+        if wish is not None and type_of(found.name) in (PREVIEWED if wish == "all" else {HEIC}):
             how = disposition(f"{found.name}.webp", "inline")
             headers = {**_COMMON_HEADERS, "ETag": f'"{tag}-preview"', "Content-Disposition": how}
             if status_of(request.headers, headers["ETag"]) == 304:

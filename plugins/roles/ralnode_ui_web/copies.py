@@ -1,4 +1,4 @@
-"""The view model of the "copies" panel on the details tab: how much each machine still has to copy, and how long that
+"""The view model of the "copies" panel on the overview: how much each machine still has to copy, and how long that
 will take.
 
 `pages.py` builds it from the cluster status. The module does no IO.

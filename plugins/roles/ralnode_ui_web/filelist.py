@@ -19,7 +19,7 @@ from ralnode.api.tree_answers import ListingLine
 from ralnode.util.folders import joined
 from ralnode.util.phrases import counted
 from ralnode_ui_web.bounds import QUERY_CHARS_MAX
-from ralnode_ui_web.media import type_of
+from ralnode_ui_web.media import PREVIEWED, icon_of, type_of
 from ralnode_ui_web.selection import name_hash
 from ralnode_ui_web.text_format import address, version
 
@@ -73,8 +73,11 @@ class Row:
     def icon(self) -> str:
         if self.is_folder or self.target:
             return "folder" if self.is_folder else "link"
-        kind = type_of(self.name).partition("/")[0]
-        return kind if kind in ("image", "video", "audio") else "file"
+        return icon_of(self.name)
+
+    @property
+    def has_preview(self) -> bool:
+        return type_of(self.name) in PREVIEWED
 
     @property
     def token(self) -> str:
@@ -146,6 +149,12 @@ class Query:
         if self.text and not row.is_folder:
             return self.url(row.path, **self.fields, below=self.path)
         return self.elsewhere(row.path)
+
+    def show_url(self, row: Row) -> str:
+        """Return the URL at which a browser shows the file of a row."""
+        if self.secret:
+            return f"{self.url(row.path)}?download&show"
+        return f"{address('content', self.reference(row.path))}?show"
 
     def picture(self, row: Row) -> str:
         """Return the URL of a picture's thumbnail, or "" for any other row.

@@ -66,7 +66,7 @@ class Files(Views):
     async def show(self, request: Request) -> Response:
         """Show a folder, the results of a search in and below it, or a file."""
         is_refresh = "ralnode-refresh" in request.headers
-        if is_refresh:  # listing.js takes only the entries, so the session keeps its messages
+        if is_refresh:  # navigation.js takes only the entries, so the session keeps its messages
             request.state.who = replace(request.state.who, session=None)
         query = await read_query(request, request.query_params)
         if query.at:

@@ -19,8 +19,8 @@ from ralnode_ui_web.text_format import short_hash
 Fragments: TypeAlias = Mapping[str, Markup]
 _PARTS: Final = {
     "files": ("warning",),
-    "machines": ("repairs", "nodes", "sharing"),
-    "details": ("copies", "short", "room", "events", "plan"),
+    "overview": ("repairs", "map", "age", "free", "plan", "copies", "short", "room", "sharing"),
+    "machine": ("state", "grid"),
 }
 """The fragments of each tab, besides those that all tabs have. Each has a template in `templates/parts/`."""
 
@@ -29,10 +29,11 @@ class View(NamedTuple):
     """The part of the page that a browser has open. Equal views share their rendered fragments."""
 
     tab: str
-    """The open tab: "files", "machines" or "details"."""
-    entry: str = ""
-    """The top-level name that contains the open folder, or "" at the top."""
+    """The open tab: "files", "overview" or "machine"."""
+    subject: str = ""
+    """The top-level name that contains the open folder, or "" at the top. On a machine's page, the id of its node."""
     may_change: bool = False
+    may_read_all: bool = False
 
 
 class SentFragments:
@@ -55,14 +56,21 @@ def fragments_of(templates: Templates, page: Page, view: View) -> Fragments:
     """
 
     def part(name: str) -> Markup:
-        html = templates.get_template(f"parts/{name}.html").render(page=page, may_change=view.may_change, tab=view.tab)
+        template = templates.get_template(f"parts/{name}.html")
+        html = template.render(page=page, may_change=view.may_change, tab=view.tab, subject=view.subject)
         # The template has autoescape on, so its output is safe to mark as HTML.
         return Markup(html)  # noqa: S704
 
     found = {"truth": part("truth"), "spoken": escape(page.headline.spoken)}
     found |= {name: part(name) for name in _PARTS.get(view.tab, ())}
+    if view.tab == "overview" and view.may_change:
+        found["protections"] = part("protections")
+    if view.tab == "overview" and view.may_read_all:
+        found["latest"] = part("latest")
+    if view.tab == "machine" and view.subject == page.status.me:
+        found["own_log"] = part("own_log")
     if view.tab == "files":
-        entries = (each for each in page.status.entries if view.entry in ("", each.name))
+        entries = (each for each in page.status.entries if view.subject in ("", each.name))
         facts = [(each.name, each.size_bytes, each.file_count, each.changed_unix_ms, each.health) for each in entries]
         found["mark"] = escape(short_hash(repr(facts)))
         is_problem_reported = page.status.health_without_problems is not None

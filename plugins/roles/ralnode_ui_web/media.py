@@ -30,9 +30,19 @@ _TYPES: Final = {
     TEXT: "txt md log csv json yaml yml toml ini srt",
 }
 _BY_ENDING: Final = {ending: kind for kind, endings in _TYPES.items() for ending in endings.split()}
+_ICONS: Final = {
+    "pdf": "pdf",
+    "document": "txt md log srt doc docx odt rtf pages epub ppt pptx odp",
+    "table": "csv xls xlsx ods numbers",
+    "code": "json yaml yml toml ini xml html css js py sh c h rs go",
+    "archive": "zip tar gz tgz xz zst bz2 7z rar iso img dmg",
+}
+_ICON_BY_ENDING: Final = {ending: icon for icon, endings in _ICONS.items() for ending in endings.split()}
 
 DECODED: Final = frozenset({"image/jpeg", "image/png", "image/gif", "image/webp", HEIC})
 """The types that `thumbnail_worker.py` decodes into thumbnails."""
+PREVIEWED: Final = DECODED - {"image/gif"}
+"""The types of which the viewer shows a smaller preview. A GIF would lose its animation."""
 
 
 def type_of(name: str) -> str:
@@ -40,3 +50,11 @@ def type_of(name: str) -> str:
     show or might run.
     """
     return _BY_ENDING.get(name.rpartition(".")[2].casefold(), "") if "." in name else ""
+
+
+def icon_of(name: str) -> str:
+    """Return the name of the icon for a file, from `templates/parts/icons.html`."""
+    kind = type_of(name).partition("/")[0]
+    if kind in ("image", "video", "audio"):
+        return kind
+    return _ICON_BY_ENDING.get(name.rpartition(".")[2].casefold(), "file") if "." in name else "file"

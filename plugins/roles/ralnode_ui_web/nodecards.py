@@ -1,15 +1,14 @@
-"""The view model of the cards on the machines tab. Each card shows one node's state, space, backlog and details.
+"""The view model of each node, for the overview's map and the node's own page: its state, backlog and details.
 
 `pages.py` builds the cards from the cluster status. The module does no IO.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
-from ralnode.api.machines import Machine, by_host, describe_laptop, listed, traffic_of, unit_of_copies
+from ralnode.api.machines import Machine, by_host, describe_laptop, listed, unit_of_copies
 from ralnode.api.quantities import format_duration, format_size
 from ralnode.status.repair_outlook import announced_nodes
 from ralnode.util.phrases import counted
@@ -23,32 +22,18 @@ FULL: Final = ("full", "disk full")
 """The activities that a node reports when it has no room for its share."""
 DRAINED: Final = "drained"
 _GOOD: Final = ("online", DRAINED)
-SCALE: Final = 1000
-"""The full width of a bar, in SVG units."""
-
-
-@dataclass(frozen=True, slots=True)
-class Bar:
-    """The widths of a node's replicas and free space, in thousandths of the largest capacity of any node. The cache
-    counts as free, because it is evicted when room is needed.
-    """
-
-    copies: int
-    free: int
 
 
 class NodeCard:
     """A node's status, together with the texts and figures that its card shows."""
 
-    def __init__(self, node: NodeStatus, machine: Machine, status: ClusterStatus, largest_bytes: int) -> None:
+    def __init__(self, node: NodeStatus, machine: Machine, status: ClusterStatus) -> None:
         self.status = node
         self.is_up = node.liveness in UP
         self.state = _state(node)
         self.tone = _tone(node)
         """The colour of the card: "good", "busy", "warn" or "down"."""
-        self.bar = _bar(node, largest_bytes)
         self.blocks = _blocks(node)
-        self.traffic = traffic_of(node)
         self.missing = missing(node)
         self.laptop = describe_laptop(node, status.nodes, status.unix_ms)
         """When the files of a laptop were last stored; "" for a storing node."""
@@ -68,8 +53,7 @@ def cards(status: ClusterStatus) -> tuple[NodeCard, ...]:
     """
     nodes = announced_nodes(status)
     ordered = sorted(nodes, key=lambda node: (not node.is_me, node.liveness not in UP, node.name, node.id))
-    largest_bytes = max((node.capacity_bytes for node in status.storing_nodes), default=0) or 1
-    return tuple(NodeCard(node, each, status, largest_bytes) for each in listed(ordered) for node in each.nodes)
+    return tuple(NodeCard(node, each, status) for each in listed(ordered) for node in each.nodes)
 
 
 def online_summary(status: ClusterStatus) -> str:
@@ -93,11 +77,6 @@ def _page_url(node: NodeStatus, status: ClusterStatus) -> str:
     here = next((each.address for each in status.nodes if each.is_me), "")
     is_elsewhere = node.address.rpartition(":")[0] != here.rpartition(":")[0]
     return "" if is_loopback and is_elsewhere else node.page_url
-
-
-def _bar(node: NodeStatus, largest_bytes: int) -> Bar:
-    """Return a node's bar. A part that is not zero gets at least four thousandths, so that it is visible."""
-    return Bar(*(max(4, SCALE * part // largest_bytes) if part else 0 for part in (node.copy_bytes, node.free_bytes)))
 
 
 def _blocks(node: NodeStatus) -> str:
@@ -170,6 +149,7 @@ def _facts(node: NodeStatus, status: ClusterStatus) -> tuple[tuple[str, str], ..
         ),
         ("copies", "none: it is a laptop" if node.laptop else format_size(node.copy_bytes)),
         ("its files", describe_laptop(node, status.nodes, status.unix_ms)),
+        ("free", "" if node.laptop else format_size(node.free_bytes)),
         ("cache", format_size(node.cache_bytes) if node.cache_bytes else ""),
         ("on disk, with index and reserve", format_size(node.used_bytes) if node.used_bytes else ""),
         ("other data on its disk", format_size(other_bytes) if node.disk_total_bytes and other_bytes > 0 else ""),

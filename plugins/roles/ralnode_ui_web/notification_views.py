@@ -42,7 +42,7 @@ class NotificationViews(Views):
         overview = await node_of(request).command("notify_list", {})
         form: Form = request.state.form if error else Form()
         return self._replies.page(
-            request, "notifications.html", status_of(error) if error else 200, tab="machines",
+            request, "notifications.html", status_of(error) if error else 200, tab="overview",
             targets=overview["targets"], delay=format_duration(overview["delay_seconds"]), mail_schemes=_MAIL_SCHEMES,
             problem=sentence(str(error).partition(" See: ralnode ")[0]) if error else "",
             typed={name: form.text(name) for name in _PUBLIC_FIELDS},

@@ -1,16 +1,17 @@
 """The view model that the templates render for a `ClusterStatus`, and the filters that they use.
 
-`Page` combines the panels from `nodecards.py`, `copies.py`, `room.py` and `repairs.py` with the headline.
+`Page` combines the panels from `nodecards.py`, `poolmap.py`, `protections.py`, `copies.py`, `room.py` and `repairs.py` with the headline.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Final
+from collections.abc import Callable, Mapping
+from functools import cached_property
+from typing import Any, Final
 
 from ralnode.api import READERS_SENTENCES, Activity, ClusterStatus, Health, Liveness, PlanChange
 from ralnode.api.policy_text import format_change, format_keep, format_quota_use
-from ralnode.api.quantities import format_size
+from ralnode.api.quantities import format_duration, format_size
 from ralnode.status.repair_outlook import announced_health
 from ralnode.status.text import causes, full_text, without_findings
 from ralnode.util.phrases import counted
@@ -18,12 +19,16 @@ from ralnode_ui_web.copies import Copies
 from ralnode_ui_web.filelist import short
 from ralnode_ui_web.help_topics import help_link, subject_of
 from ralnode_ui_web.history import RecentSamples
+from ralnode_ui_web.media import icon_of
 from ralnode_ui_web.nodecards import cards, online_summary
+from ralnode_ui_web.poolmap import PoolMap, grid_cells
+from ralnode_ui_web.protections import Protection, protections
 from ralnode_ui_web.repairs import repairs
 from ralnode_ui_web.room import room
 from ralnode_ui_web.static_files import static_url
+from ralnode_ui_web.survey import LATEST_FILES, Survey
 from ralnode_ui_web.templating import Templates
-from ralnode_ui_web.text_format import address, clock, day, iso, marked, quoted, version
+from ralnode_ui_web.text_format import address, as_typed, clock, day, iso, listed, marked, quoted, version
 
 _ICONS: Final = {
     Health.MOVING: "repairing",
@@ -46,7 +51,7 @@ class Headline:
         self.full_text = full_text(status)
         self.details = " ".join([status.details, *causes(status)]).strip()
         self.unlisted_details = without_findings(status, status.details)
-        """The details for the Machines tab, which lists causes and findings under "Needs attention"."""
+        """The details for the overview, which lists causes and findings under "Needs attention"."""
         self.spoken = status.sentence.partition(":")[0].replace("`", "")
         """The sentence without changing figures, for screen readers."""
         self.health = health.value
@@ -71,7 +76,8 @@ def _free_room(status: ClusterStatus) -> str:
 class Page:
     """Everything that the templates show about the pool's status."""
 
-    def __init__(self, status: ClusterStatus, history: RecentSamples) -> None:
+    def __init__(self, status: ClusterStatus, history: RecentSamples, survey: Survey) -> None:
+        self._survey = survey
         self.status = status
         self.me = next((node for node in status.nodes if node.is_me), None)
         self.headline = Headline(status)
@@ -83,17 +89,38 @@ class Page:
         self.repairs = repairs(status)
         self.readers = READERS_SENTENCES[status.readers]
         """A sentence that says who may read files without a password."""
+        self.offline = [card for card in self.nodes if card.status.liveness is Liveness.DEAD and not card.status.laptop]
+        """The storing nodes that the banner names. A laptop that is away cannot know them."""
+        if status.is_away:
+            self.offline = []
+
+    @cached_property
+    def map(self) -> PoolMap:
+        return PoolMap(self.status, self.nodes, self._survey)
+
+    @property
+    def protections(self) -> list[Protection]:
+        return protections(self.status, self._survey)
+
+    @property
+    def latest_files(self) -> list[Mapping[str, Any]] | None:
+        """The files that were saved last, or None while they are not known."""
+        answer = self._survey.answer(LATEST_FILES)
+        return list(answer.fields["files"]) if answer else None
 
 
 def make_templates(**functions: Callable[..., object]) -> Templates:
     """Return the templates, with the filters for numbers, times and URLs. A template can call each of `functions` by name."""
     filters: dict[str, Callable[..., object]] = {
         "size": format_size, "counted": counted, "clock": clock, "day": day, "iso": iso, "moved": moved, "marked": marked,
-        "quoted": quoted, "keep": format_keep, "quota_use": format_quota_use, "change": format_change,
+        "quoted": quoted, "keep": format_keep, "quota_use": format_quota_use, "change": format_change, "duration": format_duration,
+        "listed": listed, "as_typed": as_typed,
     }  # fmt: skip
-    return Templates(
-        filters, {"address": address, "version": version, "help_link": help_link, "static": static_url, **functions}
-    )
+    own_functions: dict[str, Callable[..., object]] = {
+        "address": address, "version": version, "help_link": help_link, "static": static_url, "icon_of": icon_of,
+        "grid_cells": grid_cells,
+    }  # fmt: skip
+    return Templates(filters, own_functions | functions)
 
 
 def moved(change: PlanChange) -> str:

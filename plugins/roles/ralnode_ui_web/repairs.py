@@ -1,4 +1,4 @@
-"""The list of problems on the machines tab, each with advice on what to do.
+"""The list of problems on the overview, each with advice on what to do.
 
 Each function in `_FINDERS` looks for one kind of problem in the cluster status. Healing that proceeds by itself is
 reported, but asks nothing of the user. `pages.py` calls `repairs`, and the module does no IO.
@@ -16,7 +16,7 @@ from ralnode.api._missed_changes import describe_missed_changes
 from ralnode.api.problems import DISK_FILLED, WATCH_KINDS
 from ralnode.api.quantities import format_duration, format_size
 from ralnode.status.joining import NOT_JOINED, ON_THE_COPY, OTHER_POOL
-from ralnode.status.repair_outlook import announced_nodes, why_not_replaced
+from ralnode.status.repair_outlook import announced_nodes, assess_repair, why_not_replaced
 from ralnode.status.room import ALMOST_FULL
 from ralnode.status.text import problem_remedy
 from ralnode.util.phrases import counted
@@ -82,6 +82,7 @@ def _pool_findings(status: ClusterStatus) -> Iterator[Repair]:
 
 
 def _away(status: ClusterStatus) -> Iterator[Repair]:
+    outlook = assess_repair(status.nodes, status.entries, status.deficit_bytes)
     for node in announced_nodes(status):
         if node.liveness is not Liveness.DEAD or node.draining or node.laptop or status.is_away:
             continue
@@ -90,7 +91,7 @@ def _away(status: ClusterStatus) -> Iterator[Repair]:
             level = "warning"
             text = f"Switch it on within {format_duration(left)}, and nothing has to be copied. "
             text += "After that, other machines start replacing its copies."
-        elif left is not None:
+        elif left is not None or (status.stored_health is Health.REPAIRING and outlook.is_under_way):
             text = "Other machines are replacing its copies. You can switch it on again at any time."
         elif status.stored_health in WELL:
             text = "All files have enough copies without it. You can switch it on again at any time."
@@ -99,8 +100,10 @@ def _away(status: ClusterStatus) -> Iterator[Repair]:
         elif obstacle := why_not_replaced(status, node.id):
             level = "warning"
             text = f"Switch it on. {obstacle}"
-        else:
+        elif status.stored_health is Health.TOO_FEW_MACHINES:
             level, text = "warning", "Switch it on: nothing can be copied until another machine is online."
+        else:
+            level, text = "warning", "Switch it on, if you can. Its copies may be needed."
         if node.host and any(up.host == node.host and node.name.startswith(f"{up.name}-") for up in _up(status)):
             text = text.replace("Switch it on", "Start it").replace("switch it on", "start it")
             text += " Its machine is on; `sudo ralnode disk list` there says what is wrong."
@@ -182,7 +185,8 @@ def _errors(status: ClusterStatus) -> Iterator[Repair]:
     recent = [line for line in status.events if line.level == "error" and since <= line.unix_ms <= status.unix_ms]
     if recent:
         title = f"{counted(len(recent), 'error', 'errors')} in the last hour"
-        yield Repair("errors", "warning", title, f"The latest: {recent[-1].text}", "/details#events", "Show events")
+        link = f"/machines/{quote(status.me)}#events"
+        yield Repair("errors", "warning", title, f"The latest: {recent[-1].text}", link, "Show events")
 
 
 def _up(status: ClusterStatus) -> Iterator[NodeStatus]:

@@ -1,4 +1,4 @@
-"""The view model of the free-space panel on the details tab: how much more the pool can store, and what limits that
+"""The view model of the free-space panel on the overview: how much more the pool can store, and what limits that
 amount.
 
 `pages.py` builds it from the cluster status. The module does no IO.

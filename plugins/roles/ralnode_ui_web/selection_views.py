@@ -30,6 +30,7 @@ from ralnode_ui_web.replies import ForbiddenError, Replies, error_reply_of, go_t
 from ralnode_ui_web.selection import Selection
 from ralnode_ui_web.side_effects import ORIGINALS_FIELD, SideEffects, accept_originals, preview_deletion
 from ralnode_ui_web.text_format import address, listed, sentence
+from ralnode_ui_web.undo import offer_undo, undo_deletion
 from ralnode_ui_web.zip_archive import Member
 
 _REPEATED_FIELDS: Final = ("do", "q", "order", "item", "pick", "all", "to", "name", "keep_both")
@@ -91,7 +92,7 @@ class SelectionViews:
         )  # fmt: skip
 
     async def change(self, request: Request) -> Response:
-        """Create a subfolder, or delete, move or copy the selected entries of a folder.
+        """Create a subfolder, undo a deletion, or delete, move or copy the selected entries of a folder.
 
         The page's own forms say `ask`, and get a confirmation page first if the change has side effects.
         """
@@ -109,6 +110,8 @@ class SelectionViews:
                     return self._confirm(request, query, f"Delete {listed(names)}?", effects)
                 await accept_originals(node, form.texts(ORIGINALS_FIELD), paths)
                 outcome = await delete_all(node.tree, query.path, names)
+            case "undo":
+                outcome = await undo_deletion(node.tree, who, form.text("deletion"))
             case "move" | "copy":
                 transfer = await _transfer(request, query)
                 if asks and not transfer.is_copy and (effects := await transfer.preview(node)).notes:
@@ -123,7 +126,7 @@ class SelectionViews:
             return self._replies.error_reply(
                 request, replace(error_reply_of(outcome.error), text=outcome.text, links=links)
             )
-        who.flash(sentence(outcome.text))
+        who.flash(sentence(outcome.text), offer_undo(who, outcome.removals))
         return go_to(query.href())
 
     def _confirm(self, request: Request, query: Query, title: str, effects: SideEffects) -> Response:

@@ -8,10 +8,26 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from ralnode.api.access import User
 from ralnode_ui_web import hashing
 from ralnode_ui_web.bounds import SESSIONS_MAX
+
+
+class Flash(NamedTuple):
+    """A message to show once, on the next page."""
+
+    text: str
+    deletion_id: str = ""
+    """The id of the deletion that its Undo button restores, or "" if it has no such button."""
+
+
+class Deletion(NamedTuple):
+    """The paths that one request has deleted, each with the pool's time of its removal. `undo.py` restores them."""
+
+    id: str
+    removed_ms: Mapping[str, int]
 
 
 @dataclass(slots=True)
@@ -20,8 +36,9 @@ class Session:
     """The role of the shared password that was used, or else the user's name."""
     began_at: float
     used_at: float
-    flashes: list[str] = field(default_factory=list)
-    """Messages to show once, on the next page."""
+    flashes: list[Flash] = field(default_factory=list)
+    deletion: Deletion | None = None
+    """The latest deletion, while it can be undone."""
     is_ended: bool = False
     user: User | None = None
     """The user as of the session's latest request, or None after a sign-in with a shared password or a link."""

@@ -1,8 +1,8 @@
-"""The machines and details tabs, the live frame that the files tab shares with them, and the event stream that updates
-all three.
+"""The overview, the page of each machine, the live frame that the files tab shares with them, and the event stream that
+updates all three.
 
 The status comes from `NodeApi.status()`, the same model that `ralnode status` and /api/v1/status show. `live.py`
-samples it, and `fragments.py` renders the parts that change.
+samples it, `survey.py` asks the machines for the rest, and `fragments.py` renders the parts that change.
 """
 
 from __future__ import annotations
@@ -27,11 +27,12 @@ from ralnode.util.bounded import drop_oldest
 from ralnode_ui_web.bounds import STREAMS_PER_VISITOR_MAX
 from ralnode_ui_web.fragments import Fragments, SentFragments, View, fragments_of
 from ralnode_ui_web.live import Live
-from ralnode_ui_web.machine_controls import ask_controls
+from ralnode_ui_web.machine_controls import ask_machine
 from ralnode_ui_web.nodecards import cards
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.pages import Page
 from ralnode_ui_web.replies import NO_STORE, Replies, Views, prefix_urls
+from ralnode_ui_web.survey import Survey
 from ralnode_ui_web.templating import Templates
 from ralnode_ui_web.usage import usage_panel
 
@@ -42,13 +43,14 @@ _BEAT_SECONDS: Final = 2.0
 
 
 class StatusViews(Views):
-    """The routes under /machines, /details and /live. It owns the sampling task, which runs between `start` and
+    """The routes under /overview, /machines and /live. It owns the sampling task, which runs between `start` and
     `stop`.
     """
 
     def __init__(self, node: NodeApi, options: WebOptions, templates: Templates, replies: Replies) -> None:
         self.live = Live(node, _LOG)
         super().__init__(node, replies)
+        self._survey = Survey(node)
         self._options = options
         self._templates = templates
         self._shown: OrderedDict[str, SentFragments] = OrderedDict()
@@ -57,10 +59,9 @@ class StatusViews(Views):
 
     def routes(self) -> list[Route]:
         return [
-            Route("/machines", self.machines),
+            *(Route(path, self.overview) for path in ("/overview", "/machines", "/details")),
             Route("/machines/add", self.invite),
             Route("/machines/{node}", self.machine),
-            Route("/details", self.details),
             Route("/live", self.stream),
         ]
 
@@ -72,16 +73,22 @@ class StatusViews(Views):
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
             self._task = None
+        await self._survey.stop()
 
-    async def machines(self, request: Request) -> Response:
-        return self.tab(request, "machines.html", View("machines"))
+    async def overview(self, request: Request) -> Response:
+        is_admin = request.state.who.is_admin
+        await self._survey.ask_all(self._node.status(), is_admin=is_admin)
+        usage = usage_panel(await self._node.command("usage_history", {}))
+        planners = await self._node.command("planners", {}) if is_admin else None
+        return self.tab(request, "overview.html", View("overview"), usage=usage, planners=planners)
 
     async def invite(self, request: Request) -> Response:
         """Show the command with which another machine joins. Only admins may see it, because the join code gives full
         control of the pool.
         """
-        line = f"sudo ralnode join {(await self._node.command('invite', {}))['code']}"
-        return self._replies.page(request, "invite.html", line=line, qr=qr.path(line), tab="machines")
+        code = (await self._node.command("invite", {}))["code"]
+        line = f"sudo ./ralnode install --now --disk /mnt/disk1 --join {code}"
+        return self._replies.page(request, "invite.html", code=code, line=line, qr=qr.path(line), tab="overview")
 
     async def machine(self, request: Request) -> Response:
         """Show one machine and the actions that apply to it."""
@@ -90,17 +97,14 @@ class StatusViews(Views):
         card = next((card for card in cards(status) if card.status.id == wanted), None)
         if card is None:
             raise NotFoundError("this machine is not part of your pool any more")
-        is_controlled = request.state.who.is_admin and card.is_up
-        controls = await ask_controls(self._node, wanted) if is_controlled else None
-        obstacle = why_not_replaced(status, wanted)
-        return self._replies.page(
-            request, "machine.html", node=card, controls=controls, repair_obstacle=obstacle, tab="machines"
+        is_admin = request.state.who.is_admin
+        _, facts = await asyncio.gather(
+            self._survey.ask_all(status, is_admin=False), ask_machine(self._node, card, is_admin=is_admin)
         )
-
-    async def details(self, request: Request) -> Response:
-        usage = usage_panel(await self._node.command("usage_history", {}))
-        planners = await self._node.command("planners", {}) if request.state.who.is_admin else None
-        return self.tab(request, "details.html", View("details"), usage=usage, planners=planners)
+        obstacle = why_not_replaced(status, wanted)
+        return self.tab(
+            request, "machine.html", View("machine", wanted), node=card, facts=facts, repair_obstacle=obstacle
+        )
 
     def tab(self, request: Request, template: str, view: View, **values: Any) -> Response:
         """Render a page that the stream keeps up to date, passing `values` to its template.
@@ -109,8 +113,8 @@ class StatusViews(Views):
         """
         if not request.state.who.sees_pool:
             return self._replies.page(request, template, tab=view.tab, **values)
-        view = view._replace(may_change=request.state.who.is_admin)
-        page = Page(self._node.status(), self.live.history)
+        view = _as_seen_by(request, view)
+        page = Page(self._node.status(), self.live.history, self._survey)
         part = fragments_of(self._templates, page, view)
         return self._replies.page(
             request, template, page=page, part=part, tab=view.tab, live_url=self._live_url(view, part), **values
@@ -124,7 +128,7 @@ class StatusViews(Views):
         list(sent.take_changed(part))
         self._shown[ticket] = sent
         drop_oldest(self._shown, _REMEMBERED_PAGES_MAX)
-        given = {"since": ticket, "tab": view.tab, "entry": view.entry}
+        given = {"since": ticket, "tab": view.tab, "entry": view.subject}
         return f"/live?{urlencode(given, errors='replace')}"
 
     async def stream(self, request: Request) -> Response:
@@ -137,7 +141,7 @@ class StatusViews(Views):
             return PlainTextResponse("Too many browsers have this page open.\n", 503, {"Retry-After": "30"})
         # A ticket is valid once. A browser that reconnects with it may have missed events, so it gets every fragment.
         sent = self._shown.pop(query.get("since", ""), None) or SentFragments()
-        view = View(query.get("tab", ""), query.get("entry", ""), may_change=who.is_admin)
+        view = _as_seen_by(request, View(query.get("tab", ""), query.get("entry", "")))
         headers = {**NO_STORE, "X-Accel-Buffering": "no"}
         events = self._follow(who.name, view, sent, prefix_of(request.scope))
         return StreamingResponse(events, media_type="text/event-stream", headers=headers)
@@ -165,8 +169,16 @@ class StatusViews(Views):
         cache = self._rendered[1]
         if view not in cache:
             assert self.live.status is not None, "there was a look"
-            cache[view] = fragments_of(self._templates, Page(self.live.status, self.live.history), view)
+            if view.tab in ("overview", "machine"):
+                self._survey.refresh(self.live.status, is_admin=view.may_change and view.tab == "overview")
+            cache[view] = fragments_of(self._templates, Page(self.live.status, self.live.history, self._survey), view)
         return cache[view]
+
+
+def _as_seen_by(request: Request, view: View) -> View:
+    """Return a view with the rights of the request's sender."""
+    who = request.state.who
+    return view._replace(may_change=who.is_admin, may_read_all=who.may_read(""))
 
 
 def _event(name: str, html: str) -> str:

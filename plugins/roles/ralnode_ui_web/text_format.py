@@ -5,6 +5,7 @@ offers some to the templates.
 from __future__ import annotations
 
 import hashlib
+import os
 import re
 from collections.abc import Sequence
 from datetime import UTC, datetime
@@ -38,9 +39,16 @@ def sentence(text: str) -> str:
     return f"{first}{text[1:]}{'' if text.endswith(('.', '?')) else '.'}"
 
 
+def as_typed(command: str) -> str:
+    """Return a command of ralnode with `sudo` if this node is a system service, which answers only root."""
+    is_system_service = os.environ.get("RUNTIME_DIRECTORY", "").startswith("/run/ralnode")
+    return f"sudo {command}" if is_system_service and command.startswith("ralnode ") else command
+
+
 def marked(text: str) -> Markup:
-    """Escape text as HTML, and mark the parts between backticks as code."""
-    return Markup(re.sub("`([^`]+)`", r"<code>\1</code>", str(escape(text))))  # noqa: S704
+    """Escape text as HTML, and mark the parts between backticks as code that runs as printed."""
+    html = re.sub("`([^`]+)`", lambda found: f"<code>{as_typed(found[1])}</code>", str(escape(text)))
+    return Markup(html)  # noqa: S704
 
 
 def quoted(text: str) -> str:

@@ -1,4 +1,4 @@
-"""The view model of the usage panel on the details tab: a chart of the daily usage, and the forecast in words.
+"""The view model of the usage panel on the overview: a chart of the daily usage, and the forecast in words.
 
 `status_views.py` builds it from the answer to the node's command `usage_history`. The module does no IO.
 """

@@ -25,7 +25,7 @@ from ralnode_ui_web.accounts import SCOPES, Accounts, Token
 from ralnode_ui_web.bounds import FLASHES_MAX
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.pool_sessions import PoolSessions, may_be_remembered
-from ralnode_ui_web.sessions import Session, Sessions
+from ralnode_ui_web.sessions import Flash, Session, Sessions
 
 _ANY_COOKIE_NAME: Final = re.compile(r"(__Host-|__Secure-)?ralnode-[0-9]+(-.*)?")
 """Matches the name of a sign-in's cookie for any scheme, port and prefix."""
@@ -107,10 +107,10 @@ class Visitor:
     def may_write_in(self, folder: str) -> bool:
         return self.grant.may_write_in(folder)
 
-    def flash(self, text: str) -> None:
+    def flash(self, text: str, deletion_id: str = "") -> None:
         """Queue a message for the visitor's next page. Without a session, the message is dropped."""
         if self.session is not None:
-            self.session.flashes = [*self.session.flashes, text][-FLASHES_MAX:]
+            self.session.flashes = [*self.session.flashes, Flash(text, deletion_id)][-FLASHES_MAX:]
 
     def flash_revocation(self, text: str, notes: Sequence[str]) -> None:
         """Queue the report of a revocation. `notes` name the machines that it has not reached, which only admins see."""
@@ -118,7 +118,7 @@ class Visitor:
             notes = ["A machine that cannot be reached now follows later."]
         self.flash(" ".join([text, *notes]))
 
-    def take_flashes(self) -> list[str]:
+    def take_flashes(self) -> list[Flash]:
         """Return the queued messages and clear them."""
         if self.session is None:
             return []
@@ -254,7 +254,7 @@ class Authenticator:
             cookie, is_remembered = self.sessions.begin(role, time.monotonic(), user, scheme), False
             session, notice = self.sessions.find(cookie, time.monotonic()), _ONLY_HERE
         if session and remember and not is_remembered:
-            session.flashes.append(notice)
+            session.flashes.append(Flash(notice))
         lifetime = f"; Max-Age={self.remembered_seconds}" if is_remembered else ""
         return self._cookie_headers(scope, cookie, lifetime)
 

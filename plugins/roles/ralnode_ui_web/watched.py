@@ -44,7 +44,7 @@ class WatchedFolders(Views):
             (node, describe_laptop(node, status.nodes, status.unix_ms), *answer)
             for node, answer in zip(nodes, answers, strict=True)
         ]
-        return self._replies.page(request, "watched.html", machines=machines, shows_all=params["all"], tab="machines")
+        return self._replies.page(request, "watched.html", machines=machines, shows_all=params["all"], tab="overview")
 
     async def _ask(self, node: NodeStatus, params: Mapping[str, Any]) -> tuple[Mapping[str, Any], str]:
         """Return a node's `LeftOutPage` and "", or an empty mapping and the reason why the node gave none."""

@@ -183,7 +183,7 @@ async def test_a_large_folder_is_listed_in_pages(attic: Node) -> None:
     first = await stranger(attic).get(await share(attic, "many"))
     assert ".DS_Store" not in first.text
     second = await stranger(attic).get(href(first, "Next"))
-    assert re.findall(r">(\d{3})</a>", first.text + second.text) == names and "Next" not in second.text
+    assert re.findall(r">(\d{3})</a>", first.text + second.text) == names and "Next ›" not in second.text
 
 
 async def test_guessing_is_slowed_but_a_visitor_goes_on(tmp_path: Path) -> None:

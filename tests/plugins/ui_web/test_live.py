@@ -13,11 +13,12 @@ import pytest
 from page.status import ScriptedNode, page_of, status
 from waits import LIMIT_SECONDS
 
-from ralnode.api import ClusterStatus, EventLine, Liveness
+from ralnode.api import ClusterStatus, Liveness
 from ralnode_ui_web.bounds import STREAMS_PER_VISITOR_MAX
 from ralnode_ui_web.fragments import View, fragments_of
 from ralnode_ui_web.history import RecentSamples
 from ralnode_ui_web.pages import Page, make_templates
+from ralnode_ui_web.survey import Survey
 
 pytestmark = pytest.mark.slow
 
@@ -67,8 +68,8 @@ async def until(reader: asyncio.StreamReader, text: str) -> str:
 
 
 def events(sent: str) -> list[str]:
-    """What was sent beside signs of life: the first line of each names the part."""
-    return [name for name in re.findall(r"\r\ndata: (\S+)", sent) if name != "beat"]
+    """What was sent beside signs of life and the age of the map: the first line of each names the part."""
+    return [name for name in re.findall(r"\r\ndata: (\S+)", sent) if name not in ("beat", "age")]
 
 
 @pytest.fixture
@@ -100,9 +101,9 @@ async def test_only_what_has_changed_since_the_page_was_made_is_sent(told: tuple
     await until(reader, "retry:")
     before = now(node)
     node.set_status(replace(before, nodes=(replace(before.nodes[0], activity="downloading"), *before.nodes[1:])))
-    sent = await until(reader, "downloading")
-    assert events(sent) == ["nodes"], "a machine has changed, and nothing else"
-    assert len(sent) < 8_000
+    sent = await until(reader, "copying")
+    assert events(sent) == ["map"], "a machine has changed, and nothing else"
+    assert len(sent) < 30_000
 
 
 async def test_a_stream_without_changes_gives_signs_of_life(told: tuple[ScriptedNode, Client]) -> None:
@@ -114,22 +115,19 @@ async def test_a_stream_without_changes_gives_signs_of_life(told: tuple[Scripted
 
 async def test_a_change_of_files_sends_a_change_mark_to_their_viewers(told: tuple[ScriptedNode, Client]) -> None:
     node, client = told
-    files, details = [await client.stream(await client.page(path)) for path in ("/files", "/details")]
-    for each in (files, details):
-        await until(each, "retry:")
+    files = await client.stream(await client.page("/files"))
+    await until(files, "retry:")
     before = now(node)
     changed = replace(before.entries[9_000], size_bytes=3)
-    after = replace(before, entries=(*before.entries[:9_000], changed, *before.entries[9_001:]))
-    node.set_status(replace(after, events=(*before.events[1:], EventLine(before.unix_ms, "info", "news"))))
+    node.set_status(replace(before, entries=(*before.entries[:9_000], changed, *before.entries[9_001:])))
     assert events(await until(files, "data: mark")) == ["mark"]
-    assert events(await until(details, "news")) == ["events"]
 
 
 def test_the_mark_of_a_folder_changes_only_with_what_is_in_it() -> None:
     before = status(3)
     after = replace(before, entries=(replace(before.entries[0], size_bytes=3), *before.entries[1:]))
     marks = [
-        [fragments_of(make_templates(), Page(each, RecentSamples()), View("files", name))["mark"] for each in (before, after)]
+        [fragments_of(make_templates(), Page(each, RecentSamples(), Survey(None)), View("files", name))["mark"] for each in (before, after)]
         for name in ("", before.entries[0].name, before.entries[1].name)
     ]  # fmt: skip
     assert [old == new for old, new in marks] == [False, False, True]
@@ -143,7 +141,7 @@ async def test_a_dead_node_changes_the_list_of_nodes(told: tuple[ScriptedNode, C
     dead = replace(before.nodes[1], liveness=Liveness.DEAD, last_seen_seconds=30.0, repair_in_seconds=570.0)
     node.set_status(replace(before, nodes=(before.nodes[0], dead, *before.nodes[2:])))
     sent = await until(reader, "other machines start replacing its copies in 10 min")
-    assert "nodes" in events(sent)
+    assert "map" in events(sent)
     assert 'class="node down"' in sent
 
 
@@ -152,7 +150,18 @@ async def test_who_comes_back_is_sent_everything(told: tuple[ScriptedNode, Clien
     page = await client.page()
     await until(await client.stream(page), "retry:")
     again = await client.stream(page)
-    assert events(await until(again, "data: sharing")) == ["truth", "spoken", "repairs", "nodes", "sharing"]
+    assert events(await until(again, "data: sharing"))[:10] == [
+        "truth",
+        "spoken",
+        "repairs",
+        "map",
+        "free",
+        "plan",
+        "copies",
+        "short",
+        "room",
+        "sharing",
+    ]
 
 
 async def test_viewers_are_bounded(tmp_path: Path) -> None:

@@ -3,6 +3,7 @@
 import re
 from dataclasses import replace
 from html import unescape
+from itertools import repeat
 from unittest.mock import AsyncMock
 from urllib.parse import urlsplit
 
@@ -41,7 +42,7 @@ async def test_a_check_has_only_the_buttons_that_apply(web, monkeypatch, state, 
 
 @pytest.mark.parametrize("outcome", [UsageError("an older release"), UnavailableError("gone"), {"state": ["odd"]}])
 async def test_a_machine_without_a_usable_answer_is_offered_no_restart_and_no_check(web, monkeypatch, outcome):
-    monkeypatch.setattr(web.node, "command", AsyncMock(side_effect=[outcome] * 4))
+    monkeypatch.setattr(web.node, "command", AsyncMock(side_effect=repeat(outcome)))
     text = await page_of_peer(web)
     assert "/actions/restart" not in text and "/actions/scrub" not in text and "/actions/stop" in text
     assert "<dt>data folder</dt><dd>unknown" in text
@@ -106,7 +107,7 @@ async def test_both_ways_to_stop_promise_only_a_possible_repair(web, node_count,
 
 async def test_the_dashboard_opens_the_machines_and_its_old_search_still_finds_files(web):
     viewer = await web.viewer()
-    assert (await viewer.get("/dashboard")).headers["location"] == "/machines"
+    assert (await viewer.get("/dashboard")).headers["location"] == "/overview"
     assert (await viewer.get("/dashboard?q=film")).headers["location"] == "/files?q=film"
 
 
@@ -125,16 +126,16 @@ async def test_only_an_admin_sees_the_data_folder_of_a_machine(web, monkeypatch)
 async def test_a_viewer_is_led_to_the_sign_in_that_resizing_and_stopping_need(web):
     admin = await web.admin()
     viewer = await web.viewer()
-    for path in ("/machines", f"/machines/{web.node.status().me}"):
+    for path in ("/overview", f"/machines/{web.node.status().me}"):
         assert "sign in as an admin" not in (await admin.get(path)).text
         (link,) = re.findall(r'resize or stop .*href="(.*)">sign in as an admin', (await viewer.get(path)).text)
         assert f'name="next" value="{path}"' in (await viewer.get(unescape(link))).text
 
 
-async def test_adding_a_machine_gives_both_commands_in_their_order(web):
+async def test_adding_a_machine_takes_one_command(web):
     text = (await (await web.admin()).get("/machines/add")).text
     commands = re.findall(r'<code class="secret">(.*?)</code>', text)
-    assert commands == ["sudo ./ralnode install --now --disk /mnt/disk1", "sudo ralnode join ral1abc"]
+    assert commands == ["sudo ./ralnode install --now --disk /mnt/disk1 --join ral1abc"]
 
 
 async def test_the_watched_folders_give_the_commands_even_if_every_machine_has_a_folder(web, monkeypatch):

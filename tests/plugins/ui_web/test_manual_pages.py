@@ -18,6 +18,7 @@ from ralnode_ui_web.help_topics import TOPICS
 from ralnode_ui_web.history import RecentSamples
 from ralnode_ui_web.pages import Page, make_templates
 from ralnode_ui_web.repairs import FINDING_TITLES
+from ralnode_ui_web.survey import Survey
 
 
 @pytest.mark.slow
@@ -83,7 +84,7 @@ def help_targets(part, now):
     html = (
         make_templates()
         .get_template(f"parts/{part}.html")
-        .render(page=Page(now, RecentSamples()), may_change=False, tab="machines")
+        .render(page=Page(now, RecentSamples(), Survey(None)), may_change=False, tab="overview")
     )
     return re.findall('class="help" href="/manual/(.*?)"', html)
 

@@ -17,7 +17,7 @@ from ralnode_ui_web import blockmap, filelist, text_format
 from ralnode_ui_web.copies import Copies
 from ralnode_ui_web.filelist import Query, page_of, short, state
 from ralnode_ui_web.history import SAMPLES_MAX, RecentSamples
-from ralnode_ui_web.nodecards import Bar, cards, missing, online_summary
+from ralnode_ui_web.nodecards import cards, missing, online_summary
 from ralnode_ui_web.pages import moved
 from ralnode_ui_web.repairs import repairs
 from ralnode_ui_web.room import room
@@ -51,14 +51,6 @@ def test_a_clock_beyond_all_years_breaks_nothing() -> None:
 # --- nodes ----------------------------------------------------------------------------------------------------------
 
 
-def test_all_machines_are_drawn_to_one_scale() -> None:
-    large = node("attic", capacity_bytes=4 * TB, used_bytes=2 * TB, copy_bytes=TB, cache_bytes=TB, disk_total_bytes=0)
-    small = node("cellar", capacity_bytes=TB, used_bytes=TB // 2, copy_bytes=TB // 2, cache_bytes=0, disk_total_bytes=0)
-    tiny = node("desk", capacity_bytes=GB, used_bytes=1, copy_bytes=1, cache_bytes=0, disk_total_bytes=0)
-    shown = cards(replace(status(3), nodes=(large, small, tiny)))
-    assert [card.bar for card in shown] == [Bar(250, 750), Bar(125, 125), Bar(4, 4)]
-
-
 def test_what_other_data_take_of_a_disk_is_stated_and_not_drawn_as_free() -> None:
     tight = node(
         "attic",
@@ -70,7 +62,7 @@ def test_what_other_data_take_of_a_disk_is_stated_and_not_drawn_as_free() -> Non
         disk_free_bytes=TB // 4,
     )
     (card,) = cards(replace(status(3), nodes=(tight,)))
-    assert card.bar == Bar(0, 250)
+    assert dict(card.facts)["free"] == "250 GB"
     assert dict(card.facts)["other data on its disk"] == "1.8 TB"
 
 
@@ -337,6 +329,7 @@ def test_each_problem_is_named_with_its_remedy() -> None:
         (Health.REPAIRING, 0.0, "info", "Other machines are replacing its copies."),
         (Health.HEALTHY, None, "info", "All files have enough copies without it."),
         (Health.CHECKING, None, "info", "It is not known yet whether its copies are needed."),
+        (Health.NO_ROOM, None, "warning", "Its copies may be needed."),
         (Health.TOO_FEW_MACHINES, None, "warning", "nothing can be copied until another machine is online."),
     ],
 )
@@ -384,3 +377,10 @@ def test_the_warning_about_a_clone_names_no_second_command() -> None:
     cloned = node("attic", warning="run `sudo ralnode install --new-node` on the copy")
     (repair,) = [each for each in repairs(replace(status(0), nodes=(cloned,))) if "--new-node" in each.text]
     assert (repair.subject, repair.command) == ("clone", "")
+
+
+def test_a_repair_that_is_under_way_is_not_called_impossible() -> None:
+    away = node("desk", liveness=Liveness.DEAD, repair_in_seconds=None)
+    nodes = (node("attic", missing_bytes=10**6), node("cellar"), away)
+    (repair,) = repairs(replace(status(3), nodes=nodes, health=Health.REPAIRING, deficit_bytes=10**6, events=()))
+    assert repair.text.startswith("Other machines are replacing its copies.")

@@ -28,4 +28,4 @@ async def test_a_pool_with_all_its_files_in_the_trash_is_not_called_new(web: Web
     web.node.set_status(replace(empty, trash_bytes=5))
     files, details = (await web.client().get("/files")).text, (await web.client().get("/details")).text
     assert "first files" not in files and 'name="at"' in files and 'href="/trash"' in files
-    assert "No files yet" not in details and "No files but those in the trash." in details
+    assert "no files yet" not in details

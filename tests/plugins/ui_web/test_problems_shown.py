@@ -12,11 +12,12 @@ from ralnode_ui_web.fragments import View, fragments_of
 from ralnode_ui_web.history import RecentSamples
 from ralnode_ui_web.pages import Page, make_templates
 from ralnode_ui_web.repairs import repairs
+from ralnode_ui_web.survey import Survey
 
 
 def files_tab(health=Health.HEALTHY, **own):
     now = with_problems(replace(status(0), health=health, nodes=(node("attic", **own),)))
-    return fragments_of(make_templates(), Page(now, RecentSamples()), View("files"))
+    return fragments_of(make_templates(), Page(now, RecentSamples(), Survey(None)), View("files"))
 
 
 def test_a_live_update_uncovers_the_headline_of_an_empty_pool():
@@ -52,5 +53,5 @@ def test_a_capacity_that_barely_exceeds_the_disk_needs_no_attention(left_bytes, 
 
 def test_the_files_tab_states_the_free_room_outside_the_paragraphs_that_it_hides():
     now = replace(status(0), storable_bytes=37_600_000)
-    parts = fragments_of(make_templates(), Page(now, RecentSamples()), View("files"))
+    parts = fragments_of(make_templates(), Page(now, RecentSamples(), Survey(None)), View("files"))
     assert '<span class="free-room">37.6 MB free</span>' in parts["truth"]

@@ -33,11 +33,11 @@ async def with_password(web: Web, role: str = "admin") -> Client:
     return made
 
 
-async def test_the_first_link_leads_to_the_files_with_a_hint_about_the_password(web: Web) -> None:
+async def test_the_first_link_leads_to_the_overview_with_a_hint_about_the_password(web: Web) -> None:
     browser, link = web.client(), (await web.ui.administer("link", {}))["link"]
     answer = await browser.post("/sign-in/link", {"code": link.partition("code=")[2]})
-    assert answer.headers["location"] == "/files"
-    assert "Set a password" in (await browser.get("/files")).text
+    assert answer.headers["location"] == "/overview"
+    assert "Set a password" in (await browser.get("/overview")).text
 
 
 async def test_a_link_signs_in_as_admin_once(web: Web) -> None:
@@ -109,7 +109,7 @@ async def test_nobody_is_sent_to_another_site_after_signing_in(web: Web) -> None
         answer = await browser.post("/sign-in", {"role": "admin", "password": PASSWORD, "next": where})
         if answer.status == 429:
             break
-        assert answer.headers["location"] == "/files", where
+        assert answer.headers["location"] == ("/files" if where else "/"), where
         await browser.get("/sign-in")
 
 
@@ -124,7 +124,7 @@ async def test_a_visitor_who_is_signed_in_is_passed_on_but_only_within_the_site(
         "/%09/other.example",
         "/../app",
     ):
-        assert (await admin.get(f"/sign-in?next={where}")).headers["location"] == "/files", where
+        assert (await admin.get(f"/sign-in?next={where}")).headers["location"] == ("/files" if where else "/"), where
     assert (await web.client().get("/sign-in?next=/account")).status == 200
 
 

@@ -312,6 +312,12 @@ async def test_the_preview_of_a_grainy_photo_shrinks_until_it_fits_the_cache(web
     assert len(shown.body) <= bounds.THUMBNAIL_BYTES_MAX and 1000 < opened(shown.body).width < 2048
 
 
+async def test_a_jpeg_gets_a_preview_only_with_preview_all(web: Web) -> None:
+    web.node.things["a.jpg"] = FakeFile("a.jpg", PHOTO)
+    assert (await web.client().get("/content/a.jpg?preview")).body == PHOTO
+    assert (await web.client().get("/content/a.jpg?preview=all")).headers["content-type"] == "image/webp"
+
+
 async def test_a_photo_without_a_preview_is_sent_as_it_is(web: Web) -> None:
     shown = await preview(web, HEIC[:100])
     assert (shown.headers["content-type"], shown.body) == ("image/heic", HEIC[:100])

@@ -76,8 +76,8 @@ async def test_the_headline_and_every_node_and_file_are_on_the_page(page: tuple[
     _fake, browser = page
     there = {
         "/files": ("film", "book"),
-        "/machines": ("attic", "cellar", "<b>300 GB</b> used", "700 GB free"),
-        "/details": ("node cellar is here", "rendezvous/1"),
+        "/machines": ("attic", "cellar", "300 GB used", "700 GB free"),
+        "/details": ("film", "rendezvous/1"),
     }
     for path, texts in there.items():
         status, headers, body = await browser.get(path)
@@ -111,6 +111,7 @@ async def test_a_dead_node_is_grey_with_the_countdown_to_repair(page: tuple[Fake
     fake.now = cluster(nodes=(offline, node("cellar"), node("shed")))
     _status, _headers, body = await browser.get("/machines")
     assert 'class="node down"' in body
+    assert "Switch it on within 10 min" in body
     assert "offline for 30 s; other machines start replacing its copies in 10 min" in body
 
 

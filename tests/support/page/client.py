@@ -206,8 +206,8 @@ class RecordingNode(ScriptedNode):
         return [t for t in calls if t.name not in ("preview", "preview_mv", "renamed_path", "plan", "plan_why", "list")]
 
     async def command(self, name: str, params: Mapping[str, Any], node: str | None = None) -> Mapping[str, Any]:
-        if name in ("metrics", "sources_page", "usage_history", "planners"):
-            return await super().command(name, params)
+        if name in ("metrics", "sources_page", "usage_history", "planners", "holdings", "latest_files", "jobs.list"):
+            return await super().command(name, params, node)
         if name in ("foresee", "left_out", "watched_originals"):
             raise NotFoundError(f"there is no command {name!r}")  # as a node of 636bb0d answers
         self.calls.append(Call(name, dict(params), node))

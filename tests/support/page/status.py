@@ -33,12 +33,16 @@ from ralnode.api import (
 from ralnode.api.finding import FolderSize
 from ralnode.api.ordering import SortedListing, sort_lines
 from ralnode.api.tree_answers import FolderAnswer, ListingLine, TrashAnswer
+from ralnode.status.holdings import largest_entries
 from ralnode.testing.fake_identity import FakeIdentity
 from ralnode.testing.memory_tree import MemoryTree
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.server import WebUi
 
 NOW_MS = 1_790_000_000_000
+UNSCRIPTED_QUESTIONS = (
+    "latest_files", "smart.disks", "verify", "notify_list", "address_show", "jobs.list", "preview", "capacity", "status",
+)  # fmt: skip
 NAMES = ("attic", "cellar", "closet", "desk", "garage", "shed")
 
 
@@ -153,7 +157,7 @@ class ScriptedNode:
             self._changed.clear()
             yield
 
-    async def command(self, name: str, params: Mapping[str, Any], _node: str | None = None) -> Mapping[str, Any]:
+    async def command(self, name: str, params: Mapping[str, Any], node: str | None = None) -> Mapping[str, Any]:
         if name == "metrics":
             return {"metrics": [each._asdict() for each in self.metrics()]}
         if name == "usage_history":
@@ -162,7 +166,29 @@ class ScriptedNode:
             return {"names": ["random", "rendezvous"], "default": "rendezvous", "current": "rendezvous"}
         if name == "sources_page":
             return {}
+        if name == "holdings":
+            return self.holdings(node)
+        if name in UNSCRIPTED_QUESTIONS:
+            raise NotFoundError(f"there is no command {name!r}")
         raise AssertionError(name)
+
+    def holdings(self, node_id):
+        """Give each node an equal share of two copies. A node that lacks blocks lacks a third of that share."""
+        now = self.status()
+        is_lacking = any(each.id == node_id and each.missing_bytes for each in now.nodes)
+
+        def held(size_bytes):
+            share_bytes = min(size_bytes, 2 * size_bytes // len(now.nodes))
+            missing_bytes = is_lacking * share_bytes // 3
+            return {"stored_bytes": share_bytes - missing_bytes, "missing_bytes": missing_bytes}
+
+        largest = largest_entries(now.entries)
+        other_bytes = sum(each.size_bytes for each in now.entries) - sum(each.size_bytes for each in largest)
+        return {
+            "names": {each.name: held(each.size_bytes) for each in largest}, "others": held(other_bytes),
+            "trash": held(now.trash_bytes), "grid": ("99409+99" if is_lacking else "9" * 8) * 64,
+            "receive_bytes_per_second": 4.2e7 * is_lacking,
+        }  # fmt: skip
 
     def metrics(self) -> Sequence[Metric]:
         return ()

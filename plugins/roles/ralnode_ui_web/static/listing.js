@@ -1,8 +1,8 @@
-// Improves a listing for owners and visitors: ranges, a count of the selection, keys, swipes, and fresh entries after a change.
+// Improves a listing for owners and visitors: ranges, a count of the selection, keys and swipes.
 // Selecting, sorting and all actions also work without it.
 (() => {
   "use strict";
-  const form = document.getElementById("picked");
+  const form = () => document.getElementById("picked");
   const boxes = () => [...document.querySelectorAll("#list input[name=pick]")];
   const allBox = () => document.querySelector("#list input[name=all]"); // its value counts the entries of all pages
   const isOnePage = () => boxes().length === Number(allBox().value);
@@ -15,7 +15,8 @@
     all.checked = ticked === boxes().length && (all.checked || isOnePage());
     all.indeterminate = ticked > 0 && !all.checked;
     const where = isOnePage() ? "" : all.checked ? " on all pages" : " on this page";
-    form.querySelector("[role=status]").textContent = `${(all.checked ? Number(all.value) : ticked).toLocaleString("en")} selected${where}`;
+    form().classList.toggle("is-single", ticked === 1);
+    form().querySelector("[role=status]").textContent = `${(all.checked ? Number(all.value) : ticked).toLocaleString("en")} selected${where}`;
   };
 
   const tickAll = (isTicked) => {
@@ -54,9 +55,10 @@
   const movesSideways = (target) => target.closest("input, select, video, audio, pre");
 
   document.addEventListener("keydown", (event) => {
+    if (document.querySelector("dialog[open]")) return;
     if (event.key === "Escape") {
       closeMenus(null);
-      form?.reset();
+      form()?.reset();
     }
     const rel = { ArrowLeft: "prev", ArrowRight: "next" }[event.key];
     if (!rel || event.altKey || event.ctrlKey || event.metaKey || movesSideways(event.target)) return;
@@ -79,48 +81,17 @@
     if (Math.abs(right) >= Math.max(SWIPE_PIXELS_MIN, 2 * Math.abs(down))) turn(right > 0 ? "prev" : "next");
   });
 
-  form?.addEventListener("reset", () => { if (allBox()) tickAll(false); });
-  form?.addEventListener("formdata", ({ formData }) => { // one field keeps the address short
+  document.addEventListener("reset", ({ target }) => { if (target === form() && allBox()) tickAll(false); });
+  document.addEventListener("formdata", ({ target, formData }) => { // one field keeps the address short
+    if (target !== form()) return;
     if (isOnePage()) formData.delete("all");
     if (formData.has("all")) formData.delete("pick");
     else formData.set("pick", formData.getAll("pick").join("."));
   });
+  document.addEventListener("toggle", ({ target }) => {
+    if (target.open && target.matches(".toolbar details")) target.querySelector(":scope > form input:not([type=hidden])")?.focus();
+  }, { capture: true });
   window.addEventListener("pageshow", showCount); // going back restores the ticks
-
-  let refresh = null;
-  document.addEventListener("connectionlost", () => refresh?.abort()); // a request to a silent machine hangs for minutes
-
-  // Ticks survive a refresh. An entry that has just arrived is never selected.
-  const fetchEntries = async () => {
-    refresh = new AbortController();
-    const answer = await fetch(location.href, { cache: "no-store", headers: { "Ralnode-Refresh": "1" }, signal: refresh.signal });
-    if (!answer.ok || answer.redirected) return;
-    const found = new DOMParser().parseFromString(await answer.text(), "text/html");
-    const [here, there] = [document, found].map((page) => page.getElementById("list"));
-    if (!here || !there) { // the first file has come, or the last one has gone; a reload would end uploads
-      if (!here !== !there && !document.querySelector(".uploads :is(progress, .failed)")) location.reload();
-      return;
-    }
-    if (here.innerHTML === there.innerHTML) return;
-    const ticked = new Set([...here.querySelectorAll("input:checked")].map((box) => box.value));
-    for (const box of there.querySelectorAll("input")) box.checked = ticked.has(box.value);
-    here.replaceWith(there);
-    showCount();
-  };
-
-  // Sorting a large folder takes the node a while, so each refresh is followed by a pause three times as long.
-  let isStale = false;
-  let isRefreshing = false;
-  document.addEventListener("folderchange", async () => {
-    isStale = !document.querySelector(".turn"); // a file's page has no entries
-    if (isRefreshing) return;
-    isRefreshing = true;
-    while (isStale) {
-      isStale = false;
-      const startedAt = performance.now();
-      await fetchEntries().catch(() => {});
-      await new Promise((resolve) => { setTimeout(resolve, 3 * (performance.now() - startedAt)); });
-    }
-    isRefreshing = false;
-  });
+  document.addEventListener("listchange", showCount);
+  document.addEventListener("viewchange", () => { anchor = ""; });
 })();

@@ -6,7 +6,7 @@
   "use strict";
   const main = document.querySelector("main");
   const lost = document.querySelector(".lost");
-  const liveUrl = main.dataset.live; // only pages that show the pool's status have a stream
+  let liveUrl = main.dataset.live; // only pages that show the pool's status have a stream
   const probeUrl = document.currentScript.dataset.probeUrl;
   const PROBE_MS = 5000; // the time between probes, and the limit for each
   const SILENT_MS = liveUrl ? 4000 : 3 * PROBE_MS; // a stream has a sign of life every 2 s
@@ -45,7 +45,7 @@
     const cut = data.indexOf("\n");
     const name = cut < 0 ? data : data.slice(0, cut);
     const element = document.getElementById(name);
-    if (name === "mark") document.dispatchEvent(new Event("folderchange")); // listing.js fetches the entries again
+    if (name === "mark") document.dispatchEvent(new Event("folderchange")); // navigation.js fetches the entries again
     else if (element) element.innerHTML = cut < 0 ? "" : data.slice(cut + 1);
   };
 
@@ -80,6 +80,12 @@
 
   document.addEventListener("visibilitychange", () => {
     shownAt = Date.now();
+    follow();
+  });
+  document.addEventListener("viewchange", () => { // each top-level folder has a stream of its own
+    const entryOf = (url) => new URL(url, location.href).searchParams.get("entry");
+    if (!liveUrl || entryOf(liveUrl) === entryOf(main.dataset.live)) return;
+    liveUrl = main.dataset.live;
     follow();
   });
   follow();

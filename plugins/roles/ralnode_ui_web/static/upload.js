@@ -3,11 +3,8 @@
 // upload_views.py describes the requests. Without this script, the form posts one file.
 (() => {
   "use strict";
-  const form = document.getElementById("add");
-  if (!form) return;
-  const input = form.querySelector("input[type=file]");
-  const list = form.querySelector(".uploads");
-  const here = form.elements.folder.value;
+  const tray = document.getElementById("tray"); // it stays while the visitor changes folders
+  const list = tray.querySelector(".uploads");
   const AT_ONCE = 3; // a browser has six connections, and the page needs the others
   const QUIET_SECONDS = 3; // after this time without progress, the node is asked whether it still has the request
   const ANSWER_SECONDS = 5;
@@ -23,8 +20,9 @@
   const total = { round: 0, files: 0, done: 0, renamed: 0, bytes: 0, sent: 0, lost: 0, startedAt: 0 }; // `round` grows at each reset
   const measured = new Set(); // the uploads that are part of `total.bytes`; `total.lost` has what they sent in vain
   let busy = 0;
-  let base = here; // the path of this page's folder, which an admin may rename
-  let shownMs = form.dataset.shownMs; // the node's time at which the folder had that path
+  // The folder that is shown, or null if it takes no uploads. Each upload keeps the place at which it was chosen.
+  // `here` is the path that was shown. `base` is its present path, which an admin may change, as of the node's time `shownMs`.
+  let shownPlace = null;
   let instance = ""; // identifies the node's process that answered last
 
   // --- the list ---
@@ -57,9 +55,14 @@
   const summed = make("span", "");
   const whole = bar(1, "progress of all files");
   const retryAll = button("Retry all", "Retry all", () => retry([...failures]));
-  const renameNote = make("li", "", "new-folder");
+  const fold = button("Hide", "Hide or show the list of uploads", () => {
+    if (busy || failures.size || tray.matches(".folded")) tray.classList.toggle("folded");
+    else list.replaceChildren();
+    fold.textContent = tray.matches(".folded") ? "Show" : "Hide";
+  });
+  fold.className = "tool";
   const resendNote = make("li", "The pool has changed machines or restarted. Files that it lacks are sent again.");
-  summary.append(summed);
+  summary.append(summed, fold);
 
   const showInSummary = (element, isShown) => {
     if (!isShown) element.remove();
@@ -90,13 +93,16 @@
     : Math.round(seconds / 3600) + " h";
 
   const sentence = (text) => text.replace(/^[a-z](?=[a-z]* )/, (first) => first.toUpperCase()).replace(/[^.]$/, "$&.");
-  const pathOf = ({ folder, file }) => `${folder.slice(here.length)}/${file.name}`.replace(/^\//, "");
+  const pathOf = ({ place, folder, file }) => `${folder.slice(place.here.length)}/${file.name}`.replace(/^\//, "");
+  const fullPathOf = ({ folder, file }) => `${folder}/${file.name}`;
 
   const showLine = (upload) => {
     upload.line = make("li", "");
     upload.state = make("span", checks.has(upload) ? "checking" : size(upload.file.size));
     upload.bar = bar(upload.file.size, "progress of " + upload.file.name);
-    upload.line.append(make("span", pathOf(upload), "name"), upload.state, upload.bar);
+    const name = make("span", pathOf(upload), "name");
+    name.append(make("small", `to ${upload.place.base || "All files"}`));
+    upload.line.append(name, upload.state, upload.bar);
     summary.after(upload.line);
   };
 
@@ -172,7 +178,7 @@
   // cannot be trusted: they go by size and date alone.
   const start = (method, query, { body, onprogress = null, seconds = 0 }) => {
     const request = new XMLHttpRequest();
-    request.open(method, form.action + "?" + new URLSearchParams(query));
+    request.open(method, tray.dataset.uploadUrl + "?" + new URLSearchParams(query));
     request.setRequestHeader("Accept", "application/json");
     request.responseType = "json";
     request.timeout = 1000 * seconds;
@@ -196,7 +202,7 @@
   // connection, so the request is abandoned once the machine at this address no longer confirms it.
   const ask = async (upload, method, offset = 0) => {
     const { id, file, replace, since } = upload;
-    const folder = upload.base + upload.folder.slice(here.length);
+    const folder = upload.base + upload.folder.slice(upload.place.here.length);
     const mtime_ms = Math.max(0, file.lastModified);
     const query = { id, name: file.name, size: file.size, mtime_ms, folder, base: upload.base, shown_ms: upload.shownMs, replace, offset };
     if (method === "PUT" || upload.mayBeStored) query.since_ms = since;
@@ -225,22 +231,24 @@
     return { ...await answer, wasQueued, isPartial, wasAbandoned: misses >= missesMax };
   };
 
-  const followRename = ({ renamed_to: path, shown_ms }) => {
-    [base, shownMs] = [path, shown_ms];
-    const href = form.dataset.filesUrl + path.split("/").map(encodeURIComponent).join("/");
-    const text = make("span", "This folder was renamed. Your files go to ");
+  const followRename = (place, { renamed_to: path, shown_ms }) => {
+    Object.assign(place, { base: path, shownMs: shown_ms });
+    const href = tray.dataset.filesUrl + path.split("/").map(encodeURIComponent).join("/");
+    const text = make("span", `The folder ${place.here} was renamed. Your files go to `);
     text.append(Object.assign(make("a", path), { href }), ".");
-    renameNote.replaceChildren(text);
-    list.append(renameNote);
+    place.renameNote ??= make("li", "");
+    place.renameNote.replaceChildren(text);
+    list.append(place.renameNote);
+    if (place === shownPlace) document.getElementById("list")?.classList.add("renamed-away");
   };
 
   // Asks where to continue, and sends the rest.
   const attempt = async (upload) => {
-    Object.assign(upload, { base, shownMs });
+    Object.assign(upload, { base: upload.place.base, shownMs: upload.place.shownMs });
     const found = await ask(upload, "GET");
     if (!found.isOk) return { ...found, isUnreachable: !found.error && [0, 502, 503, 504].includes(found.status) };
     if (found.renamed_to) {
-      followRename(found);
+      followRename(upload.place, found);
       return attempt(upload);
     }
     upload.since ??= found.since_ms ?? 0;
@@ -275,7 +283,7 @@
       const hasGone = !checks.has(upload) && !await isReadable(upload.file);
       if (hasGone) return { problem: "the file was changed or removed on your device. Choose it again" };
       if (status === 401) {
-        const link = Object.assign(make("a", "Sign in to continue"), { href: form.dataset.signInUrl, target: "_blank" });
+        const link = Object.assign(make("a", "Sign in to continue"), { href: tray.dataset.signInUrl, target: "_blank" });
         showPause(upload, "You are no longer signed in. ", link);
       } else if (answer.isUnreachable || answer.wasAbandoned) {
         upload.setbacks = 0;
@@ -301,7 +309,7 @@
       if (!answer.problem) remember(upload, answer, wasSent);
     }
     busy--;
-    if (!busy && total.done) document.dispatchEvent(new Event("folderchange")); // listing.js fetches the entries again
+    if (!busy && total.done) document.dispatchEvent(new Event("folderchange")); // navigation.js fetches the entries again
   };
 
   const startWork = () => {
@@ -394,40 +402,40 @@
       upload.line.remove();
     }
     enqueue(uploads.filter((upload) => !upload.entry));
-    for (const { entry, folder } of uploads.filter((upload) => upload.entry)) {
+    for (const { entry, folder, place, replace } of uploads.filter((upload) => upload.entry)) {
       const found = [];
       await walk(entry, folder, found);
       total.files--;
-      append(found);
+      append(found, { place, replace });
     }
   };
 
-  const append = (found) => {
-    const replace = form.elements.replace?.checked ? "yes" : "";
+  const append = (found, choice) => {
     total.files += found.length;
-    enqueue(found.map((each) => ({ ...each, replace })));
+    enqueue(found.map((each) => ({ ...each, ...choice })));
   };
 
   // A new choice starts a new count, but earlier failures stay listed unless their files are chosen again.
-  const add = (found) => {
+  const add = (found, choice) => {
     if (!found.length) return;
-    const paths = new Set(found.map(pathOf));
-    for (const upload of [...failures].filter((each) => paths.has(pathOf(each)))) {
+    const paths = new Set(found.map(fullPathOf));
+    for (const upload of [...failures].filter((each) => paths.has(fullPathOf(each)))) {
       failures.delete(upload);
       upload.line.remove();
       total.files--;
     }
     if (!busy) {
       Object.assign(total, { round: total.round + 1, files: failures.size, done: 0, renamed: 0 });
-      list.replaceChildren(...(base === here ? [] : [renameNote]), ...[...failures].map((upload) => upload.line));
+      list.replaceChildren(...[choice.place.renameNote].filter(Boolean), ...[...failures].map((upload) => upload.line));
     }
-    append(found);
+    append(found, choice);
   };
 
   // --- choosing files ---
 
-  const within = (path) => [here, ...path.split("/").slice(0, -1)].filter(Boolean).join("/");
-  const chosen = (files) => add([...files].map((file) => ({ file, folder: within(file.webkitRelativePath || "") })));
+  const currentChoice = () => ({ place: shownPlace, replace: document.querySelector("#add [name=replace]:checked") ? "yes" : "" });
+  const within = (path) => [shownPlace.here, ...path.split("/").slice(0, -1)].filter(Boolean).join("/");
+  const chosen = (files) => add([...files].map((file) => ({ file, folder: within(file.webkitRelativePath || "") })), currentChoice());
 
   // Collects the files of a dropped entry. An entry that cannot be read is collected itself, and will be listed as a failure.
   const walk = (entry, folder, found) => read(entry, folder, found).catch(() => {
@@ -448,55 +456,62 @@
     }
   };
 
-  const dropped = async (transfer) => {
+  const dropped = async (transfer, folder) => {
     const items = [...transfer.items].filter((item) => item.kind === "file"); // gone after the first wait
     const entries = items.map((item) => item.webkitGetAsEntry() || item.getAsFile());
+    const choice = currentChoice(); // the visitor may change folders while a large one is read
     const found = [];
     for (const each of entries) {
-      if (each instanceof File) found.push({ file: each, folder: here });
-      else await walk(each, here, found);
+      if (each instanceof File) found.push({ file: each, folder });
+      else await walk(each, folder, found);
     }
-    add(found);
+    add(found, choice);
   };
 
-  // Several at once, and no button: they go as soon as they are chosen. A second field for whole folders.
-  input.multiple = true;
-  input.required = false;
-  form.querySelector("button").remove();
-  const folders = input.cloneNode();
-  folders.id = "add-folder";
-  folders.webkitdirectory = true;
-  const label = make("label", "Upload a folder", "tool");
-  const first = make("label", "Upload files", "button");
-  label.htmlFor = folders.id;
-  first.htmlFor = input.id;
-  form.querySelector("label").textContent = "Drop files and folders here, or";
-  input.after(first, folders, label);
-  for (const each of [input, folders]) {
-    each.classList.add("unseen");
-    each.addEventListener("change", () => { chosen(each.files); each.value = ""; });
-  }
+  // Changes the form of the folder that is shown: it sends files as soon as they are chosen, and also takes whole folders.
+  const adoptForm = () => {
+    const form = document.getElementById("add");
+    const here = form?.elements.folder.value;
+    shownPlace = form && { here, base: here, shownMs: form.dataset.shownMs };
+    if (!form) return;
+    const input = Object.assign(form.querySelector("input[type=file]"), { multiple: true, required: false });
+    const folders = Object.assign(input.cloneNode(), { id: "add-folder", webkitdirectory: true });
+    const filesLabel = Object.assign(make("label", "Upload files", "button"), { htmlFor: input.id });
+    const folderLabel = Object.assign(make("label", "Upload a folder", "tool"), { htmlFor: folders.id });
+    form.querySelector("button").remove();
+    form.querySelector("label").remove();
+    input.after(filesLabel, folders, folderLabel);
+    for (const each of [input, folders]) {
+      each.classList.add("unseen");
+      each.addEventListener("change", () => { chosen(each.files); each.value = ""; });
+    }
+  };
 
-  // A phone folds the form away above a gallery, and shows this button instead.
-  const shortcut = button("Upload files", "Upload files", () => input.click());
-  shortcut.className = "upload-shortcut";
-  document.getElementById("tools")?.before(shortcut);
-
-  const isDrag = (event) => event.dataTransfer && [...event.dataTransfer.types].includes("Files");
+  // A drop is never left to the browser, which would open the file and so end the uploads. shortcuts.js handles dragged entries.
+  const isDrag = ({ dataTransfer }) => dataTransfer?.types.includes("Files") && !dataTransfer.types.includes("application/x-ralnode-entries");
+  const folderRowAt = ({ target }) => target.closest?.("#list .file[data-kind=folder]");
+  const showDrag = (isOver, row) => {
+    document.body.classList.toggle("takes-drop", isOver && !row);
+    for (const each of document.querySelectorAll(".drop-target")) each.classList.remove("drop-target");
+    row?.classList.add("drop-target");
+  };
   for (const kind of ["dragenter", "dragover"]) {
     document.addEventListener(kind, (event) => {
       if (!isDrag(event)) return;
       event.preventDefault();
-      form.classList.add("over");
+      if (shownPlace) showDrag(true, folderRowAt(event));
+      else event.dataTransfer.dropEffect = "none";
     });
   }
-  document.addEventListener("dragleave", (event) => { if (!event.relatedTarget) form.classList.remove("over"); });
+  document.addEventListener("dragleave", (event) => { if (!event.relatedTarget) showDrag(false); });
   document.addEventListener("drop", (event) => {
     if (!isDrag(event)) return;
     event.preventDefault();
-    form.classList.remove("over");
-    dropped(event.dataTransfer);
+    showDrag(false);
+    if (shownPlace) dropped(event.dataTransfer, folderRowAt(event)?.dataset.path ?? shownPlace.here);
   });
+  document.addEventListener("viewchange", adoptForm);
   window.addEventListener("beforeunload", (event) => { if (busy) event.preventDefault(); });
+  adoptForm();
   poll();
 })();

@@ -1,0 +1,202 @@
+// Moves through the files without loading a new page, so that uploads and music go on. The page works without it.
+//
+// The server sends whole pages. A page of the files replaces the content of <main>. Any other answer, such as a
+// confirmation, a refusal or the folder picker, appears in a dialog. After each replacement the event "viewchange" is sent.
+(() => {
+  "use strict";
+  const main = document.querySelector("main");
+  const dialog = document.getElementById("sheet");
+  const { filesUrl, pickUrl, actionsUrl } = dialog.dataset;
+  const FILE_ACTIONS = ["remove", "move", "undelete"].map((name) => actionsUrl + name);
+  const REPORT_MS = 15_000; // how long a report stays in sight while the visitor scrolls
+  const RETRY_MS = 5000; // the pause after a refresh that got no answer
+  const PAUSE_MS_MAX = 10_000; // the longest pause between two refreshes
+  const isWithin = (path, folder) => path === folder || path.startsWith(folder + "/");
+  const isOurs = ({ origin, pathname }) => origin === location.origin
+    && (isWithin(pathname, filesUrl) || isWithin(pathname, pickUrl) || FILE_ACTIONS.includes(pathname));
+  const withoutHash = (url) => url.split("#")[0];
+  let shownUrl = withoutHash(location.href);
+  let listHtml = document.getElementById("list")?.innerHTML; // as the server sent it, before any script added to it
+  let visiting = null; // aborts the latest visit that changes nothing
+  let refreshing = null;
+  const sendingForms = new Set(); // a second click must not repeat a change that is under way
+  let visitCount = 0;
+  let staysHere = false; // whether the change that is under way leaves the visitor in this folder
+
+  const load = async (url, options) => {
+    const answer = await fetch(url, { cache: "no-store", ...options });
+    const isPage = answer.headers.get("Content-Type")?.startsWith("text/html");
+    if (!isPage) answer.body?.cancel();
+    const page = isPage ? new DOMParser().parseFromString(await answer.text(), "text/html") : null;
+    return { answer, page, isFilesPage: Boolean(page?.getElementById("sheet")) };
+  };
+
+  const showReports = (page) => {
+    const reports = page.querySelector(".flashes");
+    document.querySelector(reports ? ".flashes" : ".flashes:not(.in-sight)")?.remove(); // a fresh report may offer Undo
+    if (!reports) return;
+    reports.classList.add("in-sight");
+    setTimeout(() => reports.classList.remove("in-sight"), REPORT_MS);
+    main.before(reports);
+  };
+
+  const showFiles = (page) => {
+    refreshing?.abort();
+    const next = page.querySelector("main");
+    const content = (element) => [...element.children].filter((child) => !child.matches(".lost"));
+    for (const child of content(main)) child.remove();
+    main.append(...content(next));
+    Object.assign(main.dataset, next.dataset);
+    document.title = page.title;
+    listHtml = document.getElementById("list")?.innerHTML;
+    document.dispatchEvent(new Event("viewchange"));
+  };
+
+  const showDialog = (...content) => {
+    dialog.querySelector(".content").replaceChildren(...content);
+    if (!dialog.open) dialog.showModal();
+    dialog.querySelector(".content :is([autofocus], button, a)")?.focus();
+  };
+
+  const showFailure = (isChange) => {
+    const text = isChange ? "The machine did not answer, so it is not known whether this was done. Look before you try again."
+      : "The machine did not answer. Try again in a moment.";
+    showDialog(Object.assign(document.createElement("p"), { className: "problem card", textContent: text }));
+  };
+
+  const arrive = (page, url, isReturn) => {
+    const isSamePlace = url === shownUrl;
+    if (isSamePlace || isReturn || history.state?.isViewer) history.replaceState(isReturn ? history.state : null, "", url);
+    else {
+      history.replaceState({ scrollY }, "");
+      history.pushState(null, "", url);
+    }
+    shownUrl = url;
+    showReports(page);
+    showFiles(page);
+    if (isSamePlace) return;
+    scrollTo(0, isReturn ? history.state?.scrollY ?? 0 : 0);
+    main.focus({ preventScroll: true });
+  };
+
+  // A change is never aborted, because its report would be lost. If the visitor has moved on meanwhile, only the report is shown.
+  const visit = async (url, { body = null, isReturn = false } = {}) => {
+    const number = ++visitCount;
+    visiting?.abort();
+    visiting = body ? null : new AbortController();
+    main.ariaBusy = "true";
+    try {
+      const { answer, page, isFilesPage } = await load(url, body ? { method: "POST", body } : { signal: visiting.signal });
+      const dialogContent = page?.querySelector("main > article");
+      const isSignIn = answer.redirected && !isOurs(new URL(answer.url));
+      if (isFilesPage) {
+        const isLate = number !== visitCount;
+        if (!isLate) dialog.close();
+        if (!(body && (staysHere || isLate))) return arrive(page, answer.url, isReturn);
+        showReports(page);
+        await refresh(!isLate);
+      } else if (dialogContent && !isSignIn) showDialog(dialogContent);
+      else if ((body || !answer.ok) && !isSignIn) showFailure(Boolean(body));
+      else location.assign(answer.url); // a download, or the form for signing in
+    } catch (error) {
+      if (error.name !== "AbortError") showFailure(Boolean(body));
+    } finally {
+      if (number === visitCount) main.ariaBusy = null;
+      const hasNotReturned = isReturn && number === visitCount && withoutHash(location.href) !== shownUrl;
+      if (hasNotReturned) history.replaceState(null, "", shownUrl); // the address names what is shown
+    }
+  };
+
+  document.addEventListener("click", (event) => {
+    const link = event.target.closest("a[href]");
+    const isPlain = !(event.button || event.ctrlKey || event.metaKey || event.shiftKey || event.altKey);
+    if (event.defaultPrevented || !link || link.target || link.hash || !isPlain || !isOurs(link)) return;
+    event.preventDefault();
+    if (dialog.contains(link) && (link.href === shownUrl || link.matches(".buttons > a:not(.help)"))) return dialog.close();
+    if (!dialog.open) staysHere = false;
+    visit(link.href);
+  });
+
+  document.addEventListener("submit", (event) => {
+    const { target: form, submitter } = event;
+    const url = new URL(submitter?.getAttribute("formaction") ?? form.getAttribute("action") ?? "", location.href);
+    const method = submitter?.getAttribute("formmethod") ?? form.getAttribute("method");
+    if (method === "dialog" || !isOurs(url)) return;
+    event.preventDefault();
+    if (sendingForms.has(form)) return;
+    const fields = new URLSearchParams(new FormData(form, submitter));
+    staysHere = "stays" in form.dataset || (dialog.contains(form) && staysHere);
+    if (method !== "post") {
+      url.search = fields;
+      return visit(url);
+    }
+    sendingForms.add(form);
+    visit(url, { body: fields }).finally(() => sendingForms.delete(form));
+  });
+
+  addEventListener("popstate", () => {
+    dialog.close();
+    visiting?.abort();
+    if (withoutHash(location.href) !== shownUrl) visit(location.href, { isReturn: true });
+  });
+  document.addEventListener("opendialog", ({ detail }) => {
+    visitCount++; // the answer to an earlier change must not close this dialog
+    visiting?.abort();
+    main.ariaBusy = null;
+    showDialog(detail);
+  });
+  document.addEventListener("connectionlost", () => { // a request to a silent machine hangs for minutes
+    refreshing?.abort();
+    visiting?.abort(new Error("no connection")); // unlike other aborts, this one is reported
+  });
+
+  // --- fresh entries after a change ---
+
+  let retryTimer = null;
+  const refreshLater = () => {
+    clearTimeout(retryTimer);
+    retryTimer = setTimeout(() => document.dispatchEvent(new Event("folderchange")), RETRY_MS);
+  };
+
+  const showGone = () => {
+    const text = "This folder has been deleted, moved or renamed.";
+    document.getElementById("list")?.replaceChildren(Object.assign(document.createElement("p"), { className: "empty", textContent: text }));
+    listHtml = null;
+  };
+
+  // Ticks survive a refresh, unless it follows the visitor's own change. An entry that has just arrived is never selected.
+  const refresh = async (isOwnChange = false) => {
+    refreshing?.abort();
+    refreshing = new AbortController();
+    const options = { headers: { "Ralnode-Refresh": "1" }, signal: refreshing.signal };
+    const { answer, page, isFilesPage } = await load(shownUrl, options).catch(() => ({}));
+    if (!answer || answer.status >= 500 || [408, 429].includes(answer.status)) refreshLater();
+    if (answer?.status === 404) showGone();
+    if (!isFilesPage || !answer.ok || answer.redirected) return;
+    const [here, there] = [document, page].map((each) => each.getElementById("list"));
+    if (!here !== !there) return showFiles(page); // the first file has come, or the last one has gone
+    if (!here || (there.innerHTML === listHtml && !isOwnChange)) return;
+    listHtml = there.innerHTML;
+    const ticked = new Set([...here.querySelectorAll("input:checked")].map((box) => box.value));
+    for (const box of there.querySelectorAll("input")) box.checked = ticked.has(box.value) && !isOwnChange;
+    here.replaceWith(there);
+    document.dispatchEvent(new Event("listchange"));
+  };
+
+  // Sorting a large folder takes the node a while, so each refresh is followed by a pause three times as long.
+  let isStale = false;
+  let isRefreshing = false;
+  document.addEventListener("folderchange", async () => {
+    isStale = true;
+    if (isRefreshing) return;
+    isRefreshing = true;
+    while (isStale) {
+      isStale = false;
+      const startedAt = performance.now();
+      if (!document.querySelector(".turn")) await refresh(); // a file's page has no entries
+      const pauseMs = Math.min(3 * (performance.now() - startedAt), PAUSE_MS_MAX);
+      await new Promise((resolve) => { setTimeout(resolve, pauseMs); });
+    }
+    isRefreshing = false;
+  });
+})();

@@ -1,0 +1,142 @@
+"""Asks the machines, in the background, what the pool's status does not say. The overview shows the answers.
+
+Nothing is asked while no overview is open. Each question has its own task, so a silent machine delays no other answer.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Iterator, Mapping
+from typing import Any, Final, NamedTuple
+
+from ralnode.api import ClusterStatus, Liveness, NodeApi, RalnodeError
+
+HOLDINGS: Final = "holdings"
+LATEST_FILES: Final = "latest_files"
+DISK_HEALTH: Final = "smart.disks"
+CHECK: Final = "verify"
+NOTIFICATIONS: Final = "notify_list"
+ADDRESS: Final = "address_show"
+RATE_MIN: Final = 50_000
+"""Fewer bytes per second count as idle, since the machines always exchange a little."""
+
+_PARAMS: Final = {CHECK: {"action": "progress"}}
+_ANSWER_SECONDS: Final = 5.0
+"""The longest wait for an answer. After it, the earlier answer is forgotten."""
+_BUSY_SECONDS: Final = 1.0
+"""The least time between two requests with the same question."""
+_QUIET_SECONDS: Final = {HOLDINGS: 10.0}
+"""The time after which a question is repeated although the status shows no reason for it."""
+_QUIET_SECONDS_DEFAULT: Final = 30.0
+_VALID_SECONDS: Final = 60.0
+"""The age at which an answer counts as unknown, as when an overview is opened again later."""
+_FIRST_LOOK_SECONDS: Final = 0.5
+"""The longest that a page waits for answers before it is sent. Its stream brings the rest."""
+
+
+class Question(NamedTuple):
+    command: str
+    node_id: str | None = None
+    """The peer id of the node that is asked, or None for this node."""
+
+
+class Answer(NamedTuple):
+    fields: Mapping[str, Any]
+    age_seconds: float
+
+
+class _Request(NamedTuple):
+    task: asyncio.Task[None]
+    began_seconds: float
+    facts: object
+    """The facts of the status on which the answer depends."""
+
+
+class Survey:
+    """The latest answer to each question. There are at most three questions for each node, and three for the pool."""
+
+    def __init__(self, node: NodeApi) -> None:
+        self._node = node
+        self._requests: dict[Question, _Request] = {}
+        self._answers: dict[Question, tuple[Mapping[str, Any], float]] = {}
+        """Each answer with the monotonic time of its arrival."""
+
+    def answer(self, command: str, node_id: str | None = None) -> Answer | None:
+        """Return the latest answer, or None if the node is offline, silent, or does not know the command."""
+        found = self._answers.get(Question(command, node_id))
+        if found is None:
+            return None
+        fields, arrived_seconds = found
+        age_seconds = time.monotonic() - arrived_seconds
+        return Answer(fields, age_seconds) if age_seconds < _VALID_SECONDS else None
+
+    async def ask_all(self, status: ClusterStatus, *, is_admin: bool) -> None:
+        """Ask all questions for a page that is being opened, and wait briefly for their answers."""
+        for question, facts in _questions(status, is_admin=is_admin):
+            self._begin(question, facts)
+        await asyncio.wait([each.task for each in self._requests.values()], timeout=_FIRST_LOOK_SECONDS)
+
+    def refresh(self, status: ClusterStatus, *, is_admin: bool) -> None:
+        """Begin the questions that are due for an open page, and forget the nodes that are no longer online."""
+        online = {None, *(node.id for node in status.nodes if node.liveness is Liveness.ALIVE)}
+        for question in [each for each in self._requests if each.node_id not in online]:
+            self._requests.pop(question).task.cancel()
+            self._answers.pop(question, None)
+        for question, facts in _questions(status, is_admin=is_admin):
+            if self._is_due(question, facts):
+                self._begin(question, facts)
+
+    async def stop(self) -> None:
+        tasks = [each.task for each in self._requests.values()]
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    def _is_due(self, question: Question, facts: object) -> bool:
+        last = self._requests.get(question)
+        if last is None:
+            return True
+        answer = self.answer(*question)
+        is_busy = facts != last.facts or (answer is not None and _is_outdated(answer))
+        pause_seconds = _BUSY_SECONDS if is_busy else _QUIET_SECONDS.get(question.command, _QUIET_SECONDS_DEFAULT)
+        return time.monotonic() >= last.began_seconds + pause_seconds
+
+    def _begin(self, question: Question, facts: object) -> None:
+        last = self._requests.get(question)
+        if last is None or last.task.done():
+            task = asyncio.create_task(self._ask(question), name=f"status page: {question.command}")
+            self._requests[question] = _Request(task, time.monotonic(), facts)
+
+    async def _ask(self, question: Question) -> None:
+        params = _PARAMS.get(question.command, {})
+        try:
+            async with asyncio.timeout(_ANSWER_SECONDS):
+                fields = await self._node.command(question.command, params, question.node_id)
+        except (RalnodeError, TimeoutError):
+            self._answers.pop(question, None)
+        else:
+            self._answers[question] = (fields, time.monotonic())
+
+
+def _questions(status: ClusterStatus, *, is_admin: bool) -> Iterator[tuple[Question, object]]:
+    """Yield each question with the facts of the status on which it depends. A change of them makes the question due."""
+    online = [node for node in status.storing_nodes if node.liveness is Liveness.ALIVE]
+    files = (max((entry.changed_unix_ms for entry in status.entries), default=0), len(status.entries))
+    yield Question(LATEST_FILES), files
+    for node in online:
+        yield Question(HOLDINGS, node.id), (files, status.plan_digest, node.copy_bytes, node.missing_bytes)
+    if not is_admin:
+        return
+    yield Question(NOTIFICATIONS), None
+    yield Question(ADDRESS), (status.pool_url, [node.id for node in online])
+    for node in online:
+        yield Question(DISK_HEALTH, node.id), node.problems
+        yield Question(CHECK, node.id), None
+
+
+def _is_outdated(answer: Answer) -> bool:
+    """Tell whether a node has said that its count is out of date, or has given a transfer rate, which soon will be."""
+    rates = (answer.fields.get(name) for name in ("receive_bytes_per_second", "send_bytes_per_second"))
+    is_transferring = any(isinstance(rate, int | float) and rate >= RATE_MIN for rate in rates)
+    return is_transferring or bool(answer.fields.get("age_seconds"))
