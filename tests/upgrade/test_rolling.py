@@ -248,7 +248,7 @@ def test_a_pool_is_upgraded_one_node_at_a_time_under_its_running_mount(pool, com
         assert [name for name, content in files.items() if (mount / name).read_bytes() != content] == []
         assert mount.stop() == 0, mount.read_log()
 
-    assert attic.ask("smb_accounts") == smb_accounts
+    assert attic.ask("smb_accounts").items() >= smb_accounts.items(), "a release may only add keys"
     for machine in machines:
         assert (machine.ask("planners")["chosen"], machine.ask("plan_groups")["is_active"]) == ("rendezvous", True)
         history = machine.ask("log", path="home/diary")["versions"]
