@@ -94,6 +94,8 @@ def test_the_node_refuses_every_change_of_a_read_only_connection(node):
             messages.Reclaim(()),
             messages.Abort(1),
             messages.Borrow(1, "file", file_of(b"source").root, 0, 1),
+            messages.MarkWriting("private"),
+            messages.UnmarkWriting("private"),
         ]
         assert set(map(type, requests)) == set(messages.CHANGES)
         assert {raw.ask(request)[0] for request in requests} == {errno.EROFS}
