@@ -7,7 +7,8 @@ own holder.
 2. A candidate that misses an announcement asks every second. After eight silent seconds the name is vacant.
 3. It asks three more times, and once more for each step of its rank, which puts the machines that serve most first
    (standbys.py). Then it catches up with its peers and claims the name.
-4. Of two holders, the one with the higher id yields. A holder also yields to a standby that would serve more.
+4. Of two holders, the one with the higher id yields. A holder also yields to a standby that would serve more. It then
+   waits eight seconds longer than the others, who may have missed its goodbye.
 5. Nobody claims a name for which a stranger, a device outside the pool, answers. A holder keeps its name, so that
    the stranger does not get all visitors.
 """
@@ -26,6 +27,7 @@ from ralnode.util.ticks import next_tick
 from ralnode_address.peers import catch_up
 from ralnode_address.responder import FloatingAddress, Responder
 from ralnode_address.rivals import Rivals
+from ralnode_address.sightings import SILENCE_SECONDS
 
 TICK_SECONDS: Final = 1.0
 _ANNOUNCE_TICKS: Final = 3
@@ -63,6 +65,7 @@ class Election:
         self._rivals = rivals
         self._responder: Responder | None = None
         self._held: Offer | None = None
+        self._yielded_at = float("-inf")
         self.fault = ""
         """The reason why multicast DNS cannot be used."""
 
@@ -122,7 +125,8 @@ class Election:
         def is_vacant() -> bool:
             now = time.monotonic()
             is_heard = responder.sightings.holders(now) or responder.sightings.stranger(now)
-            return not (is_heard or self._rivals.is_name_taken())
+            has_just_yielded = now - self._yielded_at < SILENCE_SECONDS
+            return not (is_heard or has_just_yielded or self._rivals.is_name_taken())
 
         unanswered_count = 0
         while self._offer() == offer:
@@ -143,7 +147,10 @@ class Election:
         for tick in count(1):
             await asyncio.sleep(TICK_SECONDS)
             is_outranked = any(each < self._node.identity.id for each in responder.sightings.holders(time.monotonic()))
-            if is_outranked or self._offer() != offer or self._rivals.should_yield():
+            if is_outranked or self._offer() != offer:
+                break
+            if self._rivals.should_yield():
+                self._yielded_at = time.monotonic()
                 break
             await responder.redirect(self._floating_address())
             if tick % _ANNOUNCE_TICKS == 0:
