@@ -11,7 +11,8 @@ pytestmark = pytest.mark.needs_plugin("watch", "install", "import", "backup", "d
 
 PLACEHOLDER = "{}"
 MENTION = re.compile(
-    r"""(?<![-\w./])(?<!-u )ralnode +(?=([a-z-].*?)(?:[`'"()<;,|&#]|[.:](?:\s|$)|  |$))""", re.MULTILINE
+    r"""(?<![-\w./])(?<!-u )(?<!address set )ralnode +(?=([a-z-].*?)(?:[`'"()<;,|&#]|[.:](?:\s|$)|  |$))""",
+    re.MULTILINE,
 )
 """Matches the program's name, and captures the words up to the end of the clause."""
 PROSE = re.compile(
