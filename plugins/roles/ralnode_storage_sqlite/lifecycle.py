@@ -40,7 +40,7 @@ from ralnode_storage_sqlite.store_dir import StoreDir
 from ralnode_storage_sqlite.suspicion import clear_suspicion, required_check, save_suspicion
 from ralnode_storage_sqlite.table import SegmentTable
 from ralnode_storage_sqlite.threads import Threads
-from ralnode_storage_sqlite.verified import VerifiedPlaces
+from ralnode_storage_sqlite.tampering import VerifiedPlaces
 from ralnode_storage_sqlite.writer import Writer
 
 

@@ -18,7 +18,7 @@ from ralnode_storage_sqlite.space_account import SpaceAccount
 from ralnode_storage_sqlite.store_dir import StoreDir
 from ralnode_storage_sqlite.table import SegmentTable
 from ralnode_storage_sqlite.threads import Threads
-from ralnode_storage_sqlite.verified import VerifiedPlaces
+from ralnode_storage_sqlite.tampering import VerifiedPlaces
 
 
 @dataclass(frozen=True, slots=True)

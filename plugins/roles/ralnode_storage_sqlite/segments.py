@@ -24,7 +24,7 @@ from ralnode_storage_sqlite.disk import Buffer, Disk
 from ralnode_storage_sqlite.faults import syncing
 from ralnode_storage_sqlite.index import Place
 from ralnode_storage_sqlite.store_dir import MARKER
-from ralnode_storage_sqlite.verified import TamperDetector
+from ralnode_storage_sqlite.tampering import TamperDetector
 
 SEGMENT_BYTES_MIN: Final = MIB
 _SEGMENTS_PER_CAPACITY: Final = 64

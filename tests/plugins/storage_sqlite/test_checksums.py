@@ -17,7 +17,7 @@ from ralnode.api import Block
 from ralnode.testing.store_under_test import keys_of, make_block, make_blocks, write_file
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.index import Place
-from ralnode_storage_sqlite.verified import VerifiedPlaces
+from ralnode_storage_sqlite.tampering import VerifiedPlaces
 
 Open = Callable[..., Awaitable[Any]]
 PLACE = Place(1, 59, 100)
