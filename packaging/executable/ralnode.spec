@@ -36,7 +36,11 @@ plugin_groups = sorted(glob.glob(os.path.join(glob.escape(ROOT), "plugins", "*",
 plugins = sorted(name for group in plugin_groups for name in os.listdir(group) if name.startswith("ralnode_"))
 hidden += submodules(["ralnode", *plugins])  # commands and plugins are imported by name
 for package in ["ralnode", *plugins]:
-    datas += collect_data_files(package)  # the manual with its pictures; templates and styles of the status page
+    # These are the manual with its pictures, and the templates and styles of the page.
+    datas += collect_data_files(package, excludes=["**/*sha256_lanes.*"])
+
+# packaging/build has compiled the library that hashes eight blocks at once. The checkout's own may be for another machine.
+binaries = [(str(WORK / "libsha256_lanes.so.1"), "ralnode/util")] if os.uname().machine == "x86_64" else []
 
 # entry.py runs the thumbnail worker by its path.
 datas += [(os.path.join(ROOT, "plugins", "roles", "ralnode_ui_web", "thumbnail_worker.py"), "ralnode_ui_web")]
@@ -83,6 +87,7 @@ LANGUAGES = {"_mapping", "configs", "data", "python", "shell", "special"}
 analysis = Analysis(
     [os.path.join(SPECPATH, "entry.py")],
     pathex=[ROOT, *plugin_groups, *RETIRED_PATH],
+    binaries=binaries,
     datas=datas,
     hiddenimports=hidden,
     excludes=EXCLUDED,
@@ -135,6 +140,7 @@ analysis.datas.append(("share/glibc", oldest, "DATA"))
 
 # The licence notices cover every file that is not ours. A namespace package has no file, and a link's path is relative.
 OURS = (*(os.path.join(ROOT, folder, "") for folder in ("ralnode", "plugins", "packaging")), SHARE, workpath, oldest)
+OURS += tuple(path for path, _folder in binaries)
 bundled = [
     Path(path)
     for name, path, _kind in [*analysis.scripts, *analysis.pure, *analysis.binaries, *analysis.datas]

@@ -77,6 +77,17 @@ install_checkout() { # EXTRAS PIP_INSTALL_COMMAND...: builds with the locked bac
         { echo "cannot install this checkout; if pyproject.toml has a new requirement, run: sh packaging/lock" >&2; return 65; }
 }
 
+compile_hash_library() { # FOLDER: makes the library there that hashes eight blocks at once. It is for x86-64 only.
+    cc -O2 -Wall -shared -fPIC -o "$1/libsha256_lanes.so.1.$$" ralnode/util/sha256_lanes.c &&
+        mv "$1/libsha256_lanes.so.1.$$" "$1/libsha256_lanes.so.1" # A running node may have the old file mapped.
+}
+
+compile_for_checkout() { # The tests and benchmarks then hash as the executable does. They also work without a compiler.
+    { [ "$(uname -m)" = x86_64 ] && command -v cc >/dev/null; } || return 0
+    [ -n "$(find ralnode/util -name libsha256_lanes.so.1 -newer ralnode/util/sha256_lanes.c)" ] ||
+        compile_hash_library ralnode/util || echo "warning: this checkout hashes with hashlib alone" >&2
+}
+
 prepare_environment() { # DIR EXTRAS [PIP_OPTION...]
     environment=$1 extras=$2
     shift 2
@@ -107,6 +118,7 @@ prepare_environment() { # DIR EXTRAS [PIP_OPTION...]
         install_checkout "$extras" "$environment/bin/python" -m pip install "$@" || return
         printf '%s' "$wanted" >"$stamp"
     fi
+    compile_for_checkout
 }
 
 is_frozen() { # [FOLDER]: whether ralnode-dir in that folder, by default dist, was built after the last change

@@ -13,6 +13,7 @@ from ralnode import __version__
 from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import show
 from ralnode.cli.versions import glibc, headline, is_frozen
+from ralnode.util.sha256 import implementation_name
 
 
 def command(ctx: typer.Context) -> None:
@@ -30,5 +31,7 @@ def command(ctx: typer.Context) -> None:
         "platform": platform.platform(),
         "frozen": is_frozen(),
         "glibc": glibc(),
+        "sha256": implementation_name(),
     }
-    show(ctx, found, lambda _: Text(f"{headline()}, {found['openssl']}\n{found['platform']}"))
+    lines = [f"{headline()}, {found['openssl']}", found["platform"], f"SHA-256: {found['sha256']}"]
+    show(ctx, found, lambda _: Text("\n".join(map(str, lines))))
