@@ -12,6 +12,7 @@ from collections.abc import Callable, Container, Mapping, Sequence
 from typing import Any, Concatenate, Final, NamedTuple, ParamSpec
 
 from ralnode.api import Block, BlockKey, FileSlice, StorageError
+from ralnode.dag._checksums import carried_checksums
 from ralnode_storage_sqlite.cache import STAGED_MINUTES, Cache, released_until, staged_until
 from ralnode_storage_sqlite.disk import Stamp
 from ralnode_storage_sqlite.index import Place
@@ -89,6 +90,7 @@ class PutBlocks(Change):
         self._is_staged = staged
         self.size_bytes = sum(len(block.data) for block in offered)
         self._keys: Sequence[BlockKey] = ()
+        self._checksums: Mapping[BlockKey, int] = {}
         self._known: Sequence[BlockKey] = ()
         self._row_count = len(offered)
         self._written = written
@@ -115,10 +117,11 @@ class PutBlocks(Change):
         return staged_until(before, minute) if self._is_staged else 0
 
     def drop_data(self, *, has_failed: bool) -> None:
-        """Drop the block data and keep only the keys, once the write is over. Call the `written` callback unless the
-        put has failed.
+        """Drop the block data and keep only the keys and checksums, once the write is over. Call the `written` callback
+        unless the put has failed.
         """
         self._keys = [block.key for block in self.blocks]
+        self._checksums = carried_checksums(self.blocks)
         known = {block.key for block in self.offered}.difference(self._keys)
         self._known = [key for key in known if key not in self.settled]
         self.offered = self.blocks = ()
@@ -136,6 +139,7 @@ class PutBlocks(Change):
             transaction.add_appended([key], (), self.until(old.until, minute))
         new = [key for key in self._keys if key not in bad]
         transaction.add_appended(new, linked, minute + STAGED_MINUTES if self._is_staged else 0)
+        transaction.set_checksums(self._checksums)
         if self._known:
             transaction.update_until(self._known, lambda before: self.until(before, minute))
         return bool(bad)

@@ -85,7 +85,6 @@ class Committer:
         self._dir = parts.store_dir
         self._disk = parts.disk
         self._threads = parts.threads
-        self._verified = parts.verified
         self._arrivals = parts.arrivals
         self._key_filter = parts.key_filter
         self._log = parts.log
@@ -112,7 +111,9 @@ class Committer:
         cache = self._account.cache
         minute = cache.minute
         saved_minute = cache.minute_to_save(minute)
-        transaction = Transaction(self._index.writer, group.places, wall_ms(), minute, cache.spared)
+        transaction = Transaction(
+            self._index.writer, group.places, wall_ms(), minute, cache.spared, has_checksums=self._index.has_checksums
+        )
         is_synced = self._must_sync_index(group, entries)
         answers, sizes = await self._threads.sync(
             self._make_durable, group, entries, transaction, is_synced, saved_minute
@@ -127,8 +128,6 @@ class Committer:
         self._segments.commit(group.tail, group.ends)
         if any(isinstance(entry.change, SealTail) for entry in entries):
             self._segments.seal()
-        if all(isinstance(entry.change, PutBlocks) for entry in group.entries):
-            self._verified.add(group.places.values(), self._verified.epoch)  # a put's caller has hashed its blocks
         if any(isinstance(entry.change, CompactBlocks) for entry in group.entries):
             self._arrivals.forget()
         elif group.places:

@@ -77,6 +77,7 @@ class BlockRow(NamedTuple):
 
     place: Place
     until: int
+    checksum: int | None = None
 
     @property
     def kind(self) -> int:
@@ -132,6 +133,8 @@ class Index:
         self.path = path
         self.has_failed = False
         """Whether a query has failed since the index was opened."""
+        self.has_checksums = False
+        """Whether the table `blocks` has its optional column `checksum`. A start on a full disk cannot add it."""
         self._threads = threads
         self._faults = faults
         self._writer: sqlite3.Connection | None = None
@@ -144,6 +147,7 @@ class Index:
         only it may recover the WAL.
         """
         self._writer = await self._threads.sync(schema.connect, self.path)
+        self.has_checksums = await self._threads.sync(schema.has_checksum_column, self._writer)
         for reading in (self._lookups, self._scans, self._shared):
             await self._threads.write(reading.open, self.path)
 
@@ -187,7 +191,8 @@ class Index:
     def few_entries(self, keys: Sequence[BlockKey]) -> dict[BlockKey, BlockRow]:
         """Return the entries of the held blocks among at most `FEW_KEYS` keys. This blocks."""
         values = padded(keys)
-        return entries_of(self._query(self._shared, entries_sql(len(values)), values))
+        sql = entries_sql(len(values), has_checksums=self.has_checksums)
+        return entries_of(self._query(self._shared, sql, values))
 
     def find_few(self, ranges: Sequence[bytes]) -> dict[BlockKey, int]:
         """Return the keys and sizes in at most `RANGES_PER_QUERY` ranges, given as for `find`. This blocks."""
@@ -209,7 +214,8 @@ class Index:
         """Return the entries of those blocks that are held."""
         found: dict[BlockKey, BlockRow] = {}
         for piece in map(padded, pieces(keys, KEYS_PER_QUERY)):
-            found |= entries_of(await self._rows(self._lookups, entries_sql(len(piece)), piece))
+            sql = entries_sql(len(piece), has_checksums=self.has_checksums)
+            found |= entries_of(await self._rows(self._lookups, sql, piece))
         return found
 
     async def kinds(self, keys: Sequence[BlockKey]) -> list[int]:
@@ -371,13 +377,14 @@ def placeholders(count: int) -> str:
     return ",".join("?" * count)
 
 
-def entries_sql(count: int) -> str:
+def entries_sql(count: int, *, has_checksums: bool) -> str:
     """Build the query for the rows of `count` keys, which `entries_of` decodes."""
-    return f"SELECT key, file, offset, length, until FROM blocks WHERE key IN ({placeholders(count)})"  # noqa: S608
+    checksum = "CAST(checksum AS INTEGER)" if has_checksums else "NULL"  # damage may have turned it into invalid text
+    return f"SELECT key, file, offset, length, until, {checksum} FROM blocks WHERE key IN ({placeholders(count)})"  # noqa: S608
 
 
 def entries_of(rows: Iterable[Row]) -> dict[BlockKey, BlockRow]:
-    return {row[0]: BlockRow(Place(*row[1:4]), row[4]) for row in rows}
+    return {row[0]: BlockRow(Place(*row[1:4]), *row[4:]) for row in rows}
 
 
 @lru_cache(maxsize=16)

@@ -19,6 +19,7 @@ from ralnode.api import StorageError
 from ralnode.api.database import remedy_for
 from ralnode.api.disk_errors import is_damage, is_full
 from ralnode_storage_sqlite import space_account as room
+from ralnode_storage_sqlite.checksums import LearnedChecksums
 from ralnode_storage_sqlite.clean_shutdown import Audit, mark_clean_shutdown, take_shutdown_mark
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.evictor import Evictor
@@ -40,7 +41,6 @@ from ralnode_storage_sqlite.store_dir import StoreDir
 from ralnode_storage_sqlite.suspicion import clear_suspicion, required_check, save_suspicion
 from ralnode_storage_sqlite.table import SegmentTable
 from ralnode_storage_sqlite.threads import Threads
-from ralnode_storage_sqlite.tampering import VerifiedPlaces
 from ralnode_storage_sqlite.writer import Writer
 
 
@@ -60,7 +60,8 @@ class OpenStore:
         self.parts = parts
         self.writer = Writer(parts)
         self.losses = Losses(parts, self.writer, listeners.on_lost, listeners.on_recovered)
-        self.reader = Reader(parts, self.losses)
+        self.learned = LearnedChecksums(parts, self.writer)
+        self.reader = Reader(parts, self.losses, self.learned)
         self.small_reader = SmallReader(parts, self.losses)
         self.reclaimer = Reclaimer(parts, self.writer, self.reader)
         self.evictor = Evictor(parts, self.writer, self.reclaimer)
@@ -70,6 +71,7 @@ class OpenStore:
         work: dict[str, Callable[[], Awaitable[None]]] = {
             "checking the index": self._audit,
             "giving back space": self.reclaimer.run,
+            "saving checksums": self.learned.run,
             "checking linked files": self.links.check_all,
             "trying quarantined blocks": self.quarantine.run,
             "watching for hangs": partial(monitor.watch_for_hangs, parts.threads),
@@ -149,11 +151,8 @@ async def open_store(
         segments = SegmentWriter(
             disk, store_dir.segments, account.segment_length_bytes, tail, await index.last_segment_id()
         )
-        verified = VerifiedPlaces(options.verified_seconds)
         audit = Audit(is_due=check is Check.LATER)
-        return Parts(
-            store_dir, disk, index, table, account, segments, threads, verified, audit, options, log
-        ), recovered
+        return Parts(store_dir, disk, index, table, account, segments, threads, audit, options, log), recovered
     except BaseException as error:
         with contextlib.suppress(sqlite3.Error):
             await index.close()

@@ -22,9 +22,8 @@ class SqliteOptions:
     read_threads: int = 3
     """This many threads read and hash blocks."""
     verified_seconds: int = 600
-    """After a block's hash was checked, the store serves the block for this long without checking it again. With 0 it
-    checks at every read. It always checks during a scrub, for files that are stored by reference, and for segments that
-    another program has changed.
+    """With 0, every read checks each block's hash. With any other value, a read of a large block checks its checksum
+    instead, which is much cheaper. No block is served unchecked, so the number of seconds makes no further difference.
     """
 
     def __post_init__(self) -> None:

@@ -18,7 +18,6 @@ from ralnode_storage_sqlite.space_account import SpaceAccount
 from ralnode_storage_sqlite.store_dir import StoreDir
 from ralnode_storage_sqlite.table import SegmentTable
 from ralnode_storage_sqlite.threads import Threads
-from ralnode_storage_sqlite.tampering import VerifiedPlaces
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +29,6 @@ class Parts:
     account: SpaceAccount
     segments: SegmentWriter
     threads: Threads
-    verified: VerifiedPlaces
     audit: Audit
     options: SqliteOptions
     log: Logger

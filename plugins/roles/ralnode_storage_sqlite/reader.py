@@ -1,5 +1,8 @@
-"""`Reader` reads blocks from segments and linked files. It returns only data that matches its hash, or did so recently
-(verified.py), and hands bad blocks to `Losses`.
+"""`Reader` reads blocks from segments and linked files. It returns only data that it has checked, and hands bad
+blocks to `Losses`.
+
+An ordinary read of a large block checks its checksum (ralnode/dag/_checksums.py). If the checksum is missing or differs,
+the hash decides. Every other read checks the hash.
 
 A block that does not verify may merely have moved during the read, because its segment was compacted or its record
 deleted. So the index is asked again before the block is called bad. An OSError counts as damage only if `is_damage`
@@ -9,17 +12,18 @@ says so and the rest of the disk answers.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
-from ralnode.api import BlockKey
+from ralnode.api import Block, BlockKey
 from ralnode.api.disk_errors import describe, is_damage
 from ralnode.api.limits import KIB, MIB
-from ralnode.dag import cid
+from ralnode.dag._checksums import carried_checksums, has_checksum, verify_all
 from ralnode_storage_sqlite.changes import BadBlock
+from ralnode_storage_sqlite.checksums import LearnedChecksums
 from ralnode_storage_sqlite.faults import UnreadableError
 from ralnode_storage_sqlite.index import FEW_KEYS, BlockRow, LinkedFile, Place
 from ralnode_storage_sqlite.losses import Losses
@@ -27,8 +31,8 @@ from ralnode_storage_sqlite.parts import Parts
 from ralnode_storage_sqlite.probe import is_deleted, probe_reads
 from ralnode_storage_sqlite.segments import segment_path
 
-_JOB_BYTES: Final = 4 * MIB
-"""The most that one thread reads at a stretch: long enough to stream, and short enough to share among threads."""
+_JOB_BYTES: Final = 8 * MIB
+"""The most that one thread reads at a stretch. Eight leaves can be hashed together."""
 _SPAN_BYTES: Final = MIB
 """The most that one system call reads for neighbouring blocks. A larger block is read alone, which saves a copy."""
 _GAP_BYTES: Final = 16 * KIB
@@ -36,7 +40,6 @@ _GAP_BYTES: Final = 16 * KIB
 _ATTEMPTS: Final = 4
 
 Piece: TypeAlias = tuple[BlockKey, Place]
-Verifier: TypeAlias = "Callable[[Piece, bytes], ReadResult]"
 
 
 class ReadFailure(NamedTuple):
@@ -56,6 +59,12 @@ class ReadJob:
     file: int
     pieces: Sequence[Piece]
     linked: LinkedFile | None = None
+    checksums: Mapping[BlockKey, int] = field(default_factory=dict)
+    """The checksums that may be checked in place of hashes."""
+    is_uncached: bool = False
+    """Whether to bypass the page cache."""
+    is_background: bool = False
+    """Whether to read at idle priority, and to queue only one span at a time for the disk."""
 
 
 @dataclass(slots=True)
@@ -67,12 +76,15 @@ class ReadResult:
     changed: list[LinkedFile] = field(default_factory=list)
     """The linked files that have been changed or deleted."""
     failed: list[ReadFailure] = field(default_factory=list)
+    learned: dict[BlockKey, int] = field(default_factory=dict)
+    """The checksums of the large blocks in segments that had to be hashed."""
 
     def add(self, other: ReadResult) -> None:
         self.good |= other.good
         self.bad += other.bad
         self.changed += other.changed
         self.failed += other.failed
+        self.learned |= other.learned
 
 
 class Reader:
@@ -80,13 +92,14 @@ class Reader:
     return.
     """
 
-    def __init__(self, parts: Parts, losses: Losses) -> None:
+    def __init__(self, parts: Parts, losses: Losses, learned: LearnedChecksums) -> None:
         self._index = parts.index
         self._disk = parts.disk
         self._dir = parts.store_dir
         self._threads = parts.threads
         self._losses = losses
-        self._verified = parts.verified
+        self._learned = learned
+        self._uses_checksums = parts.options.verified_seconds > 0
         self._cache = parts.account.cache
         self._tampering = parts.segments.tampering
 
@@ -97,17 +110,30 @@ class Reader:
             entries, first = await self._threads.read(self._look_up_and_read, wanted)
         else:
             entries, first = await self._index.entries(wanted), None
-        good, _ = await self.read_at({key: entry.place for key, entry in entries.items()}, first=first)
+        places = {key: entry.place for key, entry in entries.items()}
+        if first is None:
+            first = await self._read_places(places, checksums=self._checksums_of(entries))
+        good, _ = await self.read_at(places, first=first)
         self._cache.note_read(key for key, entry in entries.items() if entry.until > 0)
         if len(entries) < len(keys) and (self._losses.quarantined or self._losses.has_banned):
             good |= await self._read_quarantined([key for key in keys if key not in entries])
         return good
 
+    def _checksums_of(self, entries: Mapping[BlockKey, BlockRow]) -> dict[BlockKey, int]:
+        """Return the known checksums of these blocks. Any thread may call this."""
+        checksums = {}
+        for key, entry in entries.items() if self._uses_checksums else ():
+            learned = self._learned.get(key)
+            checksum = entry.checksum if learned is None else learned
+            if checksum is not None:
+                checksums[key] = checksum
+        return checksums
+
     async def _read_quarantined(self, keys: Sequence[BlockKey]) -> dict[BlockKey, bytes]:
         """Try quarantined and banned blocks once more, since the fault may have passed."""
         places = {key: self._losses.quarantined[key] for key in keys if key in self._losses.quarantined}
         places |= await self._index.places(self._losses.banned_of(keys))
-        good = (await self._read_places(places, uncached=True, in_background=False)).good
+        good = (await self._read_places(places, uncached=True)).good
         if good:
             self._losses.retry_due.set()
         return good
@@ -129,8 +155,11 @@ class Reader:
         good: dict[BlockKey, bytes] = {}
         lost: list[BlockKey] = []
         for _ in range(_ATTEMPTS):
-            outcome, first = first or await self._read_places(places, uncached, in_background), None
+            outcome = first or await self._read_places(places, uncached=uncached, in_background=in_background)
+            first = None
             good |= outcome.good
+            if self._uses_checksums:
+                self._learned.add(outcome.learned)
             for file in outcome.changed:
                 lost += await self._losses.drop_file(file)
             if not outcome.bad and not outcome.failed:
@@ -166,7 +195,7 @@ class Reader:
         """Read blocks a few at a time, and return only what is wrong with them. The caller records the losses."""
         wrong = ReadResult()
         for job in _jobs(places):
-            outcome = await self._read_places(dict(job.pieces), uncached=False, in_background=False)
+            outcome = await self._read_places(dict(job.pieces))
             wrong.add(replace(outcome, good={}))
         return wrong
 
@@ -177,7 +206,7 @@ class Reader:
         for job in _jobs(places):
             if job.file in unreachable:
                 continue
-            outcome = await self._read_places(dict(job.pieces), uncached=True, in_background=False)
+            outcome = await self._read_places(dict(job.pieces), uncached=True)
             good += outcome.good
             if not all(failure.is_isolated for failure in outcome.failed):
                 unreachable.add(job.file)
@@ -185,24 +214,31 @@ class Reader:
                 await self._losses.drop_file(file)
         return good
 
-    async def _read_places(self, places: Mapping[BlockKey, Place], uncached: bool, in_background: bool) -> ReadResult:
+    async def _read_places(
+        self,
+        places: Mapping[BlockKey, Place],
+        *,
+        checksums: Mapping[BlockKey, int] | None = None,
+        uncached: bool = False,
+        in_background: bool = False,
+    ) -> ReadResult:
         linked_ids = {-place.file for place in places.values() if place.is_linked}
         linked = await self._index.linked_files(linked_ids) if linked_ids else {}
         jobs = [
-            ReadJob(job.file, job.pieces, linked.get(-job.file))
+            ReadJob(job.file, job.pieces, linked.get(-job.file), checksums or {}, uncached, in_background)
             for job in _jobs(places)
             if job.file > 0 or -job.file in linked  # else: forgotten since the look-up
         ]
-        return _combined(await asyncio.gather(*(self._run(job, uncached, in_background) for job in jobs)))
+        return _combined(await asyncio.gather(*map(self._run, jobs)))
 
-    async def _run(self, job: ReadJob, uncached: bool, in_background: bool) -> ReadResult:
+    async def _run(self, job: ReadJob) -> ReadResult:
         if job.linked is None:
-            read = self._threads.read_in_background if in_background else self._threads.read
-            return await read(self._try_job, job, uncached)
+            read = self._threads.read_in_background if job.is_background else self._threads.read
+            return await read(self._try_job, job)
         try:
-            outcome = await self._threads.read_linked(partial(self._try_job, job, uncached))
+            outcome = await self._threads.read_linked(partial(self._try_job, job))
             if outcome.failed:  # a single error should not make the pool look for other copies
-                outcome = await self._threads.read_linked(partial(self._try_job, job, uncached))
+                outcome = await self._threads.read_linked(partial(self._try_job, job))
         except TimeoutError as error:
             return ReadResult(failed=[ReadFailure(job.pieces, error, job.linked)])
         return outcome
@@ -218,75 +254,86 @@ class Reader:
         size_bytes = sum(place.length for place in places.values())
         if size_bytes > _JOB_BYTES or any(place.is_linked for place in places.values()):
             return entries, None
-        return entries, _combined(self._try_job(job, uncached=False) for job in _jobs(places))
+        checksums = self._checksums_of(entries)
+        jobs = [ReadJob(job.file, job.pieces, checksums=checksums) for job in _jobs(places)]
+        return entries, _combined(map(self._try_job, jobs))
 
-    def _try_job(self, job: ReadJob, uncached: bool) -> ReadResult:
+    def _try_job(self, job: ReadJob) -> ReadResult:
         try:
-            return self._open_and_read(job, uncached) if job.linked else self._read_segment(job, uncached)
+            return self._open_and_read(job) if job.linked else self._read_segment(job)
         except OSError as error:
             if job.linked and is_deleted(job.linked, error):
                 return ReadResult(changed=[job.linked])
             is_missing = job.linked is None and isinstance(error, FileNotFoundError)
             return ReadResult(failed=[ReadFailure(job.pieces, error, job.linked, is_missing)])
 
-    def _read_segment(self, job: ReadJob, uncached: bool) -> ReadResult:
+    def _read_segment(self, job: ReadJob) -> ReadResult:
         """Read blocks of a segment. An error that would count as damage must occur twice, whichever call raises it."""
         try:
-            return self._open_and_read(job, uncached)
+            return self._open_and_read(job)
         except OSError as error:
             if not is_damage(error, disk_answers=True):
                 raise
-        return self._open_and_read(job, uncached)
+        return self._open_and_read(job)
 
-    def _open_and_read(self, job: ReadJob, uncached: bool) -> ReadResult:
+    def _open_and_read(self, job: ReadJob) -> ReadResult:
         path = job.linked.path if job.linked else segment_path(self._dir.segments, job.file)
         descriptor = self._disk.open_to_read(path)
         try:
             if job.linked and self._disk.stamp(descriptor) != job.linked.stamp:
                 return ReadResult(changed=[job.linked])
-            return self._read_job(descriptor, job, uncached)
+            return self._read_job(descriptor, job)
         finally:
             self._disk.close(descriptor)
 
-    def _read_job(self, descriptor: int, job: ReadJob, uncached: bool) -> ReadResult:
-        pieces = job.pieces
-        epoch = None if uncached or job.linked else self._verified.epoch
-        if epoch is not None:
-            self._tampering.is_tampered(job.file, descriptor)
-        start, length = _extent(pieces)
-        if uncached:
+    def _read_job(self, descriptor: int, job: ReadJob) -> ReadResult:
+        """Read all blocks of a job, and then check them by their checksums or their hashes."""
+        start, length = _extent(job.pieces)
+        if job.is_uncached:
             self._disk.drop_cache(descriptor, start, length)
-        spans = list(_spans(pieces))
-        if len(spans) > 1:
+        spans = list(_spans(job.pieces))
+        if len(spans) > 1 and not job.is_background:
             for span in spans:
                 self._disk.will_read(descriptor, *_extent(span))
+
         outcome = ReadResult()
+        unchecked: dict[Piece, bytes] = {}
         for span in spans:
-            outcome.add(self._read_span(descriptor, span, epoch, job.linked))
-        if uncached:
+            unchecked |= self._read_span(descriptor, span, job.linked, outcome.failed)
+        if job.is_uncached:
             self._disk.drop_cache(descriptor, start, length)
+
+        is_foreign = job.linked is not None or self._tampering.is_tampered(job.file, descriptor)
+        checksums = {} if is_foreign else job.checksums
+        to_hash: dict[Piece, bytes] = {}
+        for (key, place), data in unchecked.items():
+            if key in checksums and has_checksum(key, data, checksums[key]):
+                outcome.good[key] = data
+            else:
+                to_hash[key, place] = data
+        if to_hash:
+            outcome.add(_hash(to_hash, is_linked=job.linked is not None))
         return outcome
 
     def _read_span(
-        self, descriptor: int, span: Sequence[Piece], epoch: int | None, linked: LinkedFile | None
-    ) -> ReadResult:
-        """Read and verify neighbouring blocks with one call, or singly after an error. If `epoch` is None, hash even
-        those verified recently.
-        """
+        self, descriptor: int, span: Sequence[Piece], linked: LinkedFile | None, failures: list[ReadFailure]
+    ) -> dict[Piece, bytes]:
+        """Read neighbouring blocks with one call, or singly after an error. Append the errors to `failures`."""
         start, length = _extent(span)
         try:
             data = self._read_twice(descriptor, length, start)
         except OSError as error:
             if len(span) == 1:
-                return ReadResult(failed=[ReadFailure(span, error, linked, self._is_readable_elsewhere(descriptor))])
-            return _combined(self._read_span(descriptor, [piece], epoch, linked) for piece in span)
-        verify: Verifier = _verify
-        if epoch is not None and not self._tampering.is_tampered(span[0][1].file, descriptor):
-            verify = partial(self._verify_unless_recent, epoch)
+                failures.append(ReadFailure(span, error, linked, self._is_readable_elsewhere(descriptor)))
+                return {}
+            read: dict[Piece, bytes] = {}
+            for piece in span:
+                read |= self._read_span(descriptor, [piece], linked, failures)
+            return read
         if len(span) == 1:
-            return verify(span[0], data)
+            return {span[0]: data}
         view = memoryview(data)[:length]
-        return _combined(verify(piece, _cut(view, piece[1], start)) for piece in span)
+        return {piece: _cut(view, piece[1], start) for piece in span}
 
     def _read_twice(self, descriptor: int, length: int, offset: int) -> bytes:
         """Read, and once more if that fails, since a single error may come from a reset of the bus."""
@@ -301,15 +348,6 @@ class Reader:
                 self._disk.read(descriptor, 1, offset)
                 return True
         return False
-
-    def _verify_unless_recent(self, epoch: int, piece: Piece, data: bytes) -> ReadResult:
-        key, place = piece
-        if len(data) == place.length and self._verified.has(place):
-            return ReadResult(good={key: data})
-        outcome = _verify(piece, data)
-        if outcome.good:
-            self._verified.add([place], epoch)
-        return outcome
 
 
 def within_bytes(pieces: Sequence[Piece], limit_bytes: int) -> Sequence[Piece]:
@@ -332,11 +370,18 @@ def _cut(view: memoryview, place: Place, start: int) -> bytes:
     return bytes(view[place.offset - start : place.offset - start + place.length])
 
 
-def _verify(piece: Piece, data: bytes) -> ReadResult:
-    key, place = piece
-    if cid.verify(key, data):
-        return ReadResult(good={key: data})
-    return ReadResult(bad=[BadBlock(key, place, "cut off" if len(data) < place.length else "does not match its CID")])
+def _hash(read: Mapping[Piece, bytes], *, is_linked: bool) -> ReadResult:
+    """Check blocks against their CIDs. The good ones give their checksums, unless they lie in a linked file."""
+    verified = verify_all([Block(key, data) for (key, _), data in read.items()])
+    outcome = ReadResult(learned={} if is_linked else carried_checksums(filter(None, verified)))
+    for ((key, place), data), block in zip(read.items(), verified, strict=True):
+        if block is not None:
+            outcome.good[key] = data
+        else:
+            outcome.bad.append(
+                BadBlock(key, place, "cut off" if len(data) < place.length else "does not match its CID")
+            )
+    return outcome
 
 
 def _combined(outcomes: Iterable[ReadResult]) -> ReadResult:

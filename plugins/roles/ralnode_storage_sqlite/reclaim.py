@@ -65,7 +65,6 @@ class Reclaimer:
         self._account = parts.account
         self._disk = parts.disk
         self._dir = parts.store_dir
-        self._verified = parts.verified
         self._segments = parts.segments
         self._threads = parts.threads
         self._log = parts.log
@@ -118,7 +117,6 @@ class Reclaimer:
         await self._retire_empty()
         while dead := await self._index.dead(_RECORDS_PER_BATCH):
             await self._write_generation()
-            self._verified.forget(dead)
             punched = await self._write(partial(self._punch, dead))
             await self._writer.submit(UpdateIndex(Transaction.forget_dead, dead, punched))
 

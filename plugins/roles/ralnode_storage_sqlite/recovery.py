@@ -227,6 +227,7 @@ class _Reconciler:
             self._dir.write_generation(schema.generation(index))
             schema.end_first_generation(index)
             schema.reorder_cache(index)
+            schema.add_checksum_column(index)
             return [key for key in lost if not index.execute("SELECT 1 FROM blocks WHERE key = ?", (key,)).fetchall()]
 
     def _forget(self, index: sqlite3.Connection, segment: int, size_bytes: int) -> list[BlockKey]:

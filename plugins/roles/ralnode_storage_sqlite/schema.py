@@ -2,7 +2,8 @@
 
 In the table `blocks`, `file` is a segment's id when positive, and the negated id of a linked file when negative.
 `offset` is where the block's data begins. `until` tells replicas from cache (cache.py); its default, 0, marks a
-replica. A block takes about 130 bytes of the index, and 60 more while it is cache.
+replica. `checksum` is NULL unless a large block has one (ralnode/dag/_checksums.py). A block takes about 130 bytes of the
+index, and 60 more while it is cache.
 """
 
 from __future__ import annotations
@@ -96,6 +97,21 @@ def reorder_cache(connection: sqlite3.Connection) -> None:
         connection.executescript(f"BEGIN IMMEDIATE; DROP INDEX cache; {_CACHE_INDEX}; COMMIT")
     except sqlite3.Error as error:
         connection.rollback()
+        if not is_full(error):
+            raise
+
+
+def has_checksum_column(connection: sqlite3.Connection) -> bool:
+    return ("blocks", "checksum") in columns(connection)
+
+
+def add_checksum_column(connection: sqlite3.Connection) -> None:
+    """Add the optional column for checksums, if there is room. No row is rewritten, and earlier releases ignore it."""
+    if has_checksum_column(connection):
+        return
+    try:
+        connection.execute("ALTER TABLE blocks ADD COLUMN checksum INTEGER")
+    except sqlite3.Error as error:
         if not is_full(error):
             raise
 

@@ -1,8 +1,8 @@
 """`scrub` implements `Storage.verify`: it reads and hashes every block, in the order in which they lie on disk.
 `check` does the same for chosen blocks.
 
-With a rate limit it also yields to other work. It then reads little at a time, at idle I/O priority, and waits while
-the store is busy.
+With a rate limit it also yields to other work. It then asks the disk for 1 MiB at a time, at idle I/O priority, and
+waits while the store is busy.
 """
 
 from __future__ import annotations
@@ -24,12 +24,11 @@ from ralnode_storage_sqlite.threads import Threads
 
 _ROWS: Final = 256
 _BATCH_BYTES: Final = 8 * MIB
-_GENTLE_BATCH_BYTES: Final = 2 * MIB
-"""The batch size under a rate limit. A hard disk reads it in 15 ms, which is how long another read may have to wait."""
+"""Eight leaves, which can be hashed together."""
 _FIRST: Final = Place(-(2**62), 0, 0)
 _WAIT_SECONDS: Final = 0.1
-_WAITS_MAX: Final = 50
-"""The most waits before a batch. A store that is always busy is still checked at 2 MiB in five seconds, or a terabyte a
+_WAITS_MAX: Final = 200
+"""The most waits before a batch. A store that is always busy is still checked at 8 MiB in 20 seconds, or a terabyte a
 month.
 """
 
@@ -47,8 +46,7 @@ async def scrub(
     parts, losses = opened.parts, opened.losses
     retried = await monitor.read(opened.quarantine.retry)
     last, checked_count, checked_bytes = _position(after)
-    limit_bytes = _GENTLE_BATCH_BYTES if bytes_per_second else _BATCH_BYTES
-    while batch := within_bytes(await monitor.read(partial(parts.index.after, last, _ROWS)), limit_bytes):
+    while batch := within_bytes(await monitor.read(partial(parts.index.after, last, _ROWS)), _BATCH_BYTES):
         if bytes_per_second:
             await _wait_while_busy(parts.threads)
         start = time.monotonic()

@@ -33,7 +33,7 @@ class SmallReader:
         entries = self._parts.index.few_entries(keys)
         found: dict[BlockKey, bytes | None] = dict.fromkeys(entries)
         segments: dict[int, list[tuple[Place, BlockKey]]] = {}
-        for key, (place, _) in entries.items():
+        for key, (place, _, _) in entries.items():
             if 0 <= place.length <= size_bytes_max and not place.is_linked and not self._losses.is_banned(key):
                 segments.setdefault(place.file, []).append((place, key))
         for segment, blocks in segments.items():
@@ -53,7 +53,5 @@ class SmallReader:
                 data = disk.read(descriptor, place.length, place.offset)
                 if cid.verify(key, data):
                     found[key] = data
-                else:
-                    self._parts.verified.forget([place])  # or `Reader` might trust the same bytes
         finally:
             disk.close(descriptor)

@@ -42,7 +42,10 @@ class Transaction:
         unix_ms: int = 0,
         minute: int = 0,
         spared: range = range(0),
+        *,
+        has_checksums: bool = False,
     ) -> None:
+        self._has_checksums = has_checksums
         self._connection = connection
         self.appended = appended
         """The places at which this group's blocks were written."""
@@ -86,7 +89,7 @@ class Transaction:
     def entries(self, keys: Sequence[BlockKey]) -> dict[BlockKey, BlockRow]:
         found: dict[BlockKey, BlockRow] = {}
         for piece in map(padded, pieces(keys, KEYS_PER_QUERY)):
-            found |= entries_of(self.rows(entries_sql(len(piece)), piece))
+            found |= entries_of(self.rows(entries_sql(len(piece), has_checksums=self._has_checksums), piece))
         return found
 
     def add_appended(self, keys: Sequence[BlockKey], linked: Iterable[Place], until: int = 0) -> None:
@@ -109,6 +112,15 @@ class Transaction:
                 f" SELECT ?, * FROM (VALUES {marks}) LIMIT ?"
             )
             self.rows(sql, [until, *values, len(piece)])  # the limit leaves out the padding
+
+    def set_checksums(self, checksums: Mapping[BlockKey, int]) -> None:
+        """Record the checksums of those of these blocks that are held, if the index has a column for them."""
+        if not self._has_checksums:
+            return
+        for piece in pieces(sorted(checksums.items()), _ROWS_PER_INSERT):
+            values = padded([value for row in piece for value in row])
+            marks = ",".join(["(?,?)"] * (len(values) // 2))
+            self.rows(f"UPDATE blocks SET checksum = column2 FROM (VALUES {marks}) WHERE key = column1", values)  # noqa: S608
 
     def update_until(self, keys: Sequence[BlockKey], until_of: Callable[[int], int]) -> set[BlockKey]:
         """Replace each block's `until` by `until_of(until)`, which turns cache into replicas or the reverse. Only

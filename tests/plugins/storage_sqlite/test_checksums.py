@@ -1,12 +1,14 @@
-"""What was hashed a short while ago is not hashed again; the scrub, users' files and a read after that while are."""
+"""Every read is checked: a large block by its checksum, and anything else, or any doubt, by its hash."""
 
 from __future__ import annotations
 
 import asyncio
 import os
 import random
+import sqlite3
 import threading
 from collections.abc import Awaitable, Callable
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -14,20 +16,45 @@ import pytest
 from waits import LIMIT_SECONDS, until, watching
 
 from ralnode.api import Block
+from ralnode.dag import _checksums
+from ralnode.dag._checksums import CHECKSUMMED_BYTES_MIN, carried_checksums, verify_all
 from ralnode.testing.store_under_test import keys_of, make_block, make_blocks, write_file
+from ralnode_storage_sqlite import checksums, reader, schema
 from ralnode_storage_sqlite.disk import Disk
-from ralnode_storage_sqlite.index import Place
-from ralnode_storage_sqlite.tampering import VerifiedPlaces
 
 Open = Callable[..., Awaitable[Any]]
-PLACE = Place(1, 59, 100)
+LARGE_BYTES = CHECKSUMMED_BYTES_MIN
 
 
-class Clock:
-    now = 100.0
+@pytest.fixture(autouse=True)
+def quick_saves(monkeypatch):
+    monkeypatch.setattr(checksums, "GATHER_SECONDS", 0)
 
-    def __call__(self) -> float:
-        return self.now
+
+@pytest.fixture
+def hashed(monkeypatch):
+    """The keys of the blocks that the store's reader has hashed."""
+    keys = []
+
+    def recording(blocks):
+        keys.extend(keys_of(blocks))
+        return verify_all(blocks)
+
+    monkeypatch.setattr(reader, "verify_all", recording)
+    return keys
+
+
+def in_index(folder, sql, *parameters):
+    with closing(sqlite3.connect(folder / "index.db", isolation_level=None)) as index:
+        return index.execute(sql, parameters).fetchall()
+
+
+def saved_checksums(folder):
+    return dict(in_index(folder, "SELECT key, checksum FROM blocks WHERE typeof(checksum) = 'integer'"))
+
+
+def checksums_of(blocks):
+    return carried_checksums(verify_all(blocks))
 
 
 def spoil(folder: Path, block: Block, *, keeps_time: bool = False) -> None:
@@ -41,58 +68,204 @@ def spoil(folder: Path, block: Block, *, keeps_time: bool = False) -> None:
         os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
 
 
-@pytest.mark.parametrize("begins_after", [0.0, 1.0, 299.0, 301.0, 550.0, 5000.0])
-def test_it_remembers_for_half_of_its_time_at_least_and_for_all_of_it_at_most(begins_after: float) -> None:
-    clock = Clock()
-    verified = VerifiedPlaces(600, clock)
-    clock.now += begins_after
-    verified.add([PLACE], verified.epoch)
-    started = clock.now
-    for seconds in (0.0, 150.0, 299.0):
-        clock.now = started + seconds
-        assert verified.has(PLACE)
-    clock.now = started + 601
-    assert not verified.has(PLACE)
+@pytest.mark.parametrize("size_bytes", [5000, LARGE_BYTES])
+@pytest.mark.parametrize("has_checksum", [True, False], ids=["stored with a checksum", "stored plainly"])
+@pytest.mark.parametrize("was_read", [True, False], ids=["just read", "just stored"])
+async def test_a_flipped_bit_is_never_served(open_store, tmp_path, size_bytes, has_checksum, was_read):
+    lost = []
+    store = await open_store(lost=lost)
+    block, neighbour = blocks = make_blocks(2, size_bytes)
+    await store.put(verify_all(blocks) if has_checksum else blocks)
+    if was_read:
+        assert await store.get(block.key) == block.data
+    spoil(tmp_path / "store", block, keeps_time=True)
+    assert await store.get_many(keys_of(blocks)) == [None, neighbour.data]
+    assert lost == [block.key]
 
 
-def test_another_place_is_not_known() -> None:
-    verified = VerifiedPlaces(600, Clock())
-    verified.add([PLACE], verified.epoch)
-    assert not verified.has(PLACE._replace(offset=60))
-    assert not verified.has(PLACE._replace(file=2))
+@pytest.mark.parametrize("count", [1, 70], ids=["a few keys", "many keys"])
+async def test_a_large_block_is_read_without_hashing_also_after_a_restart(open_store, hashed, count):
+    store = await open_store()
+    large, small = make_blocks(count, LARGE_BYTES), make_block(99, LARGE_BYTES - 1)
+    await store.put(verify_all([*large, small]))
+    await store.close()
+    store = await open_store()
+    assert await store.get_many(keys_of([*large, small])) == [block.data for block in [*large, small]]
+    assert hashed == [small.key]
+
+
+async def test_a_bit_that_flips_in_memory_after_the_hash_gets_no_blessing(open_store):
+    store = await open_store()
+    original = make_block(1, LARGE_BYTES)
+    data = bytearray(original.data)
+    (block,) = verify_all([Block(original.key, data)])
+    data[7] ^= 1
+    await store.put([block])
+    assert await store.get(original.key) is None
+
+
+def test_the_checksum_is_computed_before_the_hash(monkeypatch):
+    original = make_block(1, LARGE_BYTES)
+    data = bytearray(original.data)
+    sha256_all = _checksums.sha256_all
+
+    def hash_and_flip(buffers):
+        digests = sha256_all(buffers)
+        data[7] ^= 1
+        return digests
+
+    expected = checksums_of([original])
+    monkeypatch.setattr(_checksums, "sha256_all", hash_and_flip)
+    assert checksums_of([Block(original.key, data)]) == expected
+
+
+@pytest.mark.parametrize("reads_by", ["get", "scrub"])
+async def test_a_block_without_a_checksum_gets_one_when_it_is_next_hashed(open_store, tmp_path, hashed, reads_by):
+    store = await open_store()
+    blocks = make_blocks(3, LARGE_BYTES)
+    await store.put(blocks)
+    assert saved_checksums(tmp_path / "store") == {}
+    if reads_by == "get":
+        await store.get_many(keys_of(blocks))
+    else:
+        assert [key async for report in store.verify() for key in report.bad] == []
+    await until(lambda: saved_checksums(tmp_path / "store") == checksums_of(blocks))
+    hashed.clear()
+    assert await store.get_many(keys_of(blocks)) == [block.data for block in blocks]
+    assert hashed == []
+
+
+@pytest.mark.parametrize("wrong", ["checksum + 1", "0.5", "x'ff'", "CAST(x'fffe' AS TEXT)"])
+async def test_a_wrong_checksum_loses_no_block_and_is_corrected(open_store, tmp_path, wrong):
+    lost = []
+    store = await open_store()
+    block = make_block(1, LARGE_BYTES)
+    await store.put(verify_all([block]))
+    await store.close()
+    in_index(tmp_path / "store", f"UPDATE blocks SET checksum = {wrong}")
+    store = await open_store(lost=lost)
+    assert await store.get(block.key) == block.data
+    await until(lambda: saved_checksums(tmp_path / "store") == checksums_of([block]))
+    assert lost == []
+
+
+async def test_a_row_that_names_the_place_and_checksum_of_another_block_serves_nothing(open_store, tmp_path):
+    store = await open_store()
+    block, other = make_blocks(2, LARGE_BYTES)
+    await store.put(verify_all([block, other]))
+    sql = "UPDATE blocks SET (offset, checksum) = (SELECT offset, checksum FROM blocks WHERE key = ?) WHERE key = ?"
+    in_index(tmp_path / "store", sql, other.key, block.key)
+    assert await store.get(block.key) is None
+
+
+async def test_a_full_store_keeps_a_bounded_number_of_checksums_in_memory_and_saves_them_once_it_has_room(
+    open_store, tmp_path, hashed, monkeypatch
+):
+    monkeypatch.setattr(checksums, "COUNT_MAX", 2)
+    store = await open_store()
+    first, *others = blocks = make_blocks(3, LARGE_BYTES)
+    await store.put(blocks)
+    await store.set_capacity(1)
+    for block in [*blocks, *others]:
+        assert await store.get(block.key) == block.data
+    assert hashed == keys_of(blocks)
+    assert saved_checksums(tmp_path / "store") == {}
+    await store.set_capacity(1 << 30)
+    assert await store.get(first.key) == first.data
+    await until(lambda: saved_checksums(tmp_path / "store") == checksums_of([first, others[-1]]))
+
+
+async def test_a_store_of_an_earlier_release_works_on_a_disk_too_full_for_the_new_column(
+    open_store, tmp_path, hashed, monkeypatch
+):
+    store = await open_store()
+    old, new = make_blocks(2, LARGE_BYTES)
+    await store.put([old])
+    await store.close()
+    in_index(tmp_path / "store", "ALTER TABLE blocks DROP COLUMN checksum")
+
+    class FullIndex(sqlite3.Connection):
+        def execute(self, sql, *parameters):
+            if sql.startswith("ALTER TABLE"):
+                error = sqlite3.OperationalError("database or disk is full")
+                error.sqlite_errorcode = sqlite3.SQLITE_FULL
+                raise error
+            return super().execute(sql, *parameters)
+
+    with monkeypatch.context() as patch:
+        connect = sqlite3.connect
+        patch.setattr(schema.sqlite3, "connect", lambda *args, **kwargs: connect(*args, **kwargs, factory=FullIndex))
+        store = await open_store()
+    await store.put(verify_all([new]))
+    for _ in range(2):
+        assert await store.get_many(keys_of([old, new])) == [old.data, new.data]
+    assert sorted(hashed) == sorted(keys_of([old, new]))
+    await store.close()
+    store = await open_store()
+    await store.get(old.key)
+    await until(lambda: saved_checksums(tmp_path / "store") == checksums_of([old]))
+
+
+async def test_scrubs_and_confirmations_hash_a_block_that_has_a_checksum(open_store, hashed):
+    store = await open_store()
+    block = make_block(1, LARGE_BYTES)
+    await store.put(verify_all([block]))
+    assert [key async for report in store.verify() for key in report.bad] == []
+    await store.drop_damaged_blocks([block.key], 0)
+    assert hashed == [block.key, block.key]
+
+
+async def test_with_verified_seconds_0_every_read_hashes(open_store, hashed):
+    store = await open_store(verified_seconds=0)
+    block = make_block(1, LARGE_BYTES)
+    await store.put(verify_all([block]))
+    for _ in range(2):
+        assert await store.get(block.key) == block.data
+    assert hashed == [block.key, block.key]
+
+
+@pytest.mark.parametrize("writes_afterwards", [False, True])
+async def test_a_segment_that_another_program_has_written_to_is_hashed_at_every_read(
+    open_store, tmp_path, hashed, writes_afterwards
+):
+    store = await open_store()
+    changed, good, deleted, added = make_blocks(4, LARGE_BYTES)
+    await store.put(verify_all([changed, good, deleted]))
+    spoil(tmp_path / "store", changed)
+    if writes_afterwards:
+        await store.put([added])
+        await store.delete([deleted.key])
+    for _ in range(2):
+        assert await store.get(good.key) == good.data
+    assert hashed == [good.key, good.key]
+    assert await store.get(changed.key) is None
 
 
 @pytest.mark.slow
-def test_it_stays_small_and_forgets_the_oldest_first() -> None:
-    verified, places = VerifiedPlaces(600, Clock()), [Place(1, number, 1) for number in range(100_000)]
-    verified.add(places, verified.epoch)
-    known = [verified.has(place) for place in places]
-    assert 16_384 <= sum(known) <= 2 * 16_384
-    assert known == sorted(known), "the newest are those that it knows"
+async def test_own_writes_during_a_read_are_no_changes_from_outside(open_store, hashed):
+    store = await open_store()
+    first = make_block(1000, LARGE_BYTES)
+    await store.put(verify_all([first]))
 
+    async def change() -> None:
+        for block in make_blocks(200, 9000):
+            await store.put([block])
+            await store.delete([block.key])
 
-def test_no_time_at_all_remembers_nothing() -> None:
-    verified = VerifiedPlaces(0, Clock())
-    verified.add([PLACE], verified.epoch)
-    assert not verified.has(PLACE)
-
-
-def test_what_is_given_up_is_forgotten_and_not_learnt_from_a_read_that_began_before() -> None:
-    verified = VerifiedPlaces(600, Clock())
-    before = verified.epoch
-    verified.add([PLACE], before)
-    verified.forget([PLACE])
-    assert not verified.has(PLACE)
-    verified.add([PLACE], before)
-    assert not verified.has(PLACE)
+    changing = asyncio.create_task(change())
+    while not changing.done():
+        assert await store.get(first.key) == first.data
+    await changing
+    hashed.clear()
+    assert await store.get(first.key) == first.data
+    assert hashed == []
 
 
 async def test_a_block_deleted_between_its_look_up_and_its_reading_is_never_read_as_zeros(open_store: Open) -> None:
-    """Without asking for the memory after the reading, or without telling it of holes, this serves zeros."""
     disk = SlowToOpen()
     store = await open_store(disk=disk)
     blocks = make_blocks(4, 100_000)
-    await store.put(blocks)
+    await store.put(verify_all(blocks))
     await store.get_many(keys_of(blocks))
     for block in blocks[:3]:
         disk.hold()
@@ -125,101 +298,11 @@ class SlowToOpen(Disk):
         return super().open_to_read(path)
 
 
-async def test_a_block_that_was_just_stored_is_served_without_hashing(open_store: Open, tmp_path: Path) -> None:
-    store = await open_store()
-    block = make_block(1, 5000)
-    await store.put([block])
-    spoil(tmp_path / "store", block, keeps_time=True)
-    assert await store.get(block.key) is not None, "or it was hashed again, and this has no purpose"
-    await store.close()
-    store = await open_store()
-    assert await store.get(block.key) is None
-
-
-@pytest.mark.slow
-async def test_a_block_that_was_just_read_is_served_without_hashing_and_the_scrub_hashes_it_all_the_same(
-    open_store: Open, tmp_path: Path
-) -> None:
-    lost: list[bytes] = []
-    store = await open_store(lost=lost)
-    read, unread = make_blocks(2, 5000)
-    await store.put([read, unread])
-    await store.close()
-    store = await open_store(lost=lost)
-    assert await store.get(read.key) == read.data
-    for block in (read, unread):
-        spoil(tmp_path / "store", block, keeps_time=True)
-    assert await store.get(unread.key) is None
-    assert await store.get(read.key) is not None, "or it was hashed again, and this file has no purpose"
-    reports = [report async for report in store.verify()]
-    assert [key for report in reports for key in report.bad] == [read.key]
-    assert await store.get(read.key) is None
-    assert sorted(lost) == sorted(keys_of([read, unread]))
-    await store.put([read])
-    assert await store.get(read.key) == read.data
-
-
-async def test_a_segment_that_another_program_has_written_to_is_hashed_at_every_read(
-    open_store: Open, tmp_path: Path
-) -> None:
-    lost: list[bytes] = []
-    store = await open_store(lost=lost)
-    stored, read, late, good = make_blocks(4, 5000)
-    await store.put([stored, read, late, good])
-    assert await store.get(read.key) == read.data
-    spoil(tmp_path / "store", stored)
-    spoil(tmp_path / "store", read)
-    assert await store.get_many(keys_of([stored, read, good])) == [None, None, good.data]
-    spoil(tmp_path / "store", late, keeps_time=True)
-    assert await store.get(late.key) is None, "the time that the other program left is no reason to trust it again"
-    assert sorted(lost) == sorted(keys_of([stored, read, late]))
-
-
-async def test_a_change_from_outside_is_not_covered_up_by_what_the_store_writes_next(
-    open_store: Open, tmp_path: Path
-) -> None:
-    store = await open_store()
-    changed, deleted, added = make_blocks(3, 20_000)
-    await store.put([changed, deleted])
-    spoil(tmp_path / "store", changed)
-    await store.put([added])
-    await store.delete([deleted.key])
-    assert await store.get_many(keys_of([changed, added])) == [None, added.data]
-
-
-@pytest.mark.slow
-async def test_own_writes_during_a_read_are_no_changes_from_outside(open_store: Open, tmp_path: Path) -> None:
-    store = await open_store()
-    first, *others = make_blocks(200, 9000)
-    await store.put([first])
-
-    async def change() -> None:
-        for block in others:
-            await store.put([block])
-            await store.delete([block.key])
-
-    changing = asyncio.create_task(change())
-    while not changing.done():
-        assert await store.get(first.key) == first.data
-    await changing
-    spoil(tmp_path / "store", first, keeps_time=True)
-    assert await store.get(first.key) is not None, "or it is hashed again for no reason"
-
-
-async def test_with_no_time_set_every_read_hashes(open_store: Open, tmp_path: Path) -> None:
-    store = await open_store(verified_seconds=0)
-    block = make_block(1, 5000)
-    await store.put([block])
-    assert await store.get(block.key) == block.data
-    spoil(tmp_path / "store", block)
-    assert await store.get(block.key) is None
-
-
 async def test_a_block_cut_off_after_it_was_read_is_noticed(open_store: Open, tmp_path: Path) -> None:
     lost: list[bytes] = []
     store = await open_store(lost=lost)
-    block = make_block(1, 5000)
-    await store.put([block])
+    block = make_block(1, LARGE_BYTES)
+    await store.put(verify_all([block]))
     assert await store.get(block.key) == block.data
     (path,) = (tmp_path / "store" / "segments").glob("*.car")
     os.truncate(path, path.stat().st_size - 100)
@@ -229,10 +312,10 @@ async def test_a_block_cut_off_after_it_was_read_is_noticed(open_store: Open, tm
 
 async def test_a_users_file_is_hashed_at_every_read(open_store: Open, tmp_path: Path) -> None:
     store = await open_store()
-    (block,), path = make_blocks(1, 5000), tmp_path / "file"
+    (block,), path = make_blocks(1, LARGE_BYTES), tmp_path / "file"
     await store.link(path, write_file(path, [block]))
     assert await store.get(block.key) == block.data
     stamp = path.stat().st_mtime_ns
-    path.write_bytes(random.Random(1).randbytes(5000))
+    path.write_bytes(random.Random(1).randbytes(LARGE_BYTES))
     os.utime(path, ns=(stamp, stamp))
     assert await store.get(block.key) is None
