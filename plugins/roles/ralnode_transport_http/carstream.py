@@ -12,13 +12,14 @@ from typing import Final
 from ralnode.api import BadBlockError, Block, BlockKey, Keys, PeerError, Root, limits
 from ralnode.dag import car, varint
 from ralnode.dag import cid as cids
+from ralnode.dag._checksums import verify_all
 from ralnode.dag.errors import DagError
 from ralnode.dag.interior import InteriorVerifier
 from ralnode_transport_http import bounds
 from ralnode_transport_http.handover import Handover
 
-_BATCH_BYTES: Final = limits.PUT_BATCH_BYTES // 2
-"""The size of a batch. It is half a put, because one batch is consumed while the next is read."""
+_BATCH_BYTES: Final = limits.PUT_BATCH_BYTES
+"""The size of a batch: eight leaves, which are hashed together. One batch is consumed while the next is read."""
 _FLUSH_SECONDS: Final = 0.5
 """The time after which a waiting consumer gets an incomplete batch, so that a slow link does not look dead."""
 
@@ -88,9 +89,7 @@ class CarReader:
 
 
 def check_blocks(keys: Keys) -> Callable[[Block], None]:
-    """Return a check that raises BadBlockError unless a block has one of these short keys, matches its hash, and comes
-    only once.
-    """
+    """Return a check that raises BadBlockError unless a block has one of these short keys, and comes only once."""
     allowed = dict.fromkeys(keys.tolist(), bounds.BLOCKS_PER_SHORT_KEY_MAX)
     seen: set[BlockKey] = set()
 
@@ -98,8 +97,6 @@ def check_blocks(keys: Keys) -> Callable[[Block], None]:
         short = cids.short_key(block.key)
         if not allowed.get(short) or block.key in seen:
             raise BadBlockError(f"block {cids.to_text(block.key)} was sent unasked or twice")
-        if not cids.verify(block.key, block.data):
-            raise BadBlockError(f"a block does not hash to its CID {cids.to_text(block.key)}")
         allowed[short] -= 1
         seen.add(block.key)
 
@@ -137,8 +134,8 @@ def read_blocks(response: HTTPResponse, count_received: Callable[[int], None]) -
 
 
 def hand_over(blocks: Iterator[Block], check: Callable[[Block], None], to: Handover[list[Block]]) -> None:
-    """Check each block, and pass the blocks on in batches. If a block is bad or the stream breaks off, pass on the
-    earlier blocks before raising.
+    """Check each block, verify its hash, and pass the blocks on in batches. If a block is bad or the stream breaks off,
+    pass on the earlier blocks before raising.
     """
     batch: list[Block] = []
     size_bytes, since = 0, time.monotonic()
@@ -146,14 +143,27 @@ def hand_over(blocks: Iterator[Block], check: Callable[[Block], None], to: Hando
         for block in blocks:
             check(block)
             if size_bytes + len(block.data) > _BATCH_BYTES:
-                to.give(batch)
-                batch, size_bytes, since = [], 0, time.monotonic()
+                _verify_and_give(batch, to)
+                size_bytes, since = 0, time.monotonic()
             batch.append(block)
             size_bytes += len(block.data)
             is_late = time.monotonic() - since > _FLUSH_SECONDS and to.is_awaited
-            if is_late or len(batch) >= limits.PUT_BATCH_BLOCKS:
-                to.give(batch)
-                batch, size_bytes, since = [], 0, time.monotonic()
+            if is_late or size_bytes == _BATCH_BYTES or len(batch) >= limits.PUT_BATCH_BLOCKS:
+                _verify_and_give(batch, to)
+                size_bytes, since = 0, time.monotonic()
     finally:
-        if batch:
-            to.give(batch)
+        _verify_and_give(batch, to)
+
+
+def _verify_and_give(batch: list[Block], to: Handover[list[Block]]) -> None:
+    """Empty a batch, and pass on its blocks up to the first one that does not match its hash. Raise BadBlockError for
+    that one.
+    """
+    keys = [block.key for block in batch]
+    verified = verify_all(batch)
+    batch.clear()
+    good_count = verified.index(None) if None in verified else len(verified)
+    if good_count:
+        to.give([block for block in verified[:good_count] if block is not None])
+    if good_count < len(keys):
+        raise BadBlockError(f"a block does not hash to its CID {cids.to_text(keys[good_count])}")

@@ -193,7 +193,7 @@ class Connection(asyncio.Protocol):
 
     async def _serve(self) -> None:
         parser = self._parser
-        request = Request(self._peer, self._address, parser.method, parser.target, parser.headers, bytes(parser.body))
+        request = Request(self._peer, self._address, parser.method, parser.target, parser.headers, parser.take_body())
         self._server.traffic.add(self._peer, received_bytes=len(request.body))
         try:
             answer = await self._server.answer(request)

@@ -112,10 +112,12 @@ class PeerConnection:
         return not poll.poll(0)
 
     def request(self, method: str, target: str, body: bytes) -> http.client.HTTPResponse:
-        """Send a request in one write, which `HTTPConnection` cannot, and read the head of its answer."""
+        """Send a request and read the head of its answer. A short request takes one write, unlike with `HTTPConnection`."""
         head = f"{method} {target} HTTP/1.1\r\nhost: {self.address}\r\n"
         head += f"content-length: {len(body)}\r\n\r\n" if method == "POST" else "\r\n"
-        self.socket.sendall(head.encode("ascii", "replace") + body)
+        self.socket.sendall(head.encode("ascii", "replace") + body[: bounds.FRAME_BYTES_MAX])
+        if len(body) > bounds.FRAME_BYTES_MAX:  # the rest of a long body is not copied
+            self.socket.sendall(memoryview(body)[bounds.FRAME_BYTES_MAX :])
         response = _Response(self.socket, method=method)
         try:
             response.begin()

@@ -7,9 +7,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from enum import Enum, auto
 from http import HTTPStatus
+from typing import Final
 
 from ralnode.api._httpparser import BadRequestError, HttpParser
 from ralnode_transport_http import bounds
+
+_PIECE_BYTES_MIN: Final = 1024
+"""The size up to which the pieces of a body are joined as they arrive. A peer may send byte by byte."""
 
 
 class Stage(Enum):
@@ -24,8 +28,8 @@ class Stage(Enum):
 
 
 class RequestParser:
-    """An incremental parser. Call `feed` until `stage` is COMPLETE, read the request from the attributes, and call
-    `reset`.
+    """An incremental parser. Call `feed` until `stage` is COMPLETE, read the request from the attributes and
+    `take_body`, and call `reset`.
 
     `body_bytes_max(method, target)` is called as soon as the headers are complete. It may raise BadRequestError.
     """
@@ -40,7 +44,8 @@ class RequestParser:
         self.method = ""
         self.target = ""
         self.headers: dict[str, str] = {}
-        self.body = bytearray()
+        self._pieces: list[bytes] = []
+        self._body_bytes = 0
         self.body_bytes_max = 0
         """The limit of this request's body: its declared length, or the endpoint's limit if it is chunked."""
         self.keep_alive = True
@@ -53,6 +58,12 @@ class RequestParser:
     def feed(self, data: bytes) -> bytes:
         """Parse more bytes, and return those behind the request. After a BadRequestError the parser cannot be used again."""
         return self._parser.feed(data)
+
+    def take_body(self) -> bytes:
+        """Return the body of a complete request, and free its pieces."""
+        body = b"".join(self._pieces)
+        self._pieces = []
+        return body
 
     # What `HttpParser` calls.
 
@@ -77,9 +88,12 @@ class RequestParser:
         self.stage = Stage.BODY
 
     def on_body(self, part: bytes) -> None:
-        if len(self.body) + len(part) > self.body_bytes_max:
+        self._body_bytes += len(part)
+        if self._body_bytes > self.body_bytes_max:
             raise _too_large(self.body_bytes_max)
-        self.body += part
+        if self._pieces and len(self._pieces[-1]) < _PIECE_BYTES_MIN:
+            part = self._pieces.pop() + part
+        self._pieces.append(part)
 
     def on_message_complete(self) -> None:
         self.stage = Stage.COMPLETE

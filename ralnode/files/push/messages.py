@@ -15,6 +15,7 @@ import numpy as np
 from ralnode.api import Block, BlockKey, PeerError
 from ralnode.api.limits import BLOCK_BYTES_MAX, MIB
 from ralnode.dag import cid as cids
+from ralnode.dag._checksums import verify_all
 from ralnode.engine.blockmap.block_rows import States
 from ralnode.engine.encoding import dagcbor, fields, vectors
 from ralnode.engine.encoding.vectors import VectorField
@@ -23,7 +24,9 @@ from ralnode.engine.version_vector import VersionVector
 KEYS_MAX: Final = 1024
 """The most blocks that one call sends, and the most that it claims."""
 CONTENT_BYTES_MAX: Final = 4 * MIB
-"""The most bytes of blocks in one call."""
+"""The most bytes of blocks in one call for which a write waits."""
+PRELOAD_BYTES_MAX: Final = 7 * MIB
+"""The most bytes of blocks in one preload. The peer hashes them together, and eight leaves would exceed a call's limit."""
 CHECK_SECONDS: Final = 1.0
 """The time after which a peer answers a check with the blocks that it has read so far."""
 CHECKED_AT_ONCE: Final = 16
@@ -77,11 +80,11 @@ class NamesRequest(NamedTuple):
     """Whether the receiver's plans may wait (engine/pace.py). Releases up to 0.5.0 neither send nor read this."""
 
 
-def in_calls(blocks: Sequence[Block]) -> Iterator[Sequence[Block]]:
+def in_calls(blocks: Sequence[Block], bytes_max: int = CONTENT_BYTES_MAX) -> Iterator[Sequence[Block]]:
     """Split blocks into parts that each fit one call."""
     start = size_bytes = 0
     for at, block in enumerate(blocks):
-        if at - start >= KEYS_MAX or size_bytes + len(block.data) > CONTENT_BYTES_MAX:
+        if at - start >= KEYS_MAX or size_bytes + len(block.data) > bytes_max:
             yield blocks[start:at]
             start, size_bytes = at, 0
         size_bytes += len(block.data)
@@ -106,13 +109,14 @@ def decode_store(body: bytes) -> StoreRequest:
             start = end
         if start != len(body):
             raise ValueError("the blocks have a wrong length")
-        if not all(cids.verify(*block) for block in blocks):
+        verified = [block for block in verify_all(blocks) if block is not None]
+        if len(verified) != len(blocks):
             raise ValueError("a block does not hash to its key")
         lease = fields.binary(lease, "the lease", LEASE_BYTES)
         continues_lease = fields.boolean(continues_lease, "the state of the lease")
         checks_older = bool(later) and fields.boolean(later[0], "the flag that asks for a block check")
         vector_field = later[1] if len(later) > 1 else None
-        return StoreRequest(lease, blocks, _keys(claimed), continues_lease, checks_older, vector_field)
+        return StoreRequest(lease, verified, _keys(claimed), continues_lease, checks_older, vector_field)
 
 
 def encode_store_answer(answer: StoreAnswer, base: VersionVector | None) -> bytes:
