@@ -22,7 +22,7 @@ from ralnode.localfs.model import DIRECTORY, FILE, Item
 from ralnode.localfs.walk import Selection, resolve, scan
 
 _THREADS: Final = 4
-_JOBS_AHEAD: Final = 8
+_JOBS_AHEAD: Final = 4
 """The most hashing jobs, of JOB_BYTES each, that are in flight at once."""
 
 

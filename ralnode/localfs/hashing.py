@@ -6,7 +6,6 @@ to dag_assembly.py. A file that changes while it is read is detected by its stam
 
 from __future__ import annotations
 
-import hashlib
 import os
 import stat
 from collections.abc import Callable, Iterator, Sequence
@@ -17,16 +16,16 @@ from typing import Final
 from ralnode.api import Block, FileSlice, LocalError
 from ralnode.api.limits import MIB
 from ralnode.dag import cid as cids
-from ralnode.dag.build import Built, Leaf, make_leaf
+from ralnode.dag._checksums import make_leaves
+from ralnode.dag.build import Built, Leaf
 from ralnode.dag.profile import Profile
 from ralnode.localfs.model import FILE, Item, PassedFile, PoolContent
 from ralnode.localfs.stamp_trust import expose_mapped_writes
 from ralnode.localfs.walk import stamp_of
+from ralnode.util.sha256 import LANE_COUNT, sha256_all
 
-JOB_BYTES: Final = 2 * MIB
-"""The content for one call of `Hasher.run`. It is hashed in 2 ms, which justifies the switch to a thread. Several calls
-run at once.
-"""
+JOB_BYTES: Final = LANE_COUNT * MIB
+"""The content for one call of `Hasher.run`, which hashes these leaves together. Several calls run at once."""
 JOB_ITEMS: Final = 256
 """The most small files for one call of `Hasher.run`."""
 _content_bytes: Final[Callable[[Leaf], int]] = attrgetter("content_bytes")
@@ -89,9 +88,21 @@ class Hasher:
         """Hash the spans and return all parts in order. Parts in the input pass through unchanged. Raise LocalError if
         a file cannot be read or has changed since the scan.
         """
-        return [self._attempt(each) if isinstance(each, Span) else each for each in work]
+        parts: list[Part] = []
+        chunks: list[bytes] = []
+        owners: list[Part] = []
+        for each in work:
+            part, part_chunks = self._attempt(each) if isinstance(each, Span) else (each, [])
+            parts.append(part)
+            chunks += part_chunks
+            owners += [part] * len(part_chunks)
+        for part, (leaf, block) in zip(owners, make_leaves(self._profile, chunks), strict=True):
+            part.leaves.append(leaf)
+            part.blocks.append(block)
+        return parts
 
-    def _attempt(self, span: Span) -> Part:
+    def _attempt(self, span: Span) -> tuple[Part, list[bytes]]:
+        """Return the part for a span, and the chunks that it still needs hashed."""
         try:
             if not (self._failed and span.item in self._failed):
                 return self._part(span)
@@ -100,54 +111,47 @@ class Hasher:
                 raise
             error.__cause__ = error.__context__ = None  # tracebacks would keep a lent file open
             self._failed[span.item] = error.with_traceback(None)
-        return Part(span.item, span.is_last, has_failed=True)
+        return Part(span.item, span.is_last, has_failed=True), []
 
-    def _part(self, span: Span) -> Part:
+    def _part(self, span: Span) -> tuple[Part, list[bytes]]:
         part = Part(span.item, span.is_last)
         if span.item.kind != FILE:
-            return part
+            return part, []
         if span.data is not None:
-            self._hash_data(span, part)
-        elif self._link and span.length:
+            return part, self._cut(span.data)
+        if self._link and span.length:
             self._hash_in_place(span, part)
-        else:
-            self._hash_file(span, part)
-        return part
+            return part, []
+        return part, self._read(span)
 
-    def _hash_data(self, span: Span, part: Part) -> None:
-        data, chunk_bytes = span.data or b"", self._profile.chunk_bytes
-        for start in range(0, len(data) or 1, chunk_bytes):
-            self._add(part, data[start : start + chunk_bytes])  # data that fits in one chunk is not copied
-
-    def _hash_file(self, span: Span, part: Part) -> None:
-        with _CheckedFile(span) as file:
-            for offset, length in self._chunks(span):
-                chunk = os.pread(file.descriptor, length, offset)
-                if len(chunk) != length:
-                    raise changed_error(span.item)
-                self._add(part, chunk)
+    def _cut(self, data: bytes) -> list[bytes]:
+        """Return the chunks of uploaded data. Data that fits in one chunk is not copied."""
+        chunk_bytes = self._profile.chunk_bytes
+        return [data[start : start + chunk_bytes] for start in range(0, len(data) or 1, chunk_bytes)]
 
     def _hash_in_place(self, span: Span, part: Part) -> None:
-        """Hash a span that will be linked. One buffer serves all chunks, since their content is not kept."""
-        buffer = bytearray(min(self._profile.chunk_bytes, span.length))
-        with _CheckedFile(span) as file, memoryview(buffer) as view:
+        """Hash a span that will be linked. Its content is not kept."""
+        digests = sha256_all(self._read(span))
+        for (offset, length), digest in zip(self._chunks(span), digests, strict=True):
+            key = cids.raw_key(digest)
+            part.leaves.append(Leaf(key, length, length))
+            part.slices.append(FileSlice(key, offset, length))
+
+    def _read(self, span: Span) -> list[bytes]:
+        """Return the chunks of a span of a file."""
+        chunks = []
+        with _CheckedFile(span) as file:
             for offset, length in self._chunks(span):
-                if os.preadv(file.descriptor, [view[:length]], offset) != length:
+                chunks.append(os.pread(file.descriptor, length, offset))
+                if len(chunks[-1]) != length:
                     raise changed_error(span.item)
-                key = cids.raw_key(hashlib.sha256(view[:length]).digest())
-                part.leaves.append(Leaf(key, length, length))
-                part.slices.append(FileSlice(key, offset, length))
+        return chunks
 
     def _chunks(self, span: Span) -> Iterator[tuple[int, int]]:
         """Yield the offset and length of each chunk. An empty file has one empty chunk."""
         end = span.offset + span.length
         for offset in range(span.offset, max(end, span.offset + 1), self._profile.chunk_bytes):
             yield offset, min(self._profile.chunk_bytes, end - offset)
-
-    def _add(self, part: Part, chunk: bytes) -> None:
-        leaf, block = make_leaf(self._profile, chunk)
-        part.leaves.append(leaf)
-        part.blocks.append(block)
 
 
 class _CheckedFile:

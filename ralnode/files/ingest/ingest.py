@@ -61,8 +61,8 @@ T = TypeVar("T")
 
 _THREADS: Final = 2
 """The number of worker threads. Hashing and reading release the GIL, and two threads keep a disk and a core busy."""
-_JOBS_AHEAD: Final = 6
-"""The most jobs that are started but not yet part of a DAG. Together with the blocks being written, they hold about 44
+_JOBS_AHEAD: Final = 2
+"""The most jobs that are started but not yet part of a DAG. Together with the blocks being written, they hold about 48
 MiB of content.
 """
 _CHECKPOINT_BYTES_MIN: Final = 16 * KIB

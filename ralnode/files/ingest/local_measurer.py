@@ -19,7 +19,7 @@ from ralnode.files.write.admission import Admission
 from ralnode.localfs.measurement import MEASURED_BLOCKS_MAX, HashedBlock, Measurement, Tally
 from ralnode.localfs.model import FILE, Item, Stamp
 
-_JOBS_AHEAD: Final = 4
+_JOBS_AHEAD: Final = 2
 _CACHE_BYTES_MAX: Final = 16 << 20
 """The size of the cache, enough for the leaves of a terabyte."""
 _CACHED_FILE_BYTES: Final = 400

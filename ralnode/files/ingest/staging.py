@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import secrets
+import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from functools import partial
 from typing import Final, TypeVar
@@ -20,7 +21,8 @@ from ralnode.api.workers import Workers
 from ralnode.blocks.reader import Reader
 from ralnode.blocks.writer import MemoryBudget
 from ralnode.dag import cid as cids
-from ralnode.dag.build import Built, FileBuilder, Leaf, make_leaf
+from ralnode.dag._checksums import make_leaves
+from ralnode.dag.build import Built, FileBuilder, Leaf
 from ralnode.dag.profile import V1_2025
 from ralnode.dag.walk import Dag
 from ralnode.files.write.commit import content_of
@@ -31,12 +33,17 @@ from ralnode.files.write.write_path import WritePath
 from ralnode.namespace.model.rows import Content
 from ralnode.namespace.write.add_rules import AddTarget
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.util.sha256 import LANE_COUNT
 
 T = TypeVar("T")
-_CHUNKS_AT_ONCE_MAX: Final = 4
-"""The most chunks that are hashed and written at once. Other uploads wait with one chunk in memory, and read no more
-from their clients.
+_RUNS_AT_ONCE_MAX: Final = 4
+"""The most runs of chunks that are hashed and written at once. Other uploads wait with one run in memory, and read no
+more from their clients.
 """
+_GATHERING_UPLOADS_MAX: Final = 1
+"""The most uploads whose runs have several chunks, which are hashed together. Each holds up to 16 MiB."""
+_GATHER_SECONDS: Final = 0.5
+"""The time after which a run takes no further chunk, so that a slow upload is stored as it comes."""
 _PIECES_MAX: Final = 2048
 """The most pieces of a chunk that are kept before they are joined. A client may send byte by byte."""
 _GROUPS_MAX: Final = 3
@@ -52,7 +59,8 @@ class StagingArea:
         self._writes = writes
         self._reader = reader
         self._check_write = check_write
-        self._chunk_slots = asyncio.Semaphore(_CHUNKS_AT_ONCE_MAX)
+        self._run_slots = asyncio.Semaphore(_RUNS_AT_ONCE_MAX)
+        self._gathering_count = 0
         self._options = WriteOptions(budget=MemoryBudget(_HELD_BYTES_MAX), under_way_max=_GROUPS_MAX)
         self._hash_thread = Workers("upload cut")
         self._md5_thread = Workers("upload md5")
@@ -126,25 +134,37 @@ class StagingArea:
         return result
 
     async def _store(self, chunks: _Chunker, transaction: WriteTransaction) -> Staged:
+        may_gather = self._gathering_count < _GATHERING_UPLOADS_MAX
+        self._gathering_count += may_gather
+        try:
+            return await self._store_in_runs(chunks, transaction, LANE_COUNT if may_gather else 1)
+        finally:
+            self._gathering_count -= may_gather
+
+    async def _store_in_runs(self, chunks: _Chunker, transaction: WriteTransaction, run_length: int) -> Staged:
         builder, md5 = FileBuilder(V1_2025), hashlib.md5(usedforsecurity=False)
 
-        async def store(chunk: bytes) -> None:
-            await transaction.put(await self._hash_thread.run(partial(_add_chunk, builder, chunk)))
+        async def store(run: Sequence[bytes]) -> None:
+            await transaction.put(await self._hash_thread.run(partial(_add_chunks, builder, run)))
 
-        chunk = await chunks.next()
-        while True:
-            await self._chunk_slots.acquire()
-            storing = asyncio.create_task(store(chunk), name="store a chunk")
-            summing = self._md5_thread.run(partial(md5.update, chunk))
+        def add_to_md5(run: Sequence[bytes]) -> None:
+            for chunk in run:
+                md5.update(chunk)
+
+        run = await chunks.next_run(run_length) or [b""]
+        while run:
+            await self._run_slots.acquire()
+            storing = asyncio.create_task(store(run), name="store chunks")
+            summing = self._md5_thread.run(partial(add_to_md5, run))
             both = asyncio.gather(storing, summing, return_exceptions=True)
-            both.add_done_callback(lambda _: self._chunk_slots.release())
-            chunk = b""  # free the chunk as soon as it is written
+            both.add_done_callback(lambda _: self._run_slots.release())
+            run = []  # free the chunks as soon as they are written
             try:
-                chunk = await chunks.next()  # arrives while the previous chunk is hashed
+                run = await chunks.next_run(run_length)  # arrives while the previous run is hashed
             finally:
                 await storing
-            if not chunk:
-                break
+            if len(run) > 1:
+                await asyncio.shield(summing)  # long runs must not queue for the MD5 thread
         built, last = builder.finish()
         await transaction.put(last)
         await transaction.flush()
@@ -196,15 +216,21 @@ class _Chunker:
 
     async def all_if_small(self) -> bytes | None:
         """Return the whole content if it is smaller than a chunk. Otherwise consume nothing and return None. Call this
-        before `next`.
+        before `next_run`.
         """
         await self._fill()
         return self._take() if self._held_bytes < V1_2025.chunk_bytes else None
 
-    async def next(self) -> bytes:
-        """Return the next chunk. The last chunk may be shorter, and after it the result is empty."""
-        await self._fill()
-        return self._take()
+    async def next_run(self, count_max: int) -> list[bytes]:
+        """Return the next chunks. The last chunk of the content may be shorter, and after it the result is empty."""
+        run: list[bytes] = []
+        deadline = time.monotonic() + _GATHER_SECONDS
+        while len(run) < count_max and (not run or time.monotonic() < deadline):
+            await self._fill()
+            if not self._held_bytes:
+                break
+            run.append(self._take())
+        return run
 
     async def _fill(self) -> None:
         while self._held_bytes < V1_2025.chunk_bytes and (piece := await anext(self._source, None)) is not None:
@@ -226,9 +252,12 @@ def _size(size_bytes: int | None) -> WriteSize | None:
     return WriteSize(size_bytes, V1_2025.stored_bytes(size_bytes)) if size_bytes else None
 
 
-def _add_chunk(builder: FileBuilder, chunk: bytes) -> list[Block]:
-    leaf, block = make_leaf(V1_2025, chunk)
-    return [block, *builder.add(leaf)]
+def _add_chunks(builder: FileBuilder, chunks: Sequence[bytes]) -> list[Block]:
+    """Add chunks to a file, and return their leaves with the interior nodes that they complete."""
+    blocks = []
+    for leaf, block in make_leaves(V1_2025, chunks):
+        blocks += [block, *builder.add(leaf)]
+    return blocks
 
 
 def _leaves_of(dags: Sequence[Dag]) -> Iterator[Leaf]:

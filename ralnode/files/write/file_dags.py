@@ -11,7 +11,8 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from ralnode.api import Block, BlockKey
-from ralnode.dag.build import Built, FileBuilder, Leaf, leaf_cid
+from ralnode.dag._checksums import make_leaves
+from ralnode.dag.build import Built, FileBuilder, Leaf
 from ralnode.dag.profile import V1_2025
 from ralnode.dag.walk import Dag
 
@@ -34,7 +35,7 @@ async def hash_small_file(content: bytes) -> HashedFile:
 
 
 def _hash(content: bytes) -> HashedFile:
-    block = Block(leaf_cid(V1_2025, content), content)
+    ((_, block),) = make_leaves(V1_2025, [content])
     md5 = hashlib.md5(content, usedforsecurity=False).hexdigest()
     return HashedFile(block, md5)
 

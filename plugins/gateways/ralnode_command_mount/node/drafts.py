@@ -23,7 +23,8 @@ from ralnode.api import Block, Facts, NotFoundError, RalnodeError, Root, Unavail
 from ralnode.api.policy import QuotaError
 from ralnode.blocks.finder import WantedBlocks
 from ralnode.dag import cid as cids
-from ralnode.dag.build import Leaf, make_leaf
+from ralnode.dag._checksums import make_leaves
+from ralnode.dag.build import Leaf
 from ralnode.dag.profile import V1_2025
 from ralnode.files.write.commit import content_of
 from ralnode.files.write.destination import Destination
@@ -350,7 +351,7 @@ class Drafts:
         """
 
         async def store(data: bytes) -> Leaf:
-            leaf, block = await asyncio.to_thread(make_leaf, V1_2025, data)
+            ((leaf, block),) = await asyncio.to_thread(make_leaves, V1_2025, [data])
             draft.note_stored([block])
             await transaction.put([block])
             return leaf
@@ -435,8 +436,8 @@ async def _cut_attached(request: messages.Commit, data: memoryview) -> tuple[lis
 
 
 def _cut(data: memoryview, sizes: Sequence[int]) -> list[Block]:
-    blocks = []
+    chunks = []
     for size_bytes in sizes:
-        blocks.append(make_leaf(V1_2025, bytes(data[:size_bytes]))[1])
+        chunks.append(bytes(data[:size_bytes]))
         data = data[size_bytes:]
-    return blocks
+    return [block for _, block in make_leaves(V1_2025, chunks)]
