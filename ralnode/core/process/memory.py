@@ -24,9 +24,9 @@ _TRIM_THRESHOLD: Final = -1
 _MMAP_THRESHOLD: Final = -3
 _ARENA_MAX: Final = -8
 """This and the two numbers above are parameters of mallopt(3), from malloc.h."""
-_MAPPED_BYTES_MIN: Final = 4 * MIB
-"""The size from which glibc maps and unmaps each buffer separately. Every block is smaller."""
-_FREE_BYTES_MAX: Final = 16 * MIB
+_MAPPED_BYTES_MIN: Final = 9 * MIB
+"""The size from which glibc maps and unmaps each buffer separately. A mount's frames and a peer's calls are smaller."""
+_FREE_BYTES_MAX: Final = 64 * MIB
 """The free memory that glibc may keep at the top of the heap."""
 _ARENAS: Final = 1
 """The number of heaps. With two, the node's peak memory was 12 MB higher and it ran no faster."""

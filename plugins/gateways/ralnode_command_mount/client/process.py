@@ -18,7 +18,7 @@ import uvloop
 
 from ralnode.api import LocalError, UnavailableError, UsageError
 from ralnode.cliapi.terminal import clean, count
-from ralnode.core.process.memory import freeze_gc, keep_buffers
+from ralnode.core.process.memory import HeapTrimmer, freeze_gc, keep_buffers
 from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeConnection, NodeRefusal
 from ralnode_command_mount.client.editor import Editor
@@ -239,7 +239,8 @@ async def _serve(options: MountOptions, find_socket: Callable[[], Path], on_read
     session = Session(descriptor, refuses_handles=not options.is_read_only)
     file_system = FileSystem(node, options, session, reports)
     session.start(file_system.handlers)
-    ends = [asyncio.create_task(work) for work in (is_stopping.wait(), session.has_ended.wait(), file_system.tend())]
+    works = (is_stopping.wait(), session.has_ended.wait(), file_system.tend(), HeapTrimmer().run())
+    ends = [asyncio.create_task(work) for work in works]
     try:
         await asyncio.wait([*ends, asyncio.create_task(session.is_ready.wait())], return_when=asyncio.FIRST_COMPLETED)
         if session.is_ready.is_set():
