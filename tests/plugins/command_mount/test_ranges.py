@@ -2,11 +2,13 @@
 
 import asyncio
 import random
+from contextlib import suppress
 from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
+from ralnode.api import UnavailableError
 from ralnode.dag import cid as cids
 from ralnode.dag.build import FileBuilder, make_leaf
 from ralnode.dag.profile import V0_2015, V1_2025
@@ -27,12 +29,16 @@ class StoredFile:
         interior = builder.add_all([leaf for leaf, _ in leaves])
         built, last = builder.finish()
         self.root, self.fetched = built.cid, []
+        self.request_count = 0
         self.blocks = {block.key: block.data for block in (*(block for _, block in leaves), *interior, *last)}
         reading, writes = SimpleNamespace(reader=self), SimpleNamespace(finder=self)
         self.ranges = Ranges(SimpleNamespace(namespace=reading, writes=writes, engine=SimpleNamespace(content_set={})))
 
     async def get(self, wanted):
         self.fetched += wanted.keys
+        self.request_count += 1
+        if not self.blocks.keys() >= set(wanted.keys):
+            raise UnavailableError("no machine has the block")
         return [self.blocks[key] for key in wanted.keys]
 
     async def content(self, *_):
@@ -67,3 +73,27 @@ def test_a_leaf_of_another_size_than_its_parent_states_goes_to_the_general_reade
     file = StoredFile(V1_2025)
     file.blocks[next(iter(file.blocks))] += b"!"
     assert file.read(10, 10) == GENERAL
+
+
+async def read_leaves(file, indexes):
+    """Read whole leaves at once, as a mount does when it fetches ahead. The interior nodes are known beforehand."""
+    for index in indexes:
+        with suppress(UnavailableError):
+            await file.ranges.read(file.root, index * LEAF_BYTES, 1)
+    file.request_count = 0
+    reads = [file.ranges.read(file.root, index * LEAF_BYTES, LEAF_BYTES) for index in indexes]
+    return await asyncio.gather(*reads, return_exceptions=True)
+
+
+async def test_the_leaves_that_are_fetched_ahead_together_share_one_request():
+    file = StoredFile(V1_2025)
+    assert await read_leaves(file, range(8)) == [[CONTENT[at : at + LEAF_BYTES]] for at in range(0, 8000, LEAF_BYTES)]
+    assert file.request_count == 1
+
+
+async def test_a_missing_leaf_does_not_fail_its_neighbours():
+    file = StoredFile(V1_2025)
+    del file.blocks[cids.make(cids.RAW, CONTENT[1000:2000])]
+    before, missing, after = await read_leaves(file, range(3))
+    assert (before, after) == ([CONTENT[:1000]], [CONTENT[2000:3000]])
+    assert isinstance(missing, UnavailableError)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from typing import Final
 
 from ralnode.util.bounded import drop_oldest
@@ -17,8 +17,12 @@ from ralnode_command_mount.client.connection import NodeConnection
 from ralnode_command_mount.client.inodes import refusal
 from ralnode_command_mount.messages import LEAF_BYTES, MountEntry
 
-_AHEAD_LEAVES_MAX: Final = 8
+_RUN_LEAVES: Final = 8
+"""The leaves that a long read fetches at a time. The node gets them with one request, and hashes them together."""
+_AHEAD_LEAVES_MAX: Final = 14
 _CACHED_LEAVES_MAX: Final = 32
+_BEHIND_LEAVES: Final = 2
+"""The leaves that are kept for each reader besides those ahead: its current leaf and the one before."""
 _STREAMS_MAX: Final = 64
 _SEQUENTIAL_BYTES: Final = 256 * 1024
 """The distance that a reader must cover without a jump before leaves are fetched ahead. The kernel's own read-ahead for a
@@ -34,6 +38,8 @@ class ContentReader:
         self._leaves: OrderedDict[tuple[bytes, int], asyncio.Task[memoryview]] = OrderedDict()
         self._streams: OrderedDict[bytes, tuple[int, int]] = OrderedDict()
         """The start and the end of the latest run of adjacent reads, by root."""
+        self._recent_roots: deque[bytes] = deque(maxlen=_CACHED_LEAVES_MAX)
+        """The roots of the latest sequential reads. They tell how many readers share the cache."""
         self._holes: tuple[bytes, frozenset[int]] = b"", frozenset()
         """The latest result of `holes` with its root, since a program asks for one hole after the other."""
 
@@ -56,10 +62,10 @@ class ContentReader:
         is_sequential = run_bytes >= _SEQUENTIAL_BYTES or (offset == 0 and content_bytes <= LEAF_BYTES)
         if end - offset == content_bytes <= LEAF_BYTES or not (is_sequential or (root, first) in self._leaves):
             return [await self.fetch(root, offset, end - offset)]
-        ahead = min(_AHEAD_LEAVES_MAX, 1 + run_bytes // LEAF_BYTES) if is_sequential else 0
+        ahead = self._ahead_count(root, last, run_bytes) if is_sequential else 0
         indexes = range(first, min(last + ahead, (content_bytes - 1) // LEAF_BYTES) + 1)
         fetches = [self._leaf(root, content_bytes, index) for index in indexes]
-        self._leaves.pop((root, first - 2), None)
+        self._leaves.pop((root, first - _BEHIND_LEAVES), None)
         pieces: list[bytes | memoryview] = []
         for index, fetching in zip(range(first, last + 1), fetches, strict=False):
             start = index * LEAF_BYTES
@@ -86,6 +92,19 @@ class ContentReader:
             self._holes = entry.root, frozenset(index for start, end in runs for index in range(start, end))
         return self._holes[1]
 
+    def _ahead_count(self, root: bytes, index: int, read_bytes: int) -> int:
+        """Return how many leaves after `index` a sequential reader should have, once it has covered `read_bytes`.
+
+        A reader takes only its share of the cache, or it would evict what the others are about to read. A long
+        read-ahead ends at a multiple of `_RUN_LEAVES`, and therefore grows by a whole run at a time.
+        """
+        self._recent_roots.append(root)
+        share = _CACHED_LEAVES_MAX // len(set(self._recent_roots)) - _BEHIND_LEAVES
+        count = max(1, min(_AHEAD_LEAVES_MAX, share, 1 + read_bytes // LEAF_BYTES))
+        if count >= _RUN_LEAVES:
+            count -= (index + 1 + count) % _RUN_LEAVES
+        return count
+
     def _extend_run(self, root: bytes, offset: int, end: int) -> int:
         """Record a read, and return the length of the run of adjacent reads before it."""
         start, previous_end = self._streams.pop(root, (offset, offset))
@@ -103,5 +122,6 @@ class ContentReader:
                 lambda done: done.cancelled() or (done.exception() and self._leaves.pop((root, index), None))
             )
             self._leaves[root, index] = fetching
-            drop_oldest(self._leaves, _CACHED_LEAVES_MAX)
+        self._leaves.move_to_end((root, index))
+        drop_oldest(self._leaves, _CACHED_LEAVES_MAX)
         return fetching

@@ -7,15 +7,18 @@ decode the file's interior nodes again for each. So those nodes are cached here,
 from __future__ import annotations
 
 from collections import OrderedDict
+from collections.abc import Sequence
 from contextlib import aclosing
+from functools import partial
 from typing import Final, NamedTuple
 
 import numpy as np
 import numpy.typing as npt
 
-from ralnode.api import Root
+from ralnode.api import RalnodeError, Root
 from ralnode.api.limits import DAG_DEPTH_MAX
 from ralnode.blocks.finder import WantedBlocks
+from ralnode.core.batcher import Batcher
 from ralnode.dag import cid as cids
 from ralnode.dag.errors import DagError
 from ralnode.dag.node import FsNode, open_node
@@ -41,6 +44,8 @@ class Ranges:
     def __init__(self, node: NodeAccess) -> None:
         self._node = node
         self._interiors: OrderedDict[bytes, _Interior | None] = OrderedDict()
+        self._batchers: OrderedDict[Root, Batcher[bytes, bytes | None]] = OrderedDict()
+        """For each file that was read lately, the batcher of its whole leaves."""
 
     async def read(self, root: Root, offset: int, size_bytes: int) -> list[bytes]:
         """Return a range of a file. The general reader takes every unusual case, and reports a malformed file."""
@@ -61,7 +66,8 @@ class Ranges:
             if offset + size_bytes > link_bytes:
                 break
             if cids.codec_of(link.cid) == cids.RAW and cids.is_hash(link.cid):
-                leaf = await self._block(root, link.cid)
+                fetch = self._whole_leaf if size_bytes == link_bytes else self._block
+                leaf = await fetch(root, link.cid)
                 return leaf[offset : offset + size_bytes] if len(leaf) == link_bytes else None
             interior = None if is_leaf_by_size(link.tsize, link_bytes) else await self._interior(root, link.cid)
             if interior is not None and interior.node.size_bytes != link_bytes:
@@ -79,9 +85,30 @@ class Ranges:
         drop_oldest(self._interiors, _NODES_MAX)
         return interior
 
+    async def _whole_leaf(self, root: Root, cid: bytes) -> bytes:
+        """Return a leaf. The leaves that a mount fetches ahead together share one request to the store or a peer."""
+        batcher = self._batchers.pop(root, None) or Batcher(partial(self._leaves_together, root))
+        self._batchers[root] = batcher
+        drop_oldest(self._batchers, _NODES_MAX)
+        leaf = await batcher.ask(cid)
+        return await self._block(root, cid) if leaf is None else leaf
+
+    async def _leaves_together(self, root: Root, leaves: Sequence[bytes]) -> Sequence[bytes | None]:
+        """Return several leaves, or None for each if they must be tried singly because one of them fails."""
+        try:
+            return await self._blocks(root, leaves)
+        except RalnodeError:
+            if len(leaves) == 1:
+                raise
+            return [None] * len(leaves)
+
     async def _block(self, root: Root, cid: bytes) -> bytes:
-        wanted = WantedBlocks(self._node.engine.content_set.get(root), [cids.to_key(cid)], searches_caches=True)
-        return (await self._node.writes.finder.get(wanted))[0]
+        return (await self._blocks(root, [cid]))[0]
+
+    async def _blocks(self, root: Root, block_cids: Sequence[bytes]) -> list[bytes]:
+        keys = list(map(cids.to_key, block_cids))
+        wanted = WantedBlocks(self._node.engine.content_set.get(root), keys, searches_caches=True)
+        return await self._node.writes.finder.get(wanted)
 
 
 def _decode(key: bytes, block: bytes) -> _Interior | None:
