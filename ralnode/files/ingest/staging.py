@@ -40,10 +40,10 @@ _RUNS_AT_ONCE_MAX: Final = 4
 """The most runs of chunks that are hashed and written at once. Other uploads wait with one run in memory, and read no
 more from their clients.
 """
-_GATHERING_UPLOADS_MAX: Final = 1
-"""The most uploads whose runs have several chunks, which are hashed together. Each holds up to 16 MiB."""
-_GATHER_SECONDS: Final = 0.5
-"""The time after which a run takes no further chunk, so that a slow upload is stored as it comes."""
+_GATHERING_UPLOADS_MAX: Final = 2
+"""The most uploads that are gathering a run of several chunks, to hash them together. The runs of the others have one."""
+_GATHER_SECONDS: Final = 0.25
+"""The longest that a chunk waits for further ones, so that a slow or paused upload is stored as it comes."""
 _PIECES_MAX: Final = 2048
 """The most pieces of a chunk that are kept before they are joined. A client may send byte by byte."""
 _GROUPS_MAX: Final = 3
@@ -60,7 +60,7 @@ class StagingArea:
         self._reader = reader
         self._check_write = check_write
         self._run_slots = asyncio.Semaphore(_RUNS_AT_ONCE_MAX)
-        self._gathering_count = 0
+        self._gathering: set[_Chunker] = set()
         self._options = WriteOptions(budget=MemoryBudget(_HELD_BYTES_MAX), under_way_max=_GROUPS_MAX)
         self._hash_thread = Workers("upload cut")
         self._md5_thread = Workers("upload md5")
@@ -134,14 +134,27 @@ class StagingArea:
         return result
 
     async def _store(self, chunks: _Chunker, transaction: WriteTransaction) -> Staged:
-        may_gather = self._gathering_count < _GATHERING_UPLOADS_MAX
-        self._gathering_count += may_gather
         try:
-            return await self._store_in_runs(chunks, transaction, LANE_COUNT if may_gather else 1)
+            return await self._store_in_runs(chunks, transaction)
         finally:
-            self._gathering_count -= may_gather
+            self._gathering.discard(chunks)
+            await chunks.stop_reading()
 
-    async def _store_in_runs(self, chunks: _Chunker, transaction: WriteTransaction, run_length: int) -> Staged:
+    async def _next_run(self, chunks: _Chunker) -> list[bytes]:
+        """Return an upload's next chunks, or none at its end. The upload counts as gathering until its next call."""
+        self._gathering.discard(chunks)
+        if not (first := await chunks.next()):
+            return []
+        run = [first]
+        if len(self._gathering) >= _GATHERING_UPLOADS_MAX:
+            return run
+        self._gathering.add(chunks)
+        deadline = time.monotonic() + _GATHER_SECONDS
+        while len(run) < LANE_COUNT and await chunks.has_next_within(deadline - time.monotonic()):
+            run.append(await chunks.next())
+        return run
+
+    async def _store_in_runs(self, chunks: _Chunker, transaction: WriteTransaction) -> Staged:
         builder, md5 = FileBuilder(V1_2025), hashlib.md5(usedforsecurity=False)
 
         async def store(run: Sequence[bytes]) -> None:
@@ -151,7 +164,7 @@ class StagingArea:
             for chunk in run:
                 md5.update(chunk)
 
-        run = await chunks.next_run(run_length) or [b""]
+        run = await self._next_run(chunks) or [b""]
         while run:
             await self._run_slots.acquire()
             storing = asyncio.create_task(store(run), name="store chunks")
@@ -160,7 +173,7 @@ class StagingArea:
             both.add_done_callback(lambda _: self._run_slots.release())
             run = []  # free the chunks as soon as they are written
             try:
-                run = await chunks.next_run(run_length)  # arrives while the previous run is hashed
+                run = await self._next_run(chunks)  # arrives while the previous run is hashed
             finally:
                 await storing
             if len(run) > 1:
@@ -213,24 +226,36 @@ class _Chunker:
         self._source = source
         self._pieces: list[bytes | memoryview] = []
         self._held_bytes = 0
+        self._reading: asyncio.Task[None] | None = None
+        """The task that `has_next_within` has left to read the next chunk."""
 
     async def all_if_small(self) -> bytes | None:
         """Return the whole content if it is smaller than a chunk. Otherwise consume nothing and return None. Call this
-        before `next_run`.
+        before `next`.
         """
         await self._fill()
         return self._take() if self._held_bytes < V1_2025.chunk_bytes else None
 
-    async def next_run(self, count_max: int) -> list[bytes]:
-        """Return the next chunks. The last chunk of the content may be shorter, and after it the result is empty."""
-        run: list[bytes] = []
-        deadline = time.monotonic() + _GATHER_SECONDS
-        while len(run) < count_max and (not run or time.monotonic() < deadline):
-            await self._fill()
-            if not self._held_bytes:
-                break
-            run.append(self._take())
-        return run
+    async def next(self) -> bytes:
+        """Return the next chunk. The last chunk may be shorter, and after it the result is empty."""
+        reading, self._reading = self._reading, None
+        await (reading or self._fill())
+        return self._take()
+
+    async def has_next_within(self, seconds: float) -> bool:
+        """Tell whether a further chunk arrives in time. If not, reading goes on until `next` or `stop_reading`.
+
+        An error of the source is raised by `next`.
+        """
+        self._reading = self._reading or asyncio.create_task(self._fill(), name="read a chunk")
+        done, _ = await asyncio.wait([self._reading], timeout=max(0, seconds))
+        return bool(done) and self._held_bytes > 0
+
+    async def stop_reading(self) -> None:
+        reading, self._reading = self._reading, None
+        if reading is not None:
+            reading.cancel()
+            await asyncio.gather(reading, return_exceptions=True)
 
     async def _fill(self) -> None:
         while self._held_bytes < V1_2025.chunk_bytes and (piece := await anext(self._source, None)) is not None:
