@@ -95,7 +95,7 @@ FETCH_BYTES_PER_TASK: Final = 64 * MIB
 FETCH_BLOCKS_PER_TASK: Final = 4096
 FETCH_TASKS_MAX: Final = 4
 """The most concurrent fetches, one for each peer. Two to four saturate a gigabit link or a core that does TLS. Each
-buffers at most PUT_BATCH_BYTES.
+buffers PUT_BATCH_BYTES, and two of them may buffer twice as much.
 """
 
 PUT_BATCH_BYTES: Final = 8 * MIB

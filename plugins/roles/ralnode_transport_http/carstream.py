@@ -18,8 +18,6 @@ from ralnode.dag.interior import InteriorVerifier
 from ralnode_transport_http import bounds
 from ralnode_transport_http.handover import Handover
 
-_BATCH_BYTES: Final = limits.PUT_BATCH_BYTES
-"""The size of a batch: eight leaves, which are hashed together. One batch is consumed while the next is read."""
 _FLUSH_SECONDS: Final = 0.5
 """The time after which a waiting consumer gets an incomplete batch, so that a slow link does not look dead."""
 
@@ -133,7 +131,9 @@ def read_blocks(response: HTTPResponse, count_received: Callable[[int], None]) -
         raise PeerError(f"the peer's CAR stream is malformed: {error}") from None
 
 
-def hand_over(blocks: Iterator[Block], check: Callable[[Block], None], to: Handover[list[Block]]) -> None:
+def hand_over(
+    blocks: Iterator[Block], check: Callable[[Block], None], to: Handover[list[Block]], batch_bytes: int
+) -> None:
     """Check each block, verify its hash, and pass the blocks on in batches. If a block is bad or the stream breaks off,
     pass on the earlier blocks before raising.
     """
@@ -142,13 +142,13 @@ def hand_over(blocks: Iterator[Block], check: Callable[[Block], None], to: Hando
     try:
         for block in blocks:
             check(block)
-            if size_bytes + len(block.data) > _BATCH_BYTES:
+            if size_bytes + len(block.data) > batch_bytes:
                 _verify_and_give(batch, to)
                 size_bytes, since = 0, time.monotonic()
             batch.append(block)
             size_bytes += len(block.data)
             is_late = time.monotonic() - since > _FLUSH_SECONDS and to.is_awaited
-            if is_late or size_bytes == _BATCH_BYTES or len(batch) >= limits.PUT_BATCH_BLOCKS:
+            if is_late or size_bytes == batch_bytes or len(batch) >= limits.PUT_BATCH_BLOCKS:
                 _verify_and_give(batch, to)
                 size_bytes, since = 0, time.monotonic()
     finally:

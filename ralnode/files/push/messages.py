@@ -24,8 +24,8 @@ from ralnode.engine.version_vector import VersionVector
 KEYS_MAX: Final = 1024
 """The most blocks that one call sends, and the most that it claims."""
 CONTENT_BYTES_MAX: Final = 4 * MIB
-"""The most bytes of blocks in one call for which a write waits."""
-PRELOAD_BYTES_MAX: Final = 7 * MIB
+"""The most bytes of blocks in one call that stores them as replicas."""
+PRELOAD_CALL_BYTES_MAX: Final = 7 * MIB
 """The most bytes of blocks in one preload. The peer hashes them together, and eight leaves would exceed a call's limit."""
 CHECK_SECONDS: Final = 1.0
 """The time after which a peer answers a check with the blocks that it has read so far."""

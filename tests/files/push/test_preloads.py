@@ -34,7 +34,7 @@ async def nodes(tmp_path, monkeypatch):
     monkeypatch.setattr(recipients, "_CALL_SECONDS", NEVER_SECONDS)
     monkeypatch.setattr(targets, "_GUESS_SECONDS", NEVER_SECONDS)
     monkeypatch.setattr(preloader, "_DELAY_WITHOUT_SYNC_SECONDS", 0)
-    monkeypatch.setattr(messages, "CONTENT_BYTES_MAX", 2 * LEAF_BYTES)  # so that a backlog takes several calls
+    monkeypatch.setattr(messages, "PRELOAD_CALL_BYTES_MAX", 2 * LEAF_BYTES)  # so that a backlog takes several calls
     monkeypatch.setattr(Fetches, "begin_fetch", lambda *_: None)
     home = Home(tmp_path)
     async with AsyncExitStack() as stack:

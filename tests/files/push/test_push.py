@@ -291,7 +291,7 @@ async def test_a_write_with_sync_has_its_copies_and_its_name_everywhere_without_
             for key in [item.cid, *await leaves_of(writer, item.path)]:
                 assert sum([await has_copy(node, key) for node in nodes]) >= copies
             assert [await whole(node, item.path) for node in nodes] == [content] * 3
-        assert writer.pusher.recipients.counts[Method.PRELOAD_BLOCKS] >= 10
+        assert writer.pusher.recipients.counts[Method.PRELOAD_BLOCKS] >= 3, "one call for each copy on a peer"
         sent_bytes = sum(sent for _, sent in writer.transport.traffic().values())
         assert sent_bytes < (5 + 10 + 5 + 1) * MIB, "three copies and one read of them, and nothing twice"
 

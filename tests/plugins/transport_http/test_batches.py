@@ -22,7 +22,7 @@ def with_bad_block(position):
 
 def receive(blocks, received):
     consumer = SimpleNamespace(give=received.extend, is_awaited=False)
-    hand_over(iter(blocks), check_blocks(cid.short_keys(keys_of(BLOCKS))), consumer)
+    hand_over(iter(blocks), check_blocks(cid.short_keys(keys_of(BLOCKS))), consumer, 8 * CHECKSUMMED_BYTES_MIN)
 
 
 def test_the_blocks_of_a_stream_and_of_a_push_carry_their_checksums():
