@@ -51,9 +51,11 @@ from releases.installed import V0_6, release
 MIB = 1 << 20
 NEW, OLD = "this version", "0.6.0"
 BUCKET = "bench"
+WRITER = 0
 PHOTO_BYTES, PHOTO_COUNT = 3 * MIB, sized(40, 2)
 SMALL_BYTES, SMALL_COUNT = 4096, sized(200, 2)
 AT_ONCE, AT_ONCE_MIB = sized((16, 32), (2, 2))
+WARM_UP = (f"{BUCKET}/warm-up", os.urandom(PHOTO_BYTES))
 SHA_MASK = {"OPENSSL_ia32cap": ":~0x20000000", "GODEBUG": "cpu.sha=off"}
 """The variables that keep OpenSSL and Go from using the processor's SHA instructions."""
 MASKED_BARS = {
@@ -80,7 +82,7 @@ class StoredFile(NamedTuple):
     keeper: int
     """A machine that has a copy."""
     stranger: int
-    """The machine that has none."""
+    """The machine that has none, unless it is the writer and still caches the blocks."""
 
 
 class Bench:
@@ -104,9 +106,14 @@ class Bench:
                 servers, path = drives["MooseFS"]
                 for file in files:
                     self._in_turn("first read from a peer", {"MooseFS": partial(servers.read, path, file.source)})
+            remote_files = [file for file in files if file.stranger != WRITER]
+            while len(remote_files) < len(files):
+                file = self._write_file("a further file", "further", {side: writers[side] for side in self._pools})
+                if file.stranger != WRITER:
+                    remote_files.append(file)
         yield self._figure("write through the mount", self._mib)
         yield from self._read_through_mounts("the local store", {file.source: file.keeper for file in files})
-        yield from self._read_through_mounts("a peer", {file.source: file.stranger for file in files})
+        yield from self._read_through_mounts("a peer", {file.source: file.stranger for file in remote_files})
 
     def _read_through_mounts(self, origin: str, machines: Mapping[Path, int]) -> Iterator[Figure]:
         self._restart()
@@ -130,7 +137,7 @@ class Bench:
             files = [(f"{BUCKET}/small{pair}/{at}", os.urandom(SMALL_BYTES)) for at in range(5 * SMALL_COUNT)]
             puts, gets = {}, {}
             for side, pool in self._pools.items():
-                puts[side] = partial(pool.servers.measure_write, partial(pool.s3(0).put, files, 4))
+                puts[side] = partial(pool.servers.measure_write, partial(pool.s3(WRITER).put, files, 4))
                 gets[side] = partial(pool.servers.measure_read, partial(pool.s3(1).get, files, 4))
             self._in_turn("small S3 PUTs", puts)
             self._in_turn("small S3 GETs", gets)
@@ -173,10 +180,13 @@ class Bench:
                 cluster = garage_cluster(TOOLS / "bin/garage", self._folder / "garage", MACHINE_COUNT, BUCKET)
                 endpoints, pids = stack.enter_context(cluster)
                 sides["Garage"] = (Servers(pids.copy), endpoints.__getitem__)
-            writers = {side: partial(servers.put, s3(0), BUCKET) for side, (servers, s3) in sides.items()}
+            writers = {side: partial(servers.put, s3(WRITER), BUCKET) for side, (servers, s3) in sides.items()}
             files = self._write_files("S3 PUT", "s3-", writers)
             yield self._figure("S3 PUT", self._mib)
             self._restart()
+            for pool in self._pools.values():
+                for machine in range(MACHINE_COUNT):
+                    pool.s3(machine).get([WARM_UP], 1)  # a node imports the gateway's code at its first request
             kubo = self._kubo(stack)
             for source, keeper, _ in files:
                 jobs = {side: partial(servers.get, s3(keeper), BUCKET, source) for side, (servers, s3) in sides.items()}
@@ -193,7 +203,7 @@ class Bench:
         """Compare the summed memory of the three nodes and a mount. The figures are single runs."""
         self._restart()
         with ExitStack() as stack:
-            mounts = {side: stack.enter_context(pool.mount_on(0)) for side, pool in self._pools.items()}
+            mounts = {side: stack.enter_context(pool.mount_on(WRITER)) for side, pool in self._pools.items()}
             servers = {side: pool.servers.with_mount(mounts[side]) for side, pool in self._pools.items()}
             yield compare_memory("memory at rest, after a start", servers, "VmRSS", RESTING_BAR)
             for count, mib in ((1, self._mib), (AT_ONCE, AT_ONCE_MIB)):
@@ -217,7 +227,7 @@ class Bench:
     def _drives(self, stack: ExitStack, name: str) -> dict[str, tuple[Servers, Path]]:
         drives = {}
         for side, pool in self._pools.items():
-            mount = stack.enter_context(pool.mount_on(0))
+            mount = stack.enter_context(pool.mount_on(WRITER))
             drives[side] = (pool.servers.with_mount(mount), mount.path)
         if self._has_peer(MOOSEFS):
             drive = stack.enter_context(moosefs_drive(self._folder / f"moosefs-{name}"))
@@ -231,7 +241,7 @@ class Bench:
         (local := self._folder / "local").mkdir(exist_ok=True)
         shares = {"Samba on a local folder": stack.enter_context(shared(local, self._folder / f"samba-{name}"))}
         for side, pool in self._pools.items():
-            mount = stack.enter_context(pool.mount_on(0, for_smb=True))
+            mount = stack.enter_context(pool.mount_on(WRITER, for_smb=True))
             servers = pool.servers.with_mount(mount)
             shares[side] = stack.enter_context(shared(mount.path, pool.folder / f"samba-{name}", servers))
         return shares
@@ -249,17 +259,17 @@ class Bench:
     # --- measuring
 
     def _write_files(self, title: str, name: str, writers: Mapping[str, Callable[[Path], Cost]]) -> list[StoredFile]:
-        """For each pair, write a new large file on each side."""
-        files = []
-        for pair in self._pairs:
-            source = self._folder / f"{name}{pair}"
-            with source.open("wb") as file:
-                file.writelines(os.urandom(MIB) for _ in range(self._mib))
-            before = self._pools[NEW].planned_counts()
-            self._in_turn(title, {side: partial(write, source) for side, write in writers.items()})
-            gains = [now - then for now, then in zip(self._pools[NEW].planned_counts(), before, strict=True)]
-            files.append(StoredFile(source, gains.index(max(gains)), gains.index(min(gains))))
-        return files
+        return [self._write_file(title, name, writers) for _ in self._pairs]
+
+    def _write_file(self, title: str, name: str, writers: Mapping[str, Callable[[Path], Cost]]) -> StoredFile:
+        """Write a new large file on each side."""
+        source = self._folder / f"{name}{len(self._costs[title][NEW])}"
+        with source.open("wb") as file:
+            file.writelines(os.urandom(MIB) for _ in range(self._mib))
+        before = self._pools[NEW].planned_counts()
+        self._in_turn(title, {side: partial(write, source) for side, write in writers.items()})
+        gains = [now - then for now, then in zip(self._pools[NEW].planned_counts(), before, strict=True)]
+        return StoredFile(source, gains.index(max(gains)), gains.index(min(gains)))
 
     def _in_turn(self, title: str, jobs: Jobs) -> None:
         """Run each side's job once. The side that goes first changes from pair to pair."""
@@ -296,7 +306,7 @@ def write_at_once(_pool: BulkPool, folder: Path, files: Files) -> None:
 
 
 TRANSFERS: Mapping[str, Callable[[BulkPool, Path, Files], object]] = {
-    "S3 PUT": lambda pool, _folder, files: pool.s3(0).put(files, len(files)),
+    "S3 PUT": lambda pool, _folder, files: pool.s3(WRITER).put(files, len(files)),
     "S3 GET": lambda pool, _folder, files: pool.s3(1).get(files, len(files)),
     "reading the mount": read_at_once,
     "writing to the mount": write_at_once,
@@ -328,7 +338,7 @@ def main() -> int:
         old = stack.enter_context(BulkPool(old_program, folder / "old", capacity_bytes).running())
         new = stack.enter_context(BulkPool(arguments.program, folder / "new", capacity_bytes, old).running())
         for pool in (new, old):
-            pool.s3(0).put([(BUCKET, b""), (f"{BUCKET}/warm-up", os.urandom(PHOTO_BYTES))], 1)
+            pool.s3(WRITER).put([(BUCKET, b""), WARM_UP], 1)
             pool.servers.wait_for_rest()
         bench = Bench(folder, {NEW: new, OLD: old}, arguments)
         return report(collect(figure for case in arguments.cases for figure in getattr(bench, case)()))
