@@ -47,8 +47,8 @@ def make_leaves(profile: Profile, chunks: Sequence[bytes]) -> list[tuple[Leaf, B
 def verify_all(blocks: Sequence[Block]) -> list[Block | None]:
     """Hash blocks. Return each good one, with its checksum if it is large, and None for each bad one. This blocks."""
     crcs = [_crc_if_large(block.data) for block in blocks]
-    usual = [at for at, block in enumerate(blocks) if block.key.startswith(cids._RAW_PREFIX)]
-    digests = dict(zip(usual, sha256_all([blocks[at].data for at in usual]), strict=True))
+    raw_positions = [at for at, block in enumerate(blocks) if block.key.startswith(cids._RAW_PREFIX)]
+    digests = dict(zip(raw_positions, sha256_all([blocks[at].data for at in raw_positions]), strict=True))
     verified: list[Block | None] = []
     for at, (key, data) in enumerate(blocks):
         is_good = cids.raw_key(digests[at]) == key if at in digests else cids.verify(key, data)
@@ -65,7 +65,7 @@ def carried_checksums(blocks: Iterable[Block]) -> dict[BlockKey, int]:
     }
 
 
-def has_checksum(key: BlockKey, data: bytes, checksum: int) -> bool:
+def matches_checksum(key: BlockKey, data: bytes, checksum: int) -> bool:
     """Tell whether a block is still what it was when it got this checksum."""
     return _checksum(key, _CRC.calc(data)) == checksum
 

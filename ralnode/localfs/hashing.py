@@ -90,13 +90,13 @@ class Hasher:
         """
         parts: list[Part] = []
         chunks: list[bytes] = []
-        owners: list[Part] = []
+        part_of_chunk: list[Part] = []
         for each in work:
             part, part_chunks = self._attempt(each) if isinstance(each, Span) else (each, [])
             parts.append(part)
             chunks += part_chunks
-            owners += [part] * len(part_chunks)
-        for part, (leaf, block) in zip(owners, make_leaves(self._profile, chunks), strict=True):
+            part_of_chunk += [part] * len(part_chunks)
+        for part, (leaf, block) in zip(part_of_chunk, make_leaves(self._profile, chunks), strict=True):
             part.leaves.append(leaf)
             part.blocks.append(block)
         return parts

@@ -19,7 +19,7 @@ LANE_COUNT: Final = 8
 """The number of buffers that a caller should gather."""
 LIBRARY: Final = Path(__file__).with_name("libsha256_lanes.so.1")
 VARIANTS: Final = {"avx512": "AVX-512", "avx2": "AVX2"}
-"""The library's name and the usual name of each instruction set, the fastest first."""
+"""The suffix of each variant's functions with its display name, the fastest variant first."""
 _DIGEST_BYTES: Final = 32
 _BUFFER_BYTES_MIN: Final = 16 * 1024
 """The smallest buffer that is worth a call of the library."""

@@ -131,7 +131,8 @@ static void write_digest(const Words state[8], size_t lane, uint8_t *digest) {
     }
 }
 
-/* Each pass runs until the nearest end of a message or a tail. A lane without work repeats that lane's input. */
+/* Each pass runs until the nearest end of a message or a tail. An idle lane hashes a busy lane's input, and its
+ * result is ignored. */
 static void hash(Compress *run, const uint8_t *const *messages, const size_t *sizes, size_t count, uint8_t *digests) {
     Lane lanes[LANES] = {0};
     Words state[8];

@@ -26,7 +26,7 @@ atexit.register(report, "at-exit")
 entry()
 """
 UNUSED = (
-    "rich", "jinja2", "multiformats", "markdown_it", "segno", "PIL", "aiosqlite", "anycrc", "xml",
+    "rich", "jinja2", "multiformats", "markdown_it", "segno", "PIL", "aiosqlite", "xml",
     "ralnode_gateway_ipfs.app", "ralnode_gateway_pinning.server", "ralnode_gateway_s3.app", "ralnode_gateway_webdav.app",
     "ralnode_command_mount.messages", "ralnode_watch.folder",
 )  # fmt: skip
@@ -34,7 +34,7 @@ UNUSED = (
 WITHOUT_LIBRARIES = """
 import sys
 from ralnode.core.plugins import finder, host
-sys.modules.update(jinja2=None, anycrc=None, aiosqlite=None)
+sys.modules.update(jinja2=None, aiosqlite=None)
 for each in host.load(finder.Where()).refused:
     print(each.name, each.reason)
 """
@@ -64,5 +64,5 @@ def test_a_node_imports_no_unused_feature_and_nothing_late_for_its_own_work(tmp_
 
 def test_a_plugin_that_imports_a_library_late_is_refused_at_the_start_if_that_library_is_missing():
     refusals = subprocess.check_output([sys.executable, "-c", WITHOUT_LIBRARIES], text=True)
-    for plugin, library in {"gateway_pinning": "aiosqlite", "gateway_s3": "anycrc", "ui_web": "jinja2"}.items():
+    for plugin, library in {"gateway_pinning": "aiosqlite", "ui_web": "jinja2"}.items():
         assert f"{plugin} cannot be imported: ModuleNotFoundError: No module named '{library}'" in refusals

@@ -12,10 +12,7 @@ from ralnode.api import Context, GatewayStatus, ProgramKey, SignIn
 from ralnode.api.lanserver import LanServer
 from ralnode.api.serve import AsgiServer, Limits
 from ralnode.internal.entrances.pool_address import PoolAddress
-from ralnode.util.late_imports import check_installed
 from ralnode_gateway_s3.options import S3Options
-
-check_installed("anycrc")
 
 _CLOSE_SECONDS: Final = 1.0
 """The time for which running responses may continue when the node stops."""

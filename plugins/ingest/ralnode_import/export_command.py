@@ -59,7 +59,7 @@ def command(
     force: Annotated[bool, typer.Option("--force", "-f", help="Overwrite an existing file.")] = False,
     everything: Annotated[bool, typer.Option("--all", help="Export everything into one CAR file.")] = False,
 ) -> None:
-    """IPFS tools can read it (`ipfs dag import`), and so can `ralnode import`. Each block is checked against its hash. CAR files
+    """IPFS tools can read it (`ipfs dag import`), and so can `ralnode import`. Every block is checked. CAR files
     have no dates and no older versions. The export fails if any file cannot be read; `ralnode get` saves the others.
 
     \b

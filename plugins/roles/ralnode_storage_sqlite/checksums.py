@@ -58,7 +58,7 @@ class LearnedChecksums:
                 await self._save()
 
     async def _save(self) -> None:
-        """Save the checksums that differ from the index, as far as there is room, and forget those that it has."""
+        """Save the checksums that differ from the index, as far as there is room. Forget those that the index has."""
         learned = dict(self._unsaved)
         rows = await self._index.entries(sorted(learned))
         differing = sorted(key for key, row in rows.items() if row.checksum != learned[key])
@@ -75,4 +75,4 @@ class LearnedChecksums:
         """Tell whether the index may grow. A commit that finds the disk full would also fail the users' writes."""
         account = self._account
         has_room = account.usable_bytes() >= account.needed_bytes(Cost(0, row_count))
-        return self._index.has_checksums and has_room and not account.faults.full_write
+        return self._index.has_checksum_column and has_room and not account.faults.full_write

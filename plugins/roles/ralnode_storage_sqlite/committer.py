@@ -112,7 +112,12 @@ class Committer:
         minute = cache.minute
         saved_minute = cache.minute_to_save(minute)
         transaction = Transaction(
-            self._index.writer, group.places, wall_ms(), minute, cache.spared, has_checksums=self._index.has_checksums
+            self._index.writer,
+            group.places,
+            wall_ms(),
+            minute,
+            cache.spared,
+            has_checksum_column=self._index.has_checksum_column,
         )
         is_synced = self._must_sync_index(group, entries)
         answers, sizes = await self._threads.sync(

@@ -133,7 +133,7 @@ class Index:
         self.path = path
         self.has_failed = False
         """Whether a query has failed since the index was opened."""
-        self.has_checksums = False
+        self.has_checksum_column = False
         """Whether the table `blocks` has its optional column `checksum`. A start on a full disk cannot add it."""
         self._threads = threads
         self._faults = faults
@@ -147,7 +147,7 @@ class Index:
         only it may recover the WAL.
         """
         self._writer = await self._threads.sync(schema.connect, self.path)
-        self.has_checksums = await self._threads.sync(schema.has_checksum_column, self._writer)
+        self.has_checksum_column = await self._threads.sync(schema.has_checksum_column, self._writer)
         for reading in (self._lookups, self._scans, self._shared):
             await self._threads.write(reading.open, self.path)
 
@@ -191,7 +191,7 @@ class Index:
     def few_entries(self, keys: Sequence[BlockKey]) -> dict[BlockKey, BlockRow]:
         """Return the entries of the held blocks among at most `FEW_KEYS` keys. This blocks."""
         values = padded(keys)
-        sql = entries_sql(len(values), has_checksums=self.has_checksums)
+        sql = entries_sql(len(values), has_checksum_column=self.has_checksum_column)
         return entries_of(self._query(self._shared, sql, values))
 
     def find_few(self, ranges: Sequence[bytes]) -> dict[BlockKey, int]:
@@ -214,7 +214,7 @@ class Index:
         """Return the entries of those blocks that are held."""
         found: dict[BlockKey, BlockRow] = {}
         for piece in map(padded, pieces(keys, KEYS_PER_QUERY)):
-            sql = entries_sql(len(piece), has_checksums=self.has_checksums)
+            sql = entries_sql(len(piece), has_checksum_column=self.has_checksum_column)
             found |= entries_of(await self._rows(self._lookups, sql, piece))
         return found
 
@@ -377,9 +377,11 @@ def placeholders(count: int) -> str:
     return ",".join("?" * count)
 
 
-def entries_sql(count: int, *, has_checksums: bool) -> str:
+def entries_sql(count: int, *, has_checksum_column: bool) -> str:
     """Build the query for the rows of `count` keys, which `entries_of` decodes."""
-    checksum = "CAST(checksum AS INTEGER)" if has_checksums else "NULL"  # damage may have turned it into invalid text
+    checksum = (
+        "CAST(checksum AS INTEGER)" if has_checksum_column else "NULL"
+    )  # damage may have turned it into invalid text
     return f"SELECT key, file, offset, length, until, {checksum} FROM blocks WHERE key IN ({placeholders(count)})"  # noqa: S608
 
 

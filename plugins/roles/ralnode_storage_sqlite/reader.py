@@ -2,7 +2,7 @@
 blocks to `Losses`.
 
 An ordinary read of a large block checks its checksum (ralnode/dag/_checksums.py). If the checksum is missing or differs,
-the hash decides. Every other read checks the hash.
+the hash decides. Every other read checks the hash, as does any read of a linked file or of a tampered segment.
 
 A block that does not verify may merely have moved during the read, because its segment was compacted or its record
 deleted. So the index is asked again before the block is called bad. An OSError counts as damage only if `is_damage`
@@ -21,7 +21,7 @@ from typing import Final, NamedTuple, TypeAlias
 from ralnode.api import Block, BlockKey
 from ralnode.api.disk_errors import describe, is_damage
 from ralnode.api.limits import KIB, MIB
-from ralnode.dag._checksums import carried_checksums, has_checksum, verify_all
+from ralnode.dag._checksums import carried_checksums, matches_checksum, verify_all
 from ralnode_storage_sqlite.changes import BadBlock
 from ralnode_storage_sqlite.checksums import LearnedChecksums
 from ralnode_storage_sqlite.faults import UnreadableError
@@ -121,8 +121,10 @@ class Reader:
 
     def _checksums_of(self, entries: Mapping[BlockKey, BlockRow]) -> dict[BlockKey, int]:
         """Return the known checksums of these blocks. Any thread may call this."""
+        if not self._uses_checksums:
+            return {}
         checksums = {}
-        for key, entry in entries.items() if self._uses_checksums else ():
+        for key, entry in entries.items():
             learned = self._learned.get(key)
             checksum = entry.checksum if learned is None else learned
             if checksum is not None:
@@ -303,11 +305,11 @@ class Reader:
         if job.is_uncached:
             self._disk.drop_cache(descriptor, start, length)
 
-        is_foreign = job.linked is not None or self._tampering.is_tampered(job.file, descriptor)
-        checksums = {} if is_foreign else job.checksums
+        must_hash = job.linked is not None or self._tampering.is_tampered(job.file, descriptor)
+        checksums = {} if must_hash else job.checksums
         to_hash: dict[Piece, bytes] = {}
         for (key, place), data in unchecked.items():
-            if key in checksums and has_checksum(key, data, checksums[key]):
+            if key in checksums and matches_checksum(key, data, checksums[key]):
                 outcome.good[key] = data
             else:
                 to_hash[key, place] = data
@@ -371,7 +373,7 @@ def _cut(view: memoryview, place: Place, start: int) -> bytes:
 
 
 def _hash(read: Mapping[Piece, bytes], *, is_linked: bool) -> ReadResult:
-    """Check blocks against their CIDs. The good ones give their checksums, unless they lie in a linked file."""
+    """Check blocks against their CIDs. For good blocks in segments, the result also has the checksums."""
     verified = verify_all([Block(key, data) for (key, _), data in read.items()])
     outcome = ReadResult(learned={} if is_linked else carried_checksums(filter(None, verified)))
     for ((key, place), data), block in zip(read.items(), verified, strict=True):

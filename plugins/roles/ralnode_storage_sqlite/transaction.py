@@ -43,9 +43,9 @@ class Transaction:
         minute: int = 0,
         spared: range = range(0),
         *,
-        has_checksums: bool = False,
+        has_checksum_column: bool = False,
     ) -> None:
-        self._has_checksums = has_checksums
+        self._has_checksum_column = has_checksum_column
         self._connection = connection
         self.appended = appended
         """The places at which this group's blocks were written."""
@@ -89,7 +89,9 @@ class Transaction:
     def entries(self, keys: Sequence[BlockKey]) -> dict[BlockKey, BlockRow]:
         found: dict[BlockKey, BlockRow] = {}
         for piece in map(padded, pieces(keys, KEYS_PER_QUERY)):
-            found |= entries_of(self.rows(entries_sql(len(piece), has_checksums=self._has_checksums), piece))
+            found |= entries_of(
+                self.rows(entries_sql(len(piece), has_checksum_column=self._has_checksum_column), piece)
+            )
         return found
 
     def add_appended(self, keys: Sequence[BlockKey], linked: Iterable[Place], until: int = 0) -> None:
@@ -114,8 +116,8 @@ class Transaction:
             self.rows(sql, [until, *values, len(piece)])  # the limit leaves out the padding
 
     def set_checksums(self, checksums: Mapping[BlockKey, int]) -> None:
-        """Record the checksums of those of these blocks that are held, if the index has a column for them."""
-        if not self._has_checksums:
+        """Record checksums, if the index has a column for them. Blocks that are not held are skipped."""
+        if not self._has_checksum_column:
             return
         for piece in pieces(sorted(checksums.items()), _ROWS_PER_INSERT):
             values = padded([value for row in piece for value in row])

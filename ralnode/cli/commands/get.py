@@ -53,7 +53,7 @@ def command(
     ] = None,
     force: Annotated[bool, typer.Option("--force", "-f", help="Overwrite an existing file.")] = False,
 ) -> None:
-    """Works on every machine, whichever of them has the file. Everything is checked against its hash. Files and folders
+    """Works on every machine, whichever of them has the file. Every block is checked. Files and folders
     get the permissions that they were added with. If -o names a folder that exists, it is saved inside that folder, as
     with cp. A folder is never replaced or updated; for a regular copy, see `ralnode offsite`.
 

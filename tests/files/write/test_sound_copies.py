@@ -1,6 +1,6 @@
 """`sync`, `add --move` and a laptop count no rotten copy, and have it replaced.
 
-The rot leaves the segment's stamp alone, so a store still trusts the blocks that it has hashed recently.
+The rot leaves the segment's stamp alone, as that of a real disk does.
 """
 
 import asyncio

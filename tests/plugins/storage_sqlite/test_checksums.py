@@ -94,7 +94,7 @@ async def test_a_large_block_is_read_without_hashing_also_after_a_restart(open_s
     assert hashed == [small.key]
 
 
-async def test_a_bit_that_flips_in_memory_after_the_hash_gets_no_blessing(open_store):
+async def test_a_bit_that_flips_in_memory_after_the_hash_is_not_served(open_store):
     store = await open_store()
     original = make_block(1, LARGE_BYTES)
     data = bytearray(original.data)

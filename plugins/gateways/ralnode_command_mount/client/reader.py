@@ -93,7 +93,7 @@ class ContentReader:
         return self._holes[1]
 
     def _ahead_count(self, root: bytes, index: int, read_bytes: int) -> int:
-        """Return how many leaves after `index` a sequential reader should have, once it has covered `read_bytes`.
+        """Return the number of leaves to fetch ahead of `index`, for a reader that has covered `read_bytes` in sequence.
 
         A reader takes only its share of the cache, or it would evict what the others are about to read. A long
         read-ahead ends at a multiple of `_RUN_LEAVES`, and therefore grows by a whole run at a time.
