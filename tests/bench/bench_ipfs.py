@@ -168,14 +168,14 @@ def reading(film: Path, ours: SingleNode, kubo: Kubo, root: str) -> Iterator[Fig
 
 
 def reading_first(film: Path, ours: SingleNode, kubo: Kubo, root: str) -> Figure:
-    """After a start, when each block is hashed. Kubo never hashes what it reads from its own disk."""
+    """Read after a start. We check each block, and Kubo checks nothing that it reads from its own disk."""
     pairs = []
     for _ in range(SLOW_PAIRS):
         ours.stop()
         ours.start()
         time.sleep(REST_SECONDS)
         pairs.append(read_both(ours, kubo, root))
-    return compared(f"{size_of(film)} for the first time, each block hashed ÷ from Kubo", pairs, 1)
+    return compared(f"{size_of(film)} for the first time ÷ from Kubo", pairs, 1)
 
 
 def single_blocks(ours: SingleNode, kubo: Kubo, root: str) -> Figure:

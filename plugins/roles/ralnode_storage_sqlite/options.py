@@ -22,8 +22,8 @@ class SqliteOptions:
     read_threads: int = 3
     """This many threads read and hash blocks."""
     verified_seconds: int = 600
-    """Despite its name, this is a switch. With 0, every read checks each block's hash. With any other value, a read of
-    a large block checks its checksum instead, which is much cheaper.
+    """With 0, every read checks each block's hash. With any larger number, a read of a large block checks its checksum
+    instead, which is much cheaper. The size of that number makes no difference.
     """
 
     def __post_init__(self) -> None:
