@@ -70,6 +70,16 @@ async def test_a_disk_without_a_usable_answer_is_unknown_and_delays_no_other(ans
     assert film.cells[1] is trash.cells[1] is None
 
 
+async def test_all_bars_of_the_map_have_one_scale():
+    now = replace(status(0, 2), entries=(entry(1, name="film"), entry(2, name="photos")))
+    answers = {
+        ("holdings", "attic"): holdings({"film": (600, 200), "photos": (200, 0)}),
+        ("holdings", "cellar"): holdings({"film": (400, 0), "photos": (0, 0)}),
+    }
+    pool_map = (await page_for(now, answers)).map
+    assert [pool_map.bar_percent(size_bytes) for size_bytes in (800, 400, 200)] == [100, 50, 25]
+
+
 async def test_the_answer_of_a_disk_ends_when_it_goes_offline():
     now = status(1, 2)
     asking = survey.Survey(AnsweringNode(now, {}))
