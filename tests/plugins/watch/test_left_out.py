@@ -59,16 +59,16 @@ async def test_bad_entries_are_listed_once_and_tried_again(lab, monkeypatch):
 
 
 async def test_a_file_that_changes_while_it_is_read_is_never_published_torn(lab, monkeypatch):
-    read, rewrites = os.preadv, [b"b" * 5_000_000]
+    read, rewrites = os.pread, [b"b" * 5_000_000]
 
-    def rewrite_then_read(descriptor, buffers, offset):
+    def rewrite_then_read(descriptor, size_bytes, offset):
         if offset == 3 << 20 and rewrites:
             with (lab.path / "vault").open("r+b") as file:
                 file.write(rewrites.pop())
             os.utime(lab.path / "vault", (1000, 1000))
-        return read(descriptor, buffers, offset)
+        return read(descriptor, size_bytes, offset)
 
-    monkeypatch.setattr(os, "preadv", rewrite_then_read)
+    monkeypatch.setattr(os, "pread", rewrite_then_read)
     lab.write("vault", b"a" * 5_000_000)
     os.utime(lab.path / "vault", (1000, 1000))
     await lab.store({"z": b"z" * 300_000})
