@@ -163,16 +163,17 @@ async def test_a_full_store_keeps_a_bounded_number_of_checksums_in_memory_and_sa
 ):
     monkeypatch.setattr(checksums, "COUNT_MAX", 2)
     store = await open_store()
-    first, *others = blocks = make_blocks(3, LARGE_BYTES)
+    first, second, third, late = blocks = make_blocks(4, LARGE_BYTES)
     await store.put(blocks)
     await store.set_capacity(1)
-    for block in [*blocks, *others]:
+    for block in (first, second, third, second, third, first):
         assert await store.get(block.key) == block.data
-    assert hashed == keys_of(blocks)
+    assert hashed == keys_of([first, second, third, first]), "only the two latest checksums stay in memory"
     assert saved_checksums(tmp_path / "store") == {}
     await store.set_capacity(1 << 30)
-    assert await store.get(first.key) == first.data
-    await until(lambda: saved_checksums(tmp_path / "store") == checksums_of([first, others[-1]]))
+    assert await store.get(late.key) == late.data
+    # A save that began on the full store may add further checksums.
+    await until(lambda: saved_checksums(tmp_path / "store").items() >= checksums_of([first, late]).items())
 
 
 async def test_a_store_of_an_earlier_release_works_on_a_disk_too_full_for_the_new_column(
