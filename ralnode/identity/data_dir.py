@@ -32,6 +32,7 @@ from ralnode.engine.encoding.fields import INT_MAX
 from ralnode.identity.data_dir_record import TEMPORARY
 from ralnode.identity.disk.monitor import FolderMonitor
 from ralnode.identity.disk.open_folder import DiskGoneError, OpenFolder
+from ralnode.identity.fscrypt import is_encrypted, refuse_if_locked
 from ralnode.identity.identity import KEY_FILE
 from ralnode.identity.move_marker import refuse_if_moved
 from ralnode.identity.suitability import find_flaw
@@ -109,6 +110,7 @@ class DataDir:
         self.notes: list[str] = []
         """Warnings for the user about faults that were found while the folder was opened."""
         self.is_first_start = True
+        self.is_encrypted = False
         self._keeps_ballast = False
 
     def __enter__(self) -> DataDir:
@@ -116,11 +118,13 @@ class DataDir:
         another process has it.
         """
         check_sqlite_version()
+        refuse_if_locked(self.path)
         try:
             self._check_format()
             self._acquire()
             refuse_if_moved(self.path)
             self._values = self._read()
+            self.is_encrypted = is_encrypted(self.path)
             folder = self._held.enter_context(closing(OpenFolder(self.path)))
             self.monitor = FolderMonitor(folder, self._disk_timeout_seconds)
             self._node_file, self._ballast_files = self.monitor.file(NODE_FILE), self.monitor.file("ballast")

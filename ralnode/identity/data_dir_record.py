@@ -20,6 +20,7 @@ from ralnode.api import LocalError, NodeId
 from ralnode.api.files import atomic_write
 from ralnode.core.config.effective import SYSTEM_DATA_DIR, user_dir
 from ralnode.dag import cid
+from ralnode.identity.fscrypt import refuse_if_locked
 from ralnode.identity.identity import stored_id
 from ralnode.identity.move_marker import refuse_if_moved
 
@@ -56,9 +57,10 @@ class DataDirRecord:
         return cls(data_dir, state_folder(environ), (SYSTEM_DATA_DIR,))
 
     def check(self) -> None:
-        """Raise LocalError if the recorded node is not in the data folder, and ConfigError if the node has moved. Call
-        this before anything is created there.
+        """Raise LocalError if the recorded node is not in the data folder, and ConfigError if the node has moved or
+        the folder is locked. Call this before anything is created there.
         """
+        refuse_if_locked(self._data_dir)
         refuse_if_moved(self._data_dir)
         for place in dict.fromkeys(self._places):
             record = self._read(place)

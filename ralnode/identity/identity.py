@@ -22,7 +22,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from ralnode.api.errors import ConfigError, LocalError
 from ralnode.api.files import sync_folder
 from ralnode.api.model import NodeId
-from ralnode.identity import certificate, secret_file
+from ralnode.identity import certificate, fscrypt, secret_file
 
 KEY_FILE: Final = "identity.key"
 SECRET_FILE: Final = "cluster.secret"  # noqa: S105  (a file name)
@@ -143,8 +143,9 @@ def open_identity(data_dir: Path, secret: bytes | None = None, *, joins: bool = 
 
 def stored_id(data_dir: Path) -> NodeId | None:
     """Return the id of the node in a folder, or None if it has no key. Nothing is created. Raises as `open_identity`
-    does for a damaged key.
+    does for a damaged key, and raises ConfigError for a locked folder.
     """
+    fscrypt.refuse_if_locked(data_dir)
     raw = secret_file.read_secret(data_dir / KEY_FILE, _KEY_BYTES)
     return Ed25519PrivateKey.from_private_bytes(raw).public_key().public_bytes_raw() if raw else None
 

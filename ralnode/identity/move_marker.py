@@ -16,6 +16,7 @@ from typing import Final
 
 from ralnode.api import ConfigError, LocalError
 from ralnode.dag import cid
+from ralnode.identity.fscrypt import is_locked, refuse_if_locked
 from ralnode.identity.identity import KEY_FILE, SECRET_FILE, stored_id
 
 PENDING_KEY_FILE: Final = "identity.moving"
@@ -66,8 +67,8 @@ def node_id(folder: Path) -> str:
 
 
 def is_occupied(folder: Path) -> bool:
-    """Tell whether the folder has a key, a marker or a cluster secret. A folder that this user cannot enter counts as
-    occupied.
+    """Tell whether the folder has a key, a marker or a cluster secret. A folder that is locked, or that this user
+    cannot enter, counts as occupied.
     """
     for name in (KEY_FILE, SECRET_FILE):
         try:
@@ -77,17 +78,18 @@ def is_occupied(folder: Path) -> bool:
         except OSError:
             continue
         return True
-    return False
+    return is_locked(folder)
 
 
 def locate(folder: Path) -> Path | None:
     """Follow markers to the folder that has the node's current data; None if `folder` never had a node.
 
-    Raises ConfigError when a marker leads to no node, or to another one.
+    Raises ConfigError when a marker leads to no node or to another one, and for a locked folder.
     """
     folder, seen = folder.resolve(), set()
     while (marker := read_marker(folder)) is not None:
         other = marker.other.resolve()
+        refuse_if_locked(other)
         if marker.is_incoming and has_moved_to(other, folder, marker.node):
             break
         if folder in seen or not _may_hold(other, marker.node):
@@ -97,6 +99,7 @@ def locate(folder: Path) -> Path | None:
             )
         seen.add(folder)
         folder = other
+    refuse_if_locked(folder)
     return folder if is_occupied(folder) else None
 
 
