@@ -136,6 +136,8 @@ class NodeStatus:
     """An identifier that the nodes of one machine share; empty if it reports none."""
     laptop: LaptopReport | None = None
     """The report of a member that keeps no copies for the pool; None for a storing node."""
+    is_encrypted: bool = False
+    """Whether it reports that fscrypt encrypts its data folder. The encryption of a whole disk is not detected."""
 
     @property
     def is_away(self) -> bool:

@@ -324,6 +324,7 @@ def open_cluster(node: Node, names: NamespaceStore) -> None:
     options, settings = node.config.node, node.settings
     me = info_of(node.identity.id, settings, node.addresses(), node.udp.port)
     me = replace(me, laptop=LaptopReport()) if node.data.is_laptop() else replace(me, draining=node.data.is_draining())
+    me = replace(me, is_encrypted=node.data.is_encrypted)
     name = node.chosen.one("planner").provider.name
     node.engine = engine = Engine(
         replace(me, replaces=node.data.replaced(), is_run_by_hand=not is_service_start(node.config, node.environ)),

@@ -153,6 +153,7 @@ def _facts(node: NodeStatus, status: ClusterStatus) -> tuple[tuple[str, str], ..
         ("cache", format_size(node.cache_bytes) if node.cache_bytes else ""),
         ("on disk, with index and reserve", format_size(node.used_bytes) if node.used_bytes else ""),
         ("other data on its disk", format_size(other_bytes) if node.disk_total_bytes and other_bytes > 0 else ""),
+        ("encrypted", "yes, which protects the disk but not a stolen machine" if node.is_encrypted else ""),
         ("zone", node.zone),
         ("version", node.version),
         ("planner", node.planner if node.planner != status.planner else ""),

@@ -72,6 +72,7 @@ class PoolMap:
     def __init__(self, status: ClusterStatus, cards: Sequence[NodeCard], survey: Survey) -> None:
         storing = sorted((card for card in cards if not card.status.laptop), key=_column_order)
         self.disks = [Disk(card, survey) for card in storing]
+        self.has_encrypted_disk = any(card.status.is_encrypted for card in storing)
         self.laptops = [card for card in cards if card.status.laptop]
         self.machines = [list(disks) for _, disks in groupby(self.disks, _machine_key)]
         """The disks of each machine."""

@@ -161,7 +161,9 @@ def _read(version: int, author: NodeId, clock: int, items: list[Any]) -> tuple[R
 
 def _pack(record: Record) -> list[Any]:
     info, report = record.info, record.info.report
-    by_hand = [True] if info.is_run_by_hand else []
+    flags = [True] if info.is_run_by_hand else []
+    if info.is_encrypted:
+        flags = [info.is_run_by_hand, True]
     dropped = [list(info.dropped)] if info.dropped else []
     return [
         info.name,
@@ -177,7 +179,7 @@ def _pack(record: Record) -> list[Any]:
         not info.takes_copies,  # to older releases a laptop is draining, so they plan without it too
         info.away_until_ms,
         info.gateway_port,
-        [info.disk_total_bytes, info.disk_free_bytes, info.started_unix_ms, info.copied_unix_ms, *by_hand],
+        [info.disk_total_bytes, info.disk_free_bytes, info.started_unix_ms, info.copied_unix_ms, *flags],
         [info.room_bytes, info.copy_bytes, info.cache_bytes, info.replaces, info.upload_bytes, *dropped],
         [
             report.digest, report.planned_count, report.planned_bytes, report.missing_count, report.missing_bytes,
@@ -243,6 +245,7 @@ def _read_node(author: NodeId, clock: int, items: list[Any]) -> Record:
         unreachable=tuple(fields.binary(node, "a node", NODE_ID_BYTES, NODE_ID_BYTES) for node in unreachable),
         laptop=laptop,
         is_run_by_hand=len(machine) > 4 and machine[4] is True,
+        is_encrypted=len(machine) > 5 and machine[5] is True,
         dropped=tuple(fields.binary(each, "a dropped node", DROPPED_ID_BYTES, DROPPED_ID_BYTES) for each in dropped),
     )
     return Record(

@@ -437,6 +437,7 @@ class HealthAssessor:
             problems=_problems(node),
             host=info.host,
             laptop=info.laptop,
+            is_encrypted=info.is_encrypted,
         )
 
 

@@ -177,6 +177,14 @@ async def test_only_an_admin_starts_at_the_overview_and_sees_its_checklist_healt
     assert web.node.calls == []
 
 
+async def test_the_overview_shows_an_admin_which_disks_are_encrypted(web):
+    now = web.node.status()
+    web.node.set_status(replace(now, nodes=(now.nodes[0], replace(now.nodes[1], is_encrypted=True))))
+    row = (await (await web.admin()).get("/overview")).text.partition(">Encrypted<")[2].partition("</tr>")[0]
+    assert row.endswith("<td>no</td><td>yes</td>")
+    assert ">Encrypted<" not in (await (await web.viewer()).get("/overview")).text
+
+
 async def test_the_banner_of_the_files_names_an_offline_machine_of_a_healthy_pool(web):
     now = web.node.status()
     web.node.set_status(replace(now, nodes=(now.nodes[0], replace(now.nodes[1], liveness=Liveness.DEAD))))
