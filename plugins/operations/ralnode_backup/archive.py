@@ -58,6 +58,8 @@ class Manifest:
     node_count: int
     """The number of nodes that the node knew, including itself."""
     config_path: str = ""
+    has_encrypted_disk: bool = False
+    """Whether the node's data folder was encrypted. The backup never holds the key."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,10 +143,11 @@ def _verify_contents(about: dict[str, Any], members: Mapping[str, bytes]) -> Con
             raise ValueError(f"unexpected member {name[:80]!r}")
     if about["format"] == 1:
         about, members = {**about, "file_count": about["source_count"]}, {**members, _NAMES: b""}
+    about = {"has_encrypted_disk": False, **about}  # releases up to 0.6.0 leave it out
     known = {each.name: about[each.name] for each in fields(Manifest)}
     for each in fields(Manifest):
         value = known[each.name]
-        if not (isinstance(value, str) if each.type == "str" else type(value) is int and 0 <= value < NUMBER_MAX):
+        if type(value).__name__ != each.type or (each.type == "int" and not 0 <= value < NUMBER_MAX):
             raise ValueError(f"what it says about itself makes no sense: {each.name}")
     return Contents(
         Manifest(**known), files, dict(_documents(members[_STATE])), members.get(_CONFIG, b""), members[_NAMES]

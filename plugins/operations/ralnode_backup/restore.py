@@ -25,6 +25,7 @@ from ralnode.core.config.effective import Config
 from ralnode.core.plugins.host import PluginSet
 from ralnode.core.plugins.selection import choose
 from ralnode.dag import cid
+from ralnode.identity import fscrypt
 from ralnode.identity.data_dir import LOCK_FILE, DataDir, Standing
 from ralnode.identity.identity import KEY_FILE, SECRET_BYTES, SECRET_FILE
 from ralnode.identity.join_source import find_join_code
@@ -37,6 +38,9 @@ CONFIG_COPY: Final = "restored-ralnode.toml"
 """The name under which the backup's configuration is saved in the data folder. It never overwrites the active
 configuration.
 """
+_HOW_TO_ENCRYPT: Final = (
+    "To restore it as the service, first give that an encrypted folder: sudo ralnode install --disk FOLDER --encrypt"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,16 +56,27 @@ class Restored:
 
 
 async def restore(
-    contents: Contents, config: Config, plugins: PluginSet, environ: Mapping[str, str], *, force: bool
+    contents: Contents,
+    config: Config,
+    plugins: PluginSet,
+    environ: Mapping[str, str],
+    *,
+    force: bool,
+    may_decrypt: bool = False,
 ) -> Restored:
     """Restore a node into the configured data folder. Before anything is changed, raise RefusedError if the folder has
     a node and `force` is False, UnavailableError if that node runs, and UsageError if the backup has no valid identity.
+    A node that was encrypted is refused a plain folder too, unless `may_decrypt` is set.
     """
     folder = config.node.data_dir
     assert folder is not None, "config.load fills it in"
     me = _identity_of(contents)
     _check_cluster(contents, config, environ)
     _check_storage(config, plugins)
+    if may_decrypt and fscrypt.is_encrypted(folder):
+        raise RefusedError(f"{folder} is encrypted; leave --no-encrypt out. Nothing was changed")
+    if contents.about.has_encrypted_disk and not may_decrypt:
+        fscrypt.refuse_plain_target(folder, _HOW_TO_ENCRYPT)
     with DataDir(folder):
         key_file = next((name for name in (KEY_FILE, SECRET_FILE) if (folder / name).exists()), "")
         if key_file and not force:

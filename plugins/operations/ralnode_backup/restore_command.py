@@ -50,6 +50,10 @@ def command(
     passphrase_file: Annotated[
         Path | None, typer.Option(metavar="FILE", parser=file_path, help="File with the passphrase on its first line.")
     ] = None,
+    no_encrypt: Annotated[
+        bool,
+        typer.Option("--no-encrypt", help="Let a node from an encrypted disk into a folder that is not encrypted."),
+    ] = False,
 ) -> None:
     """The new machine takes the old one's place in the pool, and fetches its blocks from the others once it runs. Never
     start the old machine's node again: two nodes with the same identity confuse the pool.
@@ -65,7 +69,7 @@ def command(
         raise RefusedError("a node is restored on its own machine; leave --node out")
     contents = _load_backup(file, passphrase_file)
     config = load_config(ctx, {"node.data_dir": str(data.absolute()) if data else None})
-    done = asyncio.run(restore(contents, config, load_plugins(), os.environ, force=force))
+    done = asyncio.run(restore(contents, config, load_plugins(), os.environ, force=force, may_decrypt=no_encrypt))
     answer = asdict(contents.about) | asdict(done) | backup_keys(ctx, contents)
     show(ctx, answer, lambda _: _format(contents.about, done))
 
