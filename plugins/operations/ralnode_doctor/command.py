@@ -29,6 +29,7 @@ from ralnode_doctor import (
     announcements,
     clock,
     disk,
+    encryption,
     groups,
     mounts,
     peers,
@@ -41,9 +42,22 @@ from ralnode_doctor import (
 )
 from ralnode_doctor.finding import Diagnosis, Target, bad, ok, warning
 
-CHECK_MODULES: Final = (software, disk, service, reader, mounts, ports, peers, announcements, clock, problems, groups)
+CHECK_MODULES: Final = (
+    software,
+    disk,
+    encryption,
+    service,
+    reader,
+    mounts,
+    ports,
+    peers,
+    announcements,
+    clock,
+    problems,
+    groups,
+)
 """The modules that have a function `check(target)`, in the order of the report."""
-_USING_DATA_FOLDER: Final = (disk, peers, announcements)
+_USING_DATA_FOLDER: Final = (disk, encryption, peers, announcements)
 
 _LEVEL_STYLES = {Level.OK: ("✓", "green"), Level.WARNING: ("!", "yellow"), Level.BAD: ("✗", "bold red")}
 

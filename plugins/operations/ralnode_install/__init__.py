@@ -7,7 +7,7 @@ from ralnode.cli.command_table import BuiltinCommand
 from ralnode.cliapi import ADVANCED, NODE
 
 DISK = BuiltinCommand(
-    "Add, list or remove the disks of this machine's service.",
+    "Add, list, unlock or remove the disks of this machine's service.",
     "ralnode_install.disk_command:app",
     NODE,
     before="storage",

@@ -22,6 +22,7 @@ from ralnode.cli.output import show_json
 from ralnode.cli.path_arguments import file_path
 from ralnode.cli.secret_arguments import read_secret
 from ralnode.cli.text import clean
+from ralnode.identity import last_start
 from ralnode.identity.join_code import JoinCode
 from ralnode.identity.move_marker import is_occupied
 from ralnode.internal.system import account
@@ -29,10 +30,14 @@ from ralnode.internal.system.host_warnings import find_host_warnings
 from ralnode.internal.system.layout import Layout
 from ralnode.internal.system.node_room import NodeRoom, describe_room, describe_shortage
 from ralnode_install import joining, restarts
+from ralnode_install.disk_checks import data_folder
+from ralnode_install.encryption import key_file, unlocking
+from ralnode_install.encryption import steps as encryption
+from ralnode_install.encryption.commands import KeyFile
 from ralnode_install.findings import describe_disk, describe_services_off, find_rooms, next_step, was_uninstalled
 from ralnode_install.install_steps import RELOAD, check, install_steps, packaged_install_steps
 from ralnode_install.node_migration import Choice, hold_service, plan_nodes
-from ralnode_install.node_replacement import WARNING, is_service_in_use, plan_replacement
+from ralnode_install.node_replacement import is_service_in_use, plan_replacement
 from ralnode_install.plan import Plan, StepReport, carry_out
 from ralnode_install.plugin_check import check_upgrade, package_warnings
 from ralnode_install.ports import Port, describe_ports, ports_of
@@ -69,6 +74,15 @@ def command(
         ),
     ] = None,
     same_disk: Annotated[bool, typer.Option("--same-disk", help="Let --disk be on the system disk.")] = False,
+    encrypt: Annotated[
+        bool | None,
+        typer.Option(
+            "--encrypt/--no-encrypt",
+            help="Encrypt the folder that gets a new or moved node; this needs ext4.",
+            show_default="no, but an encrypted node never becomes plain unasked",
+        ),
+    ] = None,
+    wanted_key_file: KeyFile = None,
     root: Annotated[
         Path, typer.Option(metavar="FOLDER", parser=file_path, help="Install into this folder, to build a disk image.")
     ] = Path("/"),
@@ -110,6 +124,7 @@ def command(
     Examples:
       sudo ./ralnode install --now --disk /mnt/disk1
       sudo ./ralnode install --now --disk /mnt/disk1 --join CODE
+      sudo ./ralnode install --now --disk /mnt/disk1 --encrypt
       ./ralnode install --dry-run
       sudo ralnode install --new-node    on the copy of a machine
     """
@@ -122,6 +137,8 @@ def command(
         raise UsageError("--join needs a running systemd, and cannot be combined with --root. Nothing was changed")
     if disk and layout != Layout():
         raise UsageError("--disk cannot be combined with --root. Nothing was changed")
+    if layout != Layout():
+        refuse_given(ctx, "--encrypt", "--key-file", because="an image gets no node, and must not hold a key")
     if new_node and layout != Layout() and is_occupied(layout.state_dir("ralnode")):
         raise UsageError(
             "--new-node cannot set the node of an image aside. Nothing was changed. Boot the copy, and run it there"
@@ -151,8 +168,9 @@ def command(
         same_disk=same_disk,
         dry_run=dry_run,
         may_replace=may_replace,
+        encrypt=encrypt,
     )
-    nodes = _plan(layout, choice)
+    nodes = _plan(layout, choice, wanted_key_file)
     if code:
         _check_main_node_is_found(nodes)
         now = True
@@ -161,8 +179,9 @@ def command(
     if nodes.set_aside and not (yes or dry_run):
         for step in nodes.steps:
             typer.echo(StepReport(step.what, "would").describe(), err=True)
-        typer.echo(WARNING, err=True)
+        typer.echo(nodes.caution, err=True)
         confirm("set this machine's nodes aside, and start an empty one", yes=False)
+    encryption.prepare(layout, nodes, wanted_key_file, yes=yes, dry_run=dry_run)
     nodes.notes += plugin_notes
     nodes.notes += [f"{warning.found}. To mend that, {warning.remedy}" for warning in find_host_warnings(layout)]
     may_found_pool = now and not code and _gets_new_node(nodes)
@@ -183,6 +202,7 @@ def command(
         raise
     if layout == Layout() and os.geteuid() == 0 and account.exists(layout):
         nodes.notes += unreadable_notes(layout)
+        nodes.notes += unlocking.describe_key_faults(layout)
     nodes.notes += describe_services_off(layout, is_reinstall=is_reinstall)
     if layout.is_running_system and not dry_run:
         is_repeated_upgrade = not (nodes.outcome or may_found_pool) and restarts.has_mixed_releases(layout)
@@ -253,23 +273,46 @@ def _print_findings(installed: Installed, version: str, *, has_faults: bool) -> 
         typer.echo(f"! {with_sudo(clean(note))}")
 
 
-def _plan(layout: Layout, choice: Choice) -> Plan:
+def _plan(layout: Layout, choice: Choice, wanted_key_file: Path | None) -> Plan:
     """Plan what happens to this machine's nodes. A disk image gets none of them."""
     if layout != Layout():
         return Plan()
     if os.geteuid() != 0 and account.exists(layout):
-        if choice.disk or choice.is_new:
-            option = "--disk" if choice.disk else "--new-node"
+        given = {
+            "--disk": choice.disk,
+            "--new-node": choice.is_new,
+            "--encrypt": choice.encrypt,
+            "--no-encrypt": choice.encrypt is False,
+            "--key-file": wanted_key_file,
+        }
+        if option := next((name for name, value in given.items() if value), ""):
             raise RefusedError(
                 f"the service is installed, so checking {option} needs root. Repeat this command with sudo"
             )
         note = "only root can see whether a node must be moved: sudo ralnode install --dry-run"
         return Plan(can_see_nodes=False, notes=[note])
     try:
+        if os.geteuid() == 0:
+            folders = _folders_to_unlock(layout, choice)
+            may_ask = not choice.is_new
+            unlocking.unlock_before_planning(layout, folders, wanted_key_file, may_ask=may_ask, dry_run=choice.dry_run)
         replacement = plan_replacement(layout, choice) if choice.is_new else None
-        return replacement or plan_nodes(layout, choice)
+        plan = replacement or plan_nodes(layout, choice)
     except OSError as error:
         raise LocalError(f"cannot look for this machine's nodes: {error}. Nothing was changed") from error
+    encryption.check_options(plan, plan.main_folder, encrypt=choice.encrypt, wanted_file=wanted_key_file)
+    return plan
+
+
+def _folders_to_unlock(layout: Layout, choice: Choice) -> list[Path]:
+    """List the folders in which the plan looks for nodes: those of the options, of the settings and of the last starts."""
+    folders = [data_folder(choice.disk)] if choice.disk else []
+    if choice.folder:
+        folders.append(choice.folder.resolve())
+    for unit, folder in key_file.service_folders(layout).items():
+        folders.append(folder)
+        folders += last_start.service_folders(layout.state_dir(unit))
+    return folders
 
 
 def refuse_without_root(doing: str) -> None:

@@ -8,6 +8,7 @@ from the main node's socket into the data folder, and nowhere else.
 
 from __future__ import annotations
 
+import os
 import shlex
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -17,6 +18,7 @@ from ralnode.api import Address, ClusterStatus, NodeStatus, RefusedError, Unavai
 from ralnode.api.quantities import format_size
 from ralnode.identity.data_dir import BOOT_FILE
 from ralnode.identity.data_dir_record import DataDirRecord
+from ralnode.identity.fscrypt import is_encrypted, refuse_if_locked
 from ralnode.identity.identity import SECRET_BYTES, SECRET_FILE, open_identity, replace_secret, store_secret
 from ralnode.identity.join_code import JoinCode
 from ralnode.identity.last_start import all_starts
@@ -31,6 +33,7 @@ from ralnode_install import disk_settings, node_migration, node_units
 from ralnode_install.config_editor import share_with_service, write_config
 from ralnode_install.disk_checks import check_disk, check_no_other_files, data_folder, fstab_notes
 from ralnode_install.disks import MAIN, UP, Disk, wait_until
+from ralnode_install.encryption import steps as encryption
 from ralnode_install.plan import Plan
 from ralnode_install.relocation import check_move, check_stopped, make_data_folder, move_node
 
@@ -45,6 +48,7 @@ class Request:
     capacity_bytes: int | None = None
     same_disk: bool = False
     dry_run: bool = False
+    encrypt: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,6 +69,7 @@ def plan_adding(disks: list[Disk], request: Request) -> tuple[Disk, Plan]:
     disk = next((each for each in disks if each.folder.resolve() == folder), None)
     if disk is pool.main:
         raise RefusedError(f"{folder} is the data folder of the main node. Nothing was changed")
+    refuse_if_locked(folder)
     has_run = (folder / BOOT_FILE).exists()
     if disk is None:
         others = [each.folder for each in disks]
@@ -138,6 +143,10 @@ def _plan_new(disks: list[Disk], pool: _Pool, folder: Path, request: Request, pl
         plan.notes += _describe_gain(main, size)
     text = disk_settings.configuration(read_settings(main.config), own)
     disk = Disk(layout, config, replace(main.options, name=node, data_dir=folder, announce=()))
+    if not is_occupied(folder):
+        encryption.plan_folder(layout, folder, plan, encrypt=request.encrypt or None)
+    if os.path.lexists(layout.disk_key) and not (request.encrypt or is_encrypted(folder)):
+        plan.notes.append(f"without --encrypt, whoever has this disk can read the files in {folder}")
     verb = "take over the" if found else "create a"
     plan.steps += [
         Step(f"{verb} node of this pool in {folder}", lambda: _create(disk, pool.code.secret)),

@@ -8,6 +8,7 @@ from pathlib import Path
 from ralnode.api import LocalError, RefusedError, UsageError
 from ralnode.api.filesystem import file_system_type
 from ralnode.identity.data_dir import NODE_FILE, has_only_preset_capacity
+from ralnode.identity.fscrypt import refuse_if_locked
 from ralnode.identity.move_marker import is_occupied
 from ralnode.identity.suitability import find_flaw, flaw_of_type
 from ralnode.internal.system import account, units
@@ -57,7 +58,8 @@ def check_disk(layout: Layout, place: Path, other_folders: Sequence[Path], *, sa
 
 
 def check_no_other_files(folder: Path) -> None:
-    """Raise RefusedError if a folder that is to get a new node is not empty."""
+    """Raise RefusedError if a folder that is to get a new node is not empty, and ConfigError if it is locked."""
+    refuse_if_locked(folder)
     harmless: tuple[str, ...] = ("lost+found", ".ralnode-", "before-join-")
     if has_only_preset_capacity(folder):  # an earlier `install` has prepared the folder
         harmless += (NODE_FILE,)
@@ -65,9 +67,14 @@ def check_no_other_files(folder: Path) -> None:
         raise RefusedError(f"{folder} has other files. Nothing was changed. Name another folder on this disk")
 
 
+def is_mounted_at_boot(path: Path) -> bool:
+    """Tell whether fstab or a unit mounts the disk of a path at boot."""
+    point = mount_of(path).point
+    return point == Path("/") or is_in_fstab(point) or bool(units.show(str(point), "FragmentPath"))
+
+
 def fstab_notes(folder: Path) -> list[str]:
-    """Return a warning if neither fstab nor a unit mounts the folder's disk at boot."""
-    point = mount_of(folder).point
-    if point == Path("/") or is_in_fstab(point) or units.show(str(point), "FragmentPath"):
+    """Return a warning unless the folder's disk is mounted at boot."""
+    if is_mounted_at_boot(folder):
         return []
-    return [f"{point} is not in /etc/fstab. After a reboot this disk is used only if it is mounted"]
+    return [f"{mount_of(folder).point} is not in /etc/fstab. After a reboot this disk is used only if it is mounted"]

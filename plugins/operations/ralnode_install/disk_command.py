@@ -21,7 +21,7 @@ from ralnode.api.limits import CAPACITY_BYTES_MIN
 from ralnode.api.quantities import format_size
 from ralnode.cli.advice import with_sudo
 from ralnode.cli.commands.capacity import parse_capacity
-from ralnode.cli.confirmation import confirm
+from ralnode.cli.confirmation import Yes, confirm
 from ralnode.cli.console import plain
 from ralnode.cli.context import global_options
 from ralnode.cli.output import show, show_json
@@ -29,10 +29,16 @@ from ralnode.cli.path_arguments import file_path
 from ralnode.cli.render.nodes import usage
 from ralnode.cli.table import grid
 from ralnode.cli.text import clean
+from ralnode.identity.fscrypt import key_identifier_of
+from ralnode.internal.system.disk_key import find_key_fault
 from ralnode.internal.system.layout import Layout
 from ralnode_install.disk_add_steps import Request, plan_adding
+from ralnode_install.disk_checks import data_folder
 from ralnode_install.disk_remove_steps import plan_removing
 from ralnode_install.disks import Disk, DiskLine, all_disks, describe, find_disk
+from ralnode_install.encryption import commands as key_commands
+from ralnode_install.encryption import steps as encryption
+from ralnode_install.encryption import unlocking
 from ralnode_install.plan import Plan, StepReport, carry_out_and_print
 
 app = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)
@@ -92,6 +98,11 @@ def add(
     same_disk: Annotated[
         bool, typer.Option("--same-disk", help="Go ahead although the system or another node is on this disk.")
     ] = False,
+    encrypt: Annotated[
+        bool, typer.Option("--encrypt", help="Encrypt the disk's data folder; this needs ext4.")
+    ] = False,
+    wanted_key_file: key_commands.KeyFile = None,
+    yes: Yes = False,
     dry_run: DryRun = False,
 ) -> None:
     """Add a mounted disk to the pool.
@@ -102,14 +113,24 @@ def add(
     \b
     Examples:
       sudo ralnode disk add /mnt/disk2
+      sudo ralnode disk add /mnt/disk2 --encrypt
       sudo ralnode disk add /mnt/usb --capacity 500GB --name red
     """
     capacity_bytes = None if capacity is None else parse_capacity(capacity)
     if capacity_bytes is not None and capacity_bytes < CAPACITY_BYTES_MIN:
         raise UsageError(f"--capacity must be at least {format_size(CAPACITY_BYTES_MIN)}; add a unit, as in 500GB")
     with _as_root(ctx, f"add {folder}"), _one_at_a_time():
-        request = Request(Path(os.path.realpath(folder)), name, capacity_bytes, same_disk, dry_run)
-        _carry_out(ctx, *plan_adding(_service_disks(ctx), request), dry_run=dry_run)
+        request = Request(Path(os.path.realpath(folder)), name, capacity_bytes, same_disk, dry_run, encrypt)
+        disks = _service_disks(ctx)
+        layout = disks[0].layout
+        target = data_folder(request.place)
+        unlocking.unlock_before_planning(layout, [target], wanted_key_file, may_ask=True, dry_run=dry_run)
+        disk, plan = plan_adding(disks, request)
+        encryption.check_options(plan, target, encrypt=encrypt or None, wanted_file=wanted_key_file)
+        encryption.prepare(layout, plan, wanted_key_file, yes=yes, dry_run=dry_run)
+        if key_identifier_of(target) and (fault := find_key_fault(layout, target)):
+            plan.notes.append(fault.describe())
+        _carry_out(ctx, disk, plan, dry_run=dry_run)
 
 
 @app.command("list")
@@ -156,6 +177,10 @@ def remove(
         action = "give up the copies on" if lost else "drain and remove"
         confirm(clean(f"{action} {found.options.name} ({found.folder})"), yes=yes or dry_run)
         _carry_out(ctx, found, plan, dry_run=dry_run)
+
+
+app.command("key")(key_commands.show_key)
+app.command("unlock")(key_commands.unlock)
 
 
 def _service_disks(ctx: typer.Context) -> list[Disk]:
@@ -212,8 +237,10 @@ def _carry_out(ctx: typer.Context, disk: Disk, plan: Plan, *, dry_run: bool) -> 
 
 
 def _format(answer: Disks) -> RenderableType:
-    table = grid("DISK", "NODE", "STATE", "ON DISK OF CAPACITY", "FOLDER")
+    table = grid("DISK", "NODE", "STATE", "ON DISK OF CAPACITY", "ENCRYPTED", "FOLDER")
     for disk in answer.disks:
         used = usage(disk.used_bytes or 0, disk.capacity_bytes or 0)
-        table.add_row(disk.name, disk.node, disk.state, used, disk.data_dir, style="" if disk.is_running else "dim")
+        encrypted = {True: "yes", False: "no", None: "unknown"}[disk.is_encrypted]
+        style = "" if disk.is_running else "dim"
+        table.add_row(disk.name, disk.node, disk.state, used, encrypted, disk.data_dir, style=style)
     return Group(table, *(plain(f"{disk.name}: {disk.warning}", "yellow") for disk in answer.disks if disk.warning))

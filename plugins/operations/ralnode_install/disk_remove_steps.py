@@ -21,6 +21,7 @@ from ralnode.cli.systemd_service import restart_command
 from ralnode.cli.text import clean
 from ralnode.control.protocol.answers import ChangePreview, DrainAnswer
 from ralnode.identity.data_dir_record import FOLDER
+from ralnode.identity.fscrypt import is_encrypted, refuse_if_locked
 from ralnode.identity.move_marker import is_occupied
 from ralnode.internal.system import access, data_folder_dropin, units
 from ralnode.internal.system.step import Step
@@ -57,7 +58,9 @@ def plan_removing(disk: Disk, main: Disk, *, one_copy: bool, is_lost: bool) -> P
     plan.steps.append(Step(f"stop {disk.unit}, now and at every boot", partial(node_units.stop_for_good, disk.unit)))
     plan.steps += [Step(f"forget {disk.options.name}", partial(_forget, main, each)) for each in ids]
     plan.steps.append(Step(f"remove {disk.config} and the unit's drop-ins", partial(_remove_files, disk)))
-    if not is_lost:
+    if not is_lost and is_encrypted(disk.folder):
+        plan.notes.append(f"{disk.folder} stays on the disk. It is encrypted, so do not give its key away with it")
+    elif not is_lost:
         plan.notes.append(
             f"{disk.folder} keeps the pool's secret and file names. Delete it before you give the disk away: "
             f"sudo rm -r {shlex.quote(str(disk.folder))}"
@@ -83,6 +86,7 @@ def _check_removable(disk: Disk, main: Disk, *, is_lost: bool) -> None:
             f"cannot be read any more, first run: sudo systemctl stop {disk.unit}"
         )
     if not is_lost and not is_running:
+        refuse_if_locked(disk.folder)
         raise UnavailableError(
             f"{disk.unit} is not running, so it cannot be drained. Nothing was changed. If the disk is gone for good, "
             "add --lost. Otherwise mount it, and start its node before you try again: "

@@ -7,6 +7,7 @@ change that list.
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -19,6 +20,7 @@ from ralnode.cli.systemd_service import advice_if_stopped
 from ralnode.control.protocol.answers import NodesAnswer
 from ralnode.core.config.effective import load as load_config
 from ralnode.core.config.schema import NodeOptions
+from ralnode.identity import fscrypt
 from ralnode.internal.system import units
 from ralnode.internal.system.layout import Layout
 from ralnode_install import node_units
@@ -86,13 +88,15 @@ class DiskLine:
     unit: str
     data_dir: str
     state: str
-    """The running node's activity or `online`; otherwise `stopped`, `failed`, `starting`, `not answering` or `not
-    mounted`.
+    """The running node's activity or `online`; otherwise `stopped`, `failed`, `starting`, `not answering`,
+    `locked` or `not mounted`.
     """
     is_running: bool
     used_bytes: int | None
     capacity_bytes: int | None
     warning: str
+    is_encrypted: bool | None = None
+    """Whether fscrypt encrypts the data folder, or None if the folder cannot be seen."""
 
 
 def all_disks(layout: Layout) -> list[Disk]:
@@ -128,12 +132,19 @@ def describe(disk: Disk, main: NodeStatus | None) -> DiskLine:
         advice = apart and f"it differs from the main node in {apart}; {remedy}"
         warning = "; ".join(filter(None, (*node.warnings_below(pool_headline=""), advice)))
         state = node.activity or "online"
-        return DiskLine(disk.name, node.name, *place, state, True, node.used_bytes, node.capacity_bytes, warning)
+        space = (node.used_bytes, node.capacity_bytes)
+        return DiskLine(disk.name, node.name, *place, state, True, *space, warning, node.is_encrypted)
     states = {"failed": "failed", "activating": "starting", "active": "not answering"}
     state = states.get(units.show(disk.unit, "ActiveState"), "stopped")
     if node_units.missing_mount(disk.folder):
         state = "not mounted"
-    return DiskLine(disk.name, disk.options.name, *place, state, False, None, None, advice_if_stopped(disk.unit))
+    if fscrypt.is_locked(disk.folder):
+        state = "locked"
+        advice = fscrypt.describe_lock(disk.folder)
+    else:
+        advice = advice_if_stopped(disk.unit)
+    is_encrypted = fscrypt.is_encrypted(disk.folder) if os.access(disk.folder, os.R_OK) else None
+    return DiskLine(disk.name, disk.options.name, *place, state, False, None, None, advice, is_encrypted)
 
 
 def wait_until(condition: Callable[[], bool], failure: str) -> None:

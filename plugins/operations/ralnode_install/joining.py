@@ -12,10 +12,12 @@ from ralnode import api
 from ralnode.api import LocalError, RalnodeError
 from ralnode.cli import system, systemd_service
 from ralnode.cli.client import NodeClient
+from ralnode.identity.fscrypt import is_encrypted
 from ralnode.identity.join_code import JoinCode
 from ralnode.internal.system.layout import Layout
 from ralnode.internal.system.step import Step
 from ralnode.util.phrases import join_words
+from ralnode_install.disk_checks import data_folder
 from ralnode_install.plan import Plan
 
 
@@ -59,6 +61,8 @@ def describe_invitation(layout: Layout, disk: Path | None) -> str:
     """Return the command that makes a further machine a member. It holds the pool's secret, so show it only to a person."""
     code = NodeClient([layout.control_socket(layout.config)]).command("invite")["code"]
     disk_option = ["--disk", str(disk)] if disk else []
+    if disk and is_encrypted(data_folder(disk)):
+        disk_option.append("--encrypt")
     program = "ralnode" if layout.debian_program.exists() else "./ralnode"
     command = shlex.join(["sudo", program, "install", "--now", *disk_option, "--join", code])
     return (

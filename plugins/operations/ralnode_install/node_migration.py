@@ -5,6 +5,7 @@ Planning changes nothing, and refuses whatever can be known beforehand. relocati
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
 from collections.abc import Iterator
@@ -17,6 +18,7 @@ from typing import Final
 from ralnode.api import ConfigError, LocalError, RefusedError
 from ralnode.core.config.effective import load as load_config
 from ralnode.identity.data_dir_record import FOLDER, DataDirRecord, write_record
+from ralnode.identity.fscrypt import is_encrypted
 from ralnode.identity.identity import KEY_FILE, SECRET_FILE, stored_id
 from ralnode.identity.last_start import (
     DEFAULT_SLOT,
@@ -35,6 +37,7 @@ from ralnode.internal.system.step import Step
 from ralnode_install import node_units, service_rights, user_nodes
 from ralnode_install.config_editor import chosen_disk_comment, write_settings
 from ralnode_install.disk_checks import check_disk, check_no_other_files, data_folder
+from ralnode_install.encryption import steps as encryption
 from ralnode_install.plan import Plan
 from ralnode_install.relocation import check_move, check_stopped, make_data_folder, move_node
 from ralnode_install.user_nodes import UserNode
@@ -62,13 +65,15 @@ class Choice:
     dry_run: bool = False
     may_replace: bool = False
     """Whether the owner has agreed to set the service's nodes aside, or can be asked."""
+    encrypt: bool | None = None
+    """True for `--encrypt`, False for `--no-encrypt`, and None for neither. It applies to the moves of all disks."""
 
 
 def plan_nodes(layout: Layout, choice: Choice) -> Plan:
     """Plan the moves for all units. Raises RalnodeError before anything is changed."""
-    plan = Plan()
+    plan = Plan(gives_up_node=choice.is_new)
     for config in layout.configs:
-        _plan_unit(layout, config, choice if config == layout.config else Choice(), plan)
+        _plan_unit(layout, config, choice if config == layout.config else Choice(encrypt=choice.encrypt), plan)
     waiting = record_path(layout.state_dir("ralnode"), WAITING_SLOT)
     if waiting.exists() and (plan.moved or choice.is_new or not user_nodes.find_all(layout)):
         plan.steps.append(Step("allow the service to start", lambda: _release_service(layout)))
@@ -106,9 +111,24 @@ def _plan_unit(layout: Layout, config: Path, choice: Choice, plan: Plan) -> None
     if is_main:
         plan.main_folder = target
     if found is None:
+        if is_main:
+            encryption.plan_folder(layout, target, plan, encrypt=encryption_of_new_node(layout, choice, target))
         _plan_new_folder(layout, unit, target, plan)
     elif found != target or not _is_service_owned(layout, found):
-        _plan_move(layout, unit, found, target, plan)
+        _plan_move(layout, unit, found, target, plan, encrypt=choice.encrypt)
+
+
+def encryption_of_new_node(layout: Layout, choice: Choice, target: Path) -> bool | None:
+    """Return whether a new main node in `target` is to be encrypted, or None if nothing speaks for either.
+
+    A node that may take the place of an encrypted one is encrypted too, unless the owner says otherwise.
+    """
+    if choice.encrypt is not None or not choice.is_new or encryption.is_state_folder(layout, target):
+        return choice.encrypt
+    former = access.configured_path(layout.config, "data_dir") or target
+    if os.path.lexists(layout.disk_key) or is_encrypted(former) or is_encrypted(target):
+        return True
+    return None
 
 
 def _plan_location(layout: Layout, config: Path, choice: Choice, plan: Plan) -> tuple[Path, Path | None]:
@@ -341,26 +361,29 @@ def _plan_new_folder(layout: Layout, unit: str, target: Path, plan: Plan) -> Non
         check_reachable(layout, target)
         make_data_folder(target, account.owner(layout))
 
-    if target == layout.state_dir(unit).resolve() or _is_service_owned(layout, target):
+    is_emptied = target in plan.to_encrypt  # that step also gives the folder to root
+    if not is_emptied and (target == layout.state_dir(unit).resolve() or _is_service_owned(layout, target)):
         return
-    if target.exists() and any(path.name != "lost+found" for path in target.iterdir()):
+    if not is_emptied and target.exists() and any(path.name != "lost+found" for path in target.iterdir()):
         plan.notes.append(f"{target} has other files, so it was not given to {unit}. Set data_dir to a folder in it")
     else:
         plan.steps.append(Step(f"create the data folder {target}", create))
 
 
-def _plan_move(layout: Layout, unit: str, source: Path, target: Path, plan: Plan) -> None:
+def _plan_move(layout: Layout, unit: str, source: Path, target: Path, plan: Plan, *, encrypt: bool | None) -> None:
     """Check that a node can move from `source` to `target`, and add the step that stops its unit and moves it."""
     is_running = layout.is_running_system and f"{unit}.service" in node_units.running()
     if not (is_running and _is_service_owned(layout, source)):
         check_stopped(source)
-    check_move(source, target)
+    check_move(source, target, may_decrypt=encrypt is not None)  # with True, the target is not encrypted yet
+    if source != target:
+        encryption.plan_move(layout, source, target, plan, encrypt=encrypt)
 
     def move() -> None:
         check_reachable(layout, target)
         if is_running:
             units.systemctl("stop", unit)
-        move_node(source, target, account.owner(layout))
+        move_node(source, target, account.owner(layout), may_decrypt=encrypt is False)
         record_node(layout, unit, target)
         if source != target:
             for record in DataDirRecord(source, layout.state_dir(unit)).files():

@@ -24,6 +24,7 @@ from ralnode.api.files import sync_folder
 from ralnode.core.config.disk_host import read_host_setting
 from ralnode.core.config.host import COPY_PREFIX, is_chosen_by_owner
 from ralnode.identity.data_dir_record import FOLDER
+from ralnode.identity.fscrypt import describe_lock, is_encrypted, is_locked
 from ralnode.identity.identity import KEY_FILE
 from ralnode.identity.move_marker import is_occupied, read_marker
 from ralnode.internal.system import account
@@ -35,14 +36,20 @@ from ralnode_install import node_migration, node_units
 from ralnode_install.config_editor import chosen_disk_comment, write_settings
 from ralnode_install.disk_checks import check_disk, check_no_other_files, data_folder
 from ralnode_install.disks import MAIN
+from ralnode_install.encryption import key_file
+from ralnode_install.encryption import steps as encryption
 from ralnode_install.node_migration import Choice
 from ralnode_install.plan import Plan
 from ralnode_install.relocation import check_stopped, make_data_folder
 from ralnode_install.user_settings import DATA_DIR
 
-WARNING: Final = (
+_CLONE_CAUTION: Final = (
     "Run this on the copy of a machine, and not on the original. Nothing is deleted, but the new node has none of the old "
     "one's files. First save the files that only this machine has, with `ralnode get`."
+)
+_LOCKED_CAUTION: Final = (
+    "Nothing is deleted, but the new node has none of the locked one's files. If you still have the key, run "
+    "`sudo ralnode disk unlock` instead."
 )
 _ASIDE_PREFIX: Final = "before-join-"
 """The prefix of a subfolder that holds a former node. `ralnode join` uses the same prefix."""
@@ -52,20 +59,21 @@ _HOST_VARIABLE: Final = re.compile(r"^\s*Environment=.*\bRALNODE_HOST=", re.MULT
 
 
 def plan_replacement(layout: Layout, choice: Choice) -> Plan | None:
-    """Plan to replace the service's nodes by one empty node. Return None if the main service has no node.
+    """Plan to replace the service's nodes by one empty node. Return None if there is nothing to set aside.
 
     Raises RalnodeError before anything is changed.
     """
     folder = _find_node(layout, layout.config)
-    if folder is None:
-        return None
+    if folder is None or is_locked(folder):
+        return _plan_giving_up(layout, choice)
     if not choice.may_replace:
         raise RefusedError(
             f"the service already has a node, in {folder}. Nothing was changed. To set the nodes of all its disks aside, "
             "repeat this command in a terminal, or add --yes"
         )
     _check_drop_ins(layout)
-    plan = Plan(located=[MAIN], set_aside=list(map(layout.unit_of, layout.configs)))
+    all_units = list(map(layout.unit_of, layout.configs))
+    plan = Plan(located=[MAIN], set_aside=all_units, gives_up_node=True, caution=_CLONE_CAUTION)
     if layout.is_running_system:
         plan.steps.append(Step("stop the nodes, now and at every boot", _stop_nodes))
     disk_folders = {config: _find_node(layout, config) for config in layout.instances}
@@ -81,6 +89,33 @@ def plan_replacement(layout: Layout, choice: Choice) -> Plan | None:
         "nothing was deleted, and the old folders may have files of their own. If this machine still has the original's "
         f"name, change its host name or the name in {layout.config}, and restart the service"
     )
+    return plan
+
+
+def _plan_giving_up(layout: Layout, choice: Choice) -> Plan | None:
+    """Plan to set aside a locked folder that is in the way of the new main node. Return None if there is none.
+
+    The machine is no clone, so it keeps its host, and its further disks keep their nodes.
+    """
+    target = data_folder(choice.disk) if choice.disk else node_migration.configured_folder(layout, layout.config)
+    if not is_locked(target):
+        return None
+    if not choice.may_replace:
+        raise RefusedError(
+            f"{target} is locked, and may hold a node. Nothing was changed. To set it aside, repeat this command in a "
+            "terminal, or add --yes"
+        )
+    _check_drop_ins(layout)
+    plan = Plan(located=[MAIN], set_aside=[MAIN], gives_up_node=True, caution=_LOCKED_CAUTION)
+    for unit, folder in key_file.service_folders(layout).items():
+        if unit != MAIN and is_locked(folder):
+            plan.faults[unit] = ConfigError(describe_lock(folder))
+    plan.steps.append(_aside_step(target.resolve(), "the locked node"))
+    plan.steps.append(
+        Step("let the service start with a new node", partial(node_migration.forget_missing_node, layout))
+    )
+    _plan_new_folder(layout, choice, target.resolve(), [], plan)
+    plan.notes.append("nothing was deleted. If its pool still lists the former node, take it out with `ralnode forget`")
     return plan
 
 
@@ -155,9 +190,10 @@ def _plan_disk(layout: Layout, config: Path, folder: Path | None, plan: Plan) ->
         plan.notes.append(f"{unit} was set up by hand. To use it again, set it up anew once this machine has joined")
     else:
         place = configured if configured.is_mount() else configured.parent
-        plan.notes.append(
-            f"once this machine has joined, add its disk again: sudo ralnode disk add {shlex.quote(str(place))}"
-        )
+        words = ["disk", "add", str(place)]
+        if is_encrypted(configured):
+            words.append("--encrypt")
+        plan.notes.append(f"once this machine has joined, add its disk again: sudo ralnode {shlex.join(words)}")
 
 
 def _plan_host(layout: Layout, plan: Plan) -> None:
@@ -190,6 +226,8 @@ def _plan_new_folder(layout: Layout, choice: Choice, former: Path, disk_folders:
         raise LocalError(f"{point} is not mounted. Nothing was changed. Mount it, then run this again")
     if target not in (former, layout.state_dir(MAIN).resolve(), *disk_folders):
         check_no_other_files(target)
+    encrypt = node_migration.encryption_of_new_node(layout, choice, target)
+    encryption.plan_folder(layout, target, plan, encrypt=encrypt, is_set_aside=target in (former, *disk_folders))
     if target != configured:
         head = chosen_disk_comment(target) if choice.disk else ""
         write = partial(write_settings, layout, {DATA_DIR: str(target)}, head)

@@ -27,7 +27,7 @@ from ralnode.api.files import atomic_write, sync_folder
 from ralnode.api.limits import MIB
 from ralnode.api.quantities import format_size
 from ralnode.cli.context import load_plugins
-from ralnode.identity import data_dir_record
+from ralnode.identity import data_dir_record, fscrypt
 from ralnode.identity.data_dir import LOCK_FILE, RESERVE_FILE
 from ralnode.identity.identity import KEY_FILE, open_identity, stored_id
 from ralnode.identity.move_marker import PENDING_KEY_FILE, MoveMarker, has_moved_to, locate, node_id, read_marker
@@ -50,11 +50,12 @@ _NODE_ENTRIES: Final = (
 Any other entry may be the user's own file, so it stops the move unless a plugin declares it in `Provider.data_files`.
 """
 _TEMPORARY_PREFIX: Final = ".ralnode-"
+_HOW_TO_ENCRYPT: Final = "To encrypt the service's new data_dir: sudo ralnode install --encrypt"
 _MARGIN_BYTES: Final = 16 * MIB
 """The extra space that the target needs for file system metadata, and for the node to open its databases."""
 
 
-def move_node(source: Path, target: Path, service: Owner | None = None) -> None:
+def move_node(source: Path, target: Path, service: Owner | None = None, *, may_decrypt: bool = False) -> None:
     """Move the node of `source` to `target`, and give it to the `service` account if one is named.
 
     Equal folders only change the owner. Raises as `check_move`, UnavailableError if the node runs, and LocalError.
@@ -70,7 +71,7 @@ def move_node(source: Path, target: Path, service: Owner | None = None) -> None:
             if locate(found) != found:
                 raise UnavailableError(f"another command has just moved the node in {found}. Nothing was changed")
             _finish(found, owner)
-            check_move(found, target)
+            check_move(found, target, may_decrypt=may_decrypt)
             if found == target:
                 _change_owner(target, owner)
                 return
@@ -85,10 +86,10 @@ def move_node(source: Path, target: Path, service: Owner | None = None) -> None:
         ) from error
 
 
-def check_move(source: Path, target: Path) -> None:
+def check_move(source: Path, target: Path, *, may_decrypt: bool = False) -> None:
     """Raise RefusedError if `source` holds more than a node, or `target` is taken, unsuitable or too small.
 
-    Both paths are resolved.
+    Both paths are resolved. A plain folder is unsuitable for an encrypted node, unless `may_decrypt` is set.
     """
     _check_only_node(source)
     files = [path for path in _walk(source) if path.is_file()]
@@ -97,11 +98,21 @@ def check_move(source: Path, target: Path) -> None:
     if target.is_relative_to(source) or source.is_relative_to(target):
         raise RefusedError(f"cannot move the node from {source} to {target}: one is inside the other. Choose another")
     _check_target(source, target)
+    if fscrypt.is_encrypted(source) and not may_decrypt and not _has_begun(source, target):
+        fscrypt.refuse_plain_target(target, _HOW_TO_ENCRYPT)
     disk = next(each for each in (target, *target.parents) if each.exists())
     if disk.stat().st_dev != source.stat().st_dev:
         _check_space(files, target, disk)
         if os.access(disk, os.W_OK) and (flaw := find_flaw(disk)):
             raise RefusedError(f"cannot move the node to {target}: it is {flaw.found}. To fix this, {flaw.remedy}")
+
+
+def describe_plain_remains(source: Path) -> str:
+    """Return the warning for a node that moves from a plain folder into an encrypted one."""
+    return (
+        f"the disk of {source} keeps a readable copy of the node's files and of the pool's secret, until all of that "
+        "disk is overwritten"
+    )
 
 
 def check_stopped(folder: Path) -> None:
@@ -146,15 +157,22 @@ def _check_only_node(folder: Path) -> None:
 
 def _check_target(source: Path, target: Path) -> None:
     """Raise RefusedError unless `target` is missing, empty, or left from an interrupted move of the same node."""
-    marker = read_marker(target)
-    if not target.exists() or (marker and marker.is_incoming and marker.node == node_id(source)):
+    fscrypt.refuse_if_locked(target)
+    if not target.exists() or _has_begun(source, target):
         return
+    marker = read_marker(target)
     has_key = (target / KEY_FILE).exists() and (marker is None or marker.is_incoming)
     if has_key or _entries(target):
         raise RefusedError(
             f"cannot move the node from {source} to {target}: it {'holds another node' if has_key else 'is not empty'}. "
             "Nothing was changed. Choose an empty folder"
         )
+
+
+def _has_begun(source: Path, target: Path) -> bool:
+    """Tell whether an interrupted move has marked `target` for the node of `source`."""
+    marker = read_marker(target)
+    return marker is not None and marker.is_incoming and marker.node == node_id(source)
 
 
 def _check_space(files: list[Path], target: Path, disk: Path) -> None:
@@ -210,7 +228,12 @@ def _copy_tree(source: Path, target: Path) -> None:
 
 
 def _can_link(source: Path, target: Path) -> bool:
-    """Tell whether hard links from `source` into `target` work, by making one."""
+    """Tell whether hard links from `source` into `target` work, by making one.
+
+    The kernel also links an encrypted file into a plain folder, where nobody could read it after the next boot.
+    """
+    if fscrypt.policy_of(source) != fscrypt.policy_of(target):
+        return False
     probe = target / "link-probe"
     try:
         os.link(source / LOCK_FILE, probe, follow_symlinks=False)

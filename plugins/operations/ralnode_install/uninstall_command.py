@@ -4,6 +4,7 @@ uninstall_steps.py.
 
 from __future__ import annotations
 
+import os
 import platform
 import sys
 from collections.abc import Callable
@@ -41,8 +42,8 @@ def command(
     ] = Path("/"),
 ) -> None:
     """Stops the nodes on this machine and removes the program. --purge-data also deletes blocks, keys and configuration. It
-    first says how many files only this machine has, and asks for the machine's name. The user ralnode is kept, since files on
-    other disks may belong to it.
+    first says how many files only this machine has, and asks for the machine's name. The user ralnode and the key of
+    encrypted disks are kept, since other disks may need them.
 
     \b
     Examples:
@@ -61,11 +62,15 @@ def command(
     kept = kept_folders(layout, purge_data=purge_data)
     is_json = global_options(ctx).json
     reports = carry_out_and_print(uninstall_steps(layout, purge_data=purge_data), dry_run=dry_run, is_json=is_json)
+    key_files = [layout.disk_key.resolve()] if os.path.lexists(layout.disk_key) else []
     if is_json:
-        show_json({"steps": reports, "stays": [str(each) for each in kept]})
-    elif kept:
+        show_json({"steps": reports, "stays": [str(each) for each in (*kept, *key_files)]})
+        return
+    if kept:
         then = "delete it yourself if you want" if purge_data else "ralnode install will use it again"
         typer.echo(f"kept: {clean(', '.join(map(str, kept)))}; {then}")
+    for file in key_files:
+        typer.echo(f"kept: the disk key in {clean(str(file))}; delete it yourself once no encrypted disk needs it")
 
 
 def _warn_and_confirm(layout: Layout, confirm: str | None, *, dry_run: bool) -> None:

@@ -12,6 +12,7 @@ import typer
 
 from ralnode.api import LocalError, RefusedError
 from ralnode.cli import system
+from ralnode.identity.fscrypt import is_locked
 from ralnode.identity.move_marker import is_occupied
 from ralnode.internal.system import data_folder_dropin, units
 from ralnode.internal.system.access import configured_path, read_acl_grants
@@ -101,13 +102,13 @@ def _folder(folder: Path) -> Step:
 
 def purged_folders(layout: Layout) -> list[Path]:
     """List the folders that `--purge-data` deletes: the service's own folders, and the data folders that `ralnode disk
-    add` and `install --disk` have made.
+    add` and `install --disk` have made. A locked folder is kept, since nothing shows what it holds.
     """
     configs = layout.disk_configs
     main = configured_path(layout.config, "data_dir")
     if main and chosen_disk_comment(main).encode() in layout.config.read_bytes():
         configs.append(layout.config)
-    disks = _data_dirs(layout, configs)
+    disks = [folder for folder in _data_dirs(layout, configs) if not is_locked(folder)]
     own = [folder for folder in disks if folder.name == USER and is_occupied(folder) and not folder.is_mount()]
     return [folder for folder in dict.fromkeys((*own, *layout.data_dirs, layout.config_dir)) if folder.exists()]
 

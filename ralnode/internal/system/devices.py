@@ -29,6 +29,8 @@ class Mount:
     point: Path
     disks: frozenset[str]
     """The disks' kernel names, such as `sda`. Without a block device, this names the file system or the ZFS pool."""
+    source: str = ""
+    """What is mounted, such as `/dev/sda1`."""
 
 
 def mount_of(folder: Path) -> Mount:
@@ -48,7 +50,7 @@ def mount_of(folder: Path) -> Mount:
     # The mount names only one of the devices of a btrfs.
     in_btrfs = next(SYSFS.glob(f"fs/btrfs/*/devices/{entry.resolve().name}"), None)
     members = list(in_btrfs.parent.iterdir()) if in_btrfs else [entry]
-    return Mount(Path(row["target"]), frozenset().union(*map(disks_below, members)))
+    return Mount(Path(row["target"]), frozenset().union(*map(disks_below, members)), source)
 
 
 def entry_of(name: str) -> Path:

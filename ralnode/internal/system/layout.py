@@ -90,6 +90,11 @@ class Layout:
         """Return the folder whose record names the node in /var/lib/ralnode, in case a mount hides that node."""
         return self.at("/var/lib/ralnode.record")
 
+    @property
+    def disk_key(self) -> Path:
+        """Return the file with the key of the encrypted disks, or the link to it. No purge deletes its folder."""
+        return self.at("/var/lib/ralnode.key")
+
     def smart_report(self, config: Path) -> Path:
         """Return the report on the health of the disks of the node with this configuration."""
         return self.smart_dir / f"{self.unit_of(config)}.json"

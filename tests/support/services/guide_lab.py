@@ -102,8 +102,11 @@ class Lab:
         return output
 
 
-def run_in_terminal(arguments: list[str]) -> tuple[int, str]:
-    """Run a program, answer its questions, and return its exit code and the text that stays on the screen."""
+def run_in_terminal(arguments: list[str], answers=ANSWERS) -> tuple[int, str]:
+    """Run a program, answer its questions, and return its exit code and the text that stays on the screen.
+
+    An answer may be a function of all that the program has printed.
+    """
     keyboard, terminal = os.openpty()
     termios.tcsetwinsize(terminal, (50, 120))
     environ = {"PATH": os.environ["PATH"], "TERM": "xterm"}
@@ -115,11 +118,12 @@ def run_in_terminal(arguments: list[str]) -> tuple[int, str]:
         with suppress(OSError):  # Linux reports the end of a terminal's output as EIO
             while select.select([keyboard], [], [], PATIENCE_SECONDS)[0]:
                 received += os.read(keyboard, 65536)
-                for question, answer in ANSWERS.items():
+                for question, answer in answers.items():
                     # A question is followed by silence. The pause also lets the program turn the echo off.
                     is_asked = re.search(question, received.decode(errors="replace"))
                     if is_asked and not select.select([keyboard], [], [], 0.3)[0]:
-                        os.write(keyboard, f"{answer}\n".encode())
+                        line = answer(received.decode(errors="replace")) if callable(answer) else answer
+                        os.write(keyboard, f"{line}\n".encode())
             process.kill()
     os.close(keyboard)
     return process.returncode, render_screen(received.decode())

@@ -1,0 +1,454 @@
+"""Encrypted data folders, on real ext4 disks. tests/support/services/encryption_lab.py adds systemd and its sandbox."""
+
+import io
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+from command_line.cli_process import CliNode
+from disks.loose_disk import LooseDisk
+from pools.spawned_node import SOURCE
+
+from ralnode.api import ConfigError, LocalError
+from ralnode.api.checks import Level
+from ralnode.cli.main import main
+from ralnode.identity import fscrypt
+from ralnode.identity.data_dir import DataDir
+from ralnode.identity.data_dir_record import DataDirRecord
+from ralnode.identity.identity import open_identity, stored_id
+from ralnode.identity.move_marker import is_occupied, locate
+from ralnode.internal.system.disk_key import DiskKey, read_key_file
+from ralnode_doctor.encryption import check_key_file
+from ralnode_install import command, node_migration, service_rights, uninstall_command
+from ralnode_install.encryption import boot, commands, key_file, prompts, steps
+from ralnode_install.plan import carry_out
+
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="only root may encrypt a folder")]
+PAPER = DiskKey(b"0123456789abcdef")
+OTHER_PAPER = DiskKey(b"fedcba9876543210")
+FORMAT_PAGE = Path(__file__).parents[3] / "ralnode/docs/format.md"
+
+
+class Terminal(io.StringIO):
+    def isatty(self):
+        return True
+
+
+class Machine:
+    """A tree whose /var/lib and /mnt/one are disks of their own, and the commands that work on it."""
+
+    def __init__(self, layout, stack, monkeypatch, capsys):
+        self.layout = layout
+        self._stack = stack
+        self._monkeypatch = monkeypatch
+        self._capsys = capsys
+        self.plug("/var/lib")
+        self.disk = self.plug("/mnt/one")
+        self.place = self.disk.point
+        self.folder = self.place / "ralnode"
+        self.key_file = layout.disk_key
+
+    def plug(self, point, **options):
+        disk = self._stack.enter_context(LooseDisk(**options))
+        disk.mount(self.layout.at(point))
+        return disk
+
+    def attempt(self, *words, typed=None, piped=""):
+        """Run a command. With `typed`, it has a terminal, on which the owner types these lines."""
+        stdin = io.TextIOWrapper(io.BytesIO(piped.encode()))
+        if typed is not None:
+            stdin = Terminal("".join(f"{line}\n" for line in typed))
+        self._monkeypatch.setattr(sys, "stdin", stdin)
+        self._monkeypatch.setattr(prompts, "has_terminal", lambda: typed is not None)
+        code = main(list(map(str, words)))
+        return code, " ".join("".join(self._capsys.readouterr()).split())
+
+    def run(self, *words, **options):
+        code, output = self.attempt(*words, **options)
+        assert code == 0, output
+        return output
+
+    def refusal(self, *words, **options):
+        before = self.listing()
+        code, output = self.attempt(*words, **options)
+        assert code, output
+        assert self.listing() == before
+        return output
+
+    def listing(self):
+        return sorted(self.layout.root.rglob("*"))
+
+    def install(self, *options, **answers):
+        return self.run("install", "--disk", self.place, *options, **answers)
+
+    def with_node(self, *, encrypt=True):
+        """Install with the key `PAPER` or without encryption, let a node run once, and return its id."""
+        self.install(*(["--encrypt"] if encrypt else []), typed=[PAPER.encode()])
+        node = open_identity(self.folder).id
+        for path in self.folder.iterdir():
+            os.chown(path, 990, 990)
+        node_migration.record_node(self.layout, "ralnode", self.folder)
+        return node
+
+    def remount(self, disk=None):
+        disk = disk or self.disk
+        point = disk.point
+        disk.unmount()
+        disk.mount(point)
+
+    def boot(self):
+        boot.main(self.layout.config, self.layout)
+
+    def set_data_dir(self, folder):
+        self.layout.config.write_text(f'[node]\ndata_dir = "{folder}"\n')
+
+    def key_findings(self):
+        return list(check_key_file(self.layout))
+
+
+@pytest.fixture
+def machine(layout, program, monkeypatch, capsys):
+    if not steps.KERNEL_FEATURE.exists():
+        pytest.skip("this kernel cannot encrypt folders on ext4")
+    for module in (command, commands, uninstall_command):
+        monkeypatch.setattr(module, "Layout", lambda *_: layout)
+    monkeypatch.setattr(command, "this_program", lambda: program)
+    monkeypatch.setattr(command, "check_upgrade", lambda *_: [])
+    monkeypatch.setattr(command, "unreadable_notes", lambda _: [])
+    monkeypatch.setattr(service_rights, "entry_commands", lambda *_: [])  # pytest's folders are closed to others
+    monkeypatch.setattr(key_file, "TEMPORARY", (layout.at("/tmp"),))
+    monkeypatch.setattr(boot, "STICK_SECONDS_MAX", 0)
+    with ExitStack() as stack:
+        yield Machine(layout, stack, monkeypatch, capsys)
+
+
+def follow(remedy, machine, **answers):
+    """Type the commands of a remedy."""
+    for line in remedy[remedy.index("sudo ") :].split(". ")[0].split(" && "):
+        words = line.split()[1:]
+        if words[0] == "ralnode":
+            machine.run(*words[1:], **answers)
+        else:
+            subprocess.run(words, check=True, env={"PATH": f"{os.environ['PATH']}:/usr/sbin"})
+
+
+def test_a_used_disk_shows_nothing_and_the_paper_alone_opens_it(machine, tmp_path):
+    machine.install("--encrypt", typed=[PAPER.encode()])
+    content = b"Nobody outside the house may read this line.\n"
+    (tmp_path / "tax-return.txt").write_bytes(content * 50_000)
+    with tempfile.TemporaryDirectory(prefix="ral-", dir="/tmp") as home:
+        Path(home, "data").symlink_to(machine.folder)
+        node = CliNode(SOURCE, Path(home), "--capacity", "100MB", env={"RALNODE_DISK_FLOOR": "16MiB"}).start()
+        try:
+            machine.run("--socket", node.socket, "add", tmp_path / "tax-return.txt")
+            assert [each["is_encrypted"] for each in node.ask("nodes")["nodes"]] == [True]
+        finally:
+            node.end()
+    secrets = [(machine.folder / name).read_bytes() for name in ("cluster.secret", "identity.key")]
+    control = b"This line lies beside the encrypted folder."
+    (machine.place / "plain").write_bytes(control)
+    machine.remount()
+    needles = [content, b"tax-return", b"names.db", *secrets, PAPER.secret, PAPER.encode().encode(), control]
+    assert machine.disk.find(needles) == {control}
+
+    page = FORMAT_PAGE.read_text()
+    unlock, read = (re.search(rf"```{kind}\n(.*?)```", page, re.DOTALL)[1] for kind in ("py", "python"))
+    for key, says in ((OTHER_PAPER, "not the key"), (PAPER, "unlocked")):
+        line = [sys.executable, "-c", unlock, machine.folder]
+        assert says in subprocess.run(line, input=key.encode(), capture_output=True, text=True, check=True).stdout
+    subprocess.run([sys.executable, "-c", read, tmp_path / "out", machine.folder], check=True)
+    assert (tmp_path / "out/tax-return.txt").read_bytes() == content * 50_000
+
+
+def test_a_new_key_must_be_typed_back_before_anything_is_written(machine, monkeypatch):
+    assert "add --yes" in machine.refusal("install", "--disk", machine.place, "--encrypt")
+    monkeypatch.setattr(prompts.secrets, "token_bytes", lambda _: PAPER.secret)
+    mistyped = PAPER.encode().replace("3031", "3013")
+    wrong_answers = ["", mistyped, OTHER_PAPER.encode(), ""]
+    assert "has a typo" in machine.refusal("install", "--disk", machine.place, "--encrypt", typed=wrong_answers)
+    output = machine.install("--encrypt", typed=[*wrong_answers, PAPER.encode()])
+    assert PAPER.encode() in output and "stolen" in output
+    assert PAPER.opens(machine.folder)
+    assert machine.key_file.stat().st_mode & 0o777 == 0o600
+    assert machine.run("disk", "key") == PAPER.encode()
+
+
+@pytest.mark.parametrize("form", [[], ["--json"]])
+def test_a_script_never_prints_the_key(machine, form):
+    output = machine.run(*form, "install", "--disk", machine.place, "--encrypt", "--yes")
+    assert read_key_file(machine.key_file).encode()[:9] not in output
+    assert "sudo ralnode disk key" in output
+
+
+def test_a_dry_run_asks_nothing_and_changes_nothing(machine):
+    before = machine.listing()
+    assert f"would encrypt {machine.folder}" in machine.install("--encrypt", "--dry-run")
+    assert machine.listing() == before
+
+
+@pytest.mark.parametrize("step_count", range(1, 9))
+def test_repeating_an_interrupted_install_finishes_it_with_the_same_key(machine, monkeypatch, step_count):
+    def interrupted(steps, *, dry_run):
+        yield from (report for _, report in zip(range(step_count), carry_out(steps, dry_run=dry_run), strict=False))
+        raise KeyboardInterrupt
+
+    with monkeypatch.context() as patch:
+        patch.setattr(command, "carry_out", interrupted)
+        assert machine.attempt("install", "--disk", machine.place, "--encrypt", "--yes")[0] == 130
+    saved = read_key_file(machine.key_file)
+    machine.remount()
+    machine.install("--encrypt", "--yes")
+    key = read_key_file(machine.key_file)
+    assert saved in (None, key) and key.opens(machine.folder)
+    assert machine.folder.stat().st_uid == 990
+
+
+def test_a_folder_that_was_prepared_without_encryption_is_encrypted_while_it_has_no_node(machine):
+    machine.install()
+    (machine.folder / "node.json").write_text('{"capacity_bytes": 100000000}')
+    machine.install("--encrypt", "--yes")
+    assert fscrypt.is_encrypted(machine.folder) and machine.folder.stat().st_uid == 990
+
+
+def test_the_feature_is_turned_on_only_after_a_question_and_its_remedy_works(machine):
+    disk = machine.plug("/mnt/two", allows_encryption=False)
+    install = ("install", "--disk", disk.point, "--encrypt")
+    assert "feature `encrypt`" in machine.refusal(*install, typed=["n"])
+    code, output = machine.attempt(*install, "--yes")
+    if code:  # this kernel lets no program write to a mounted disk
+        assert not (disk.point / "ralnode").exists()
+        follow(output[output.index("Run this") :], machine)
+        machine.run(*install, "--yes")
+    assert fscrypt.is_encrypted(disk.point / "ralnode")
+
+
+def test_places_that_would_expose_or_lose_the_key_are_refused(machine):
+    stick = machine.plug("/media/stick").point
+    machine.layout.at("/tmp").mkdir()
+    machine.layout.state_dir("ralnode").mkdir()
+    (stick / "open.key").write_bytes(PAPER.file_content())
+    (stick / "open.key").chmod(0o644)
+    (stick / "letter").write_text("Dear Anna")
+    refusals = {
+        machine.place / "key": "on the same disk",
+        machine.layout.at("/tmp/key"): "temporary",
+        machine.layout.state_dir("ralnode") / "disk.key": "in its backups",
+        stick: "name of a file",
+        stick / "no/key": "there is no folder",
+        stick / "open.key": "chmod 600",
+        stick / "letter": "holds no valid key",
+    }
+    install = ("install", "--disk", machine.place, "--same-disk", "--yes")
+    for file, reason in refusals.items():
+        assert reason in machine.refusal(*install, "--encrypt", "--key-file", file)
+    assert "needs --encrypt" in machine.refusal(*install, "--key-file", stick / "key")
+    assert (stick / "letter").read_text() == "Dear Anna"
+    beside_the_key = machine.layout.at("/var/lib/data")
+    beside_the_key.mkdir()
+    assert "on the same disk" in machine.refusal(
+        "install", "--disk", beside_the_key, "--same-disk", "--encrypt", "--yes"
+    )
+
+
+def test_folders_that_cannot_be_encrypted_are_refused(machine, monkeypatch):
+    assert "--disk" in machine.refusal("install", "--encrypt", "--yes")
+    with monkeypatch.context() as patch:
+        patch.setattr(steps, "file_system_type", lambda _: "xfs")
+        assert "#other-file-systems" in machine.refusal("install", "--disk", machine.place, "--encrypt", "--yes")
+    machine.with_node(encrypt=False)
+    assert "has a node already" in machine.refusal("install", "--disk", machine.place, "--encrypt", "--yes")
+
+
+def test_a_key_on_a_stick_is_never_saved_in_the_sticks_bare_mount_point(machine):
+    stick = machine.plug("/media/stick")
+    file = stick.point / "key"
+    machine.install("--encrypt", "--key-file", file, typed=[PAPER.encode()])
+    machine.remount()
+    machine.boot()
+    assert not fscrypt.is_locked(machine.folder)
+    assert "one key" in machine.refusal("disk", "unlock", "--key-file", stick.point / "second")
+    stick.unmount()
+    machine.remount()
+    with pytest.raises(SystemExit, match="is missing"):
+        machine.boot()
+    assert "mount the disk that has that file" in machine.run("disk", "unlock", piped=PAPER.encode())
+    assert not fscrypt.is_locked(machine.folder) and not file.exists()
+
+
+def test_a_locked_folder_is_taken_for_nothing_else_and_gets_no_neighbour(machine, tmp_path):
+    machine.with_node()
+    machine.key_file.unlink()
+    machine.remount()
+    folder = machine.folder
+    assert is_occupied(folder)
+    record = DataDirRecord(folder, machine.layout.state_dir("ralnode"))
+    for look in (record.check, DataDir(folder).__enter__, lambda: locate(folder), lambda: stored_id(folder)):
+        with pytest.raises(ConfigError, match="encrypted and locked"):
+            look()
+    lines = [
+        ("install", "--disk", machine.place),
+        ("install", "--disk", machine.place, "--encrypt", "--yes"),
+        ("install", "--from", folder),
+        ("move-data", folder, tmp_path / "elsewhere"),
+        ("backup", "--data", folder, "-o", tmp_path),
+        ("disk", "unlock"),
+    ]
+    for line in lines:
+        assert "sudo ralnode disk unlock" in machine.refusal(*line, typed=[""]), line
+    line = [*SOURCE, "run", "--data", folder]
+    started = subprocess.run(line, env={"HOME": tmp_path}, capture_output=True, text=True, check=False)
+    assert started.returncode == 78 and "encrypted and locked" in started.stderr
+
+
+def test_a_new_system_takes_the_node_over_with_the_paper(machine):
+    node = machine.with_node()
+    machine.key_file.unlink()
+    for folder in (machine.layout.config_dir, machine.layout.state_dir("ralnode")):
+        shutil.rmtree(folder)
+    machine.remount()
+    assert "belongs to another disk" in machine.install(typed=[OTHER_PAPER.encode(), PAPER.encode().upper()])
+    machine.remount()
+    machine.boot()
+    assert stored_id(machine.folder) == node
+
+
+@pytest.mark.parametrize("content", [None, OTHER_PAPER.file_content(), b"garbled"], ids=["lost", "wrong", "damaged"])
+def test_doctor_finds_a_bad_key_file_of_an_unlocked_disk_and_its_remedy_works(machine, content):
+    machine.with_node()
+    assert [each.level for each in machine.key_findings()] == [Level.OK]
+    if content is None:
+        machine.key_file.unlink()
+    else:
+        machine.key_file.write_bytes(content)
+        assert "after each boot" in machine.run("disk", "unlock", piped=PAPER.encode())
+        assert machine.key_file.read_bytes() == content
+    (finding,) = machine.key_findings()
+    assert finding.level is Level.BAD
+    follow(finding.remedy, machine, typed=[PAPER.encode()])
+    assert [each.level for each in machine.key_findings()] == [Level.OK]
+
+
+def test_a_piped_key_that_is_wrong_is_refused_and_not_saved(machine):
+    machine.with_node()
+    machine.key_file.unlink()
+    machine.remount()
+    for text, reason in (("", "needs its key"), (OTHER_PAPER.encode(), "not the key"), (PAPER.encode()[1:], "has 39")):
+        assert reason in machine.refusal("disk", "unlock", piped=text)
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+def test_without_its_key_a_node_is_given_up_whole_and_its_successor_is_encrypted(machine, monkeypatch, is_interrupted):
+    node = machine.with_node()
+    machine.key_file.unlink()
+    machine.remount()
+    assert "--yes" in machine.refusal("install", "--new-node")
+    if is_interrupted:
+        with monkeypatch.context() as patch:
+            patch.setattr(node_migration, "forget_missing_node", lambda _: sys.exit(1))
+            with pytest.raises(SystemExit):
+                machine.attempt("install", "--new-node", "--yes")
+    machine.run("install", "--new-node", "--yes")
+    assert read_key_file(machine.key_file).opens(machine.folder)
+    (former,) = machine.place.glob("old-ralnode-*")
+    machine.run("disk", "unlock", former, piped=PAPER.encode())
+    assert stored_id(former) == node
+
+
+def test_a_new_node_leaves_the_encryption_only_on_request(machine):
+    machine.with_node()
+    machine.run("install", "--new-node", "--yes")
+    assert PAPER.opens(machine.folder) and stored_id(machine.folder) is None
+    open_identity(machine.folder)
+    machine.run("install", "--new-node", "--no-encrypt", "--yes")
+    assert not fscrypt.is_encrypted(machine.folder)
+
+
+def test_a_move_into_a_plain_folder_needs_its_flag_and_links_nothing(machine):
+    node = machine.with_node()
+    (machine.folder / "files.db").write_text("readable after a reboot")
+    plain = machine.place / "plain"
+    assert "--no-encrypt" in machine.attempt("move-data", machine.folder, plain)[1]
+    assert not plain.exists()
+    machine.run("move-data", machine.folder, plain, "--no-encrypt")
+    machine.remount()
+    assert stored_id(plain) == node
+    assert (plain / "files.db").read_text() == "readable after a reboot"
+
+
+@pytest.mark.parametrize("flag", ["--encrypt", "--no-encrypt"])
+def test_install_moves_an_encrypted_node_only_as_it_is_told(machine, flag):
+    node = machine.with_node()
+    assert "only a move" in machine.refusal("install", "--no-encrypt")
+    target = machine.plug("/mnt/two").point / "ralnode"
+    machine.set_data_dir(target)
+    machine.remount()
+    assert "--no-encrypt" in machine.attempt("install")[1] and not target.exists()
+    machine.run("install", flag)
+    assert stored_id(target) == node
+    assert PAPER.opens(target) == (flag == "--encrypt")
+
+
+def test_a_plain_node_moves_into_encryption_only_on_another_disk(machine):
+    node = machine.with_node(encrypt=False)
+    machine.set_data_dir(machine.place / "secret")
+    assert "readable copy" in machine.refusal("install", "--encrypt", "--yes")
+    disk = machine.plug("/mnt/two")
+    target = disk.point / "ralnode"
+    machine.set_data_dir(target)
+    assert "until all of that disk is overwritten" in machine.run("install", "--encrypt", "--yes")
+    secret = (target / "cluster.secret").read_bytes()
+    machine.remount(disk)
+    assert not disk.find([secret])
+    machine.boot()
+    assert stored_id(target) == node
+
+
+def test_a_second_key_is_not_made_while_the_first_is_missing(machine):
+    machine.with_node()
+    machine.key_file.unlink()
+    further = machine.plug("/mnt/two").point / "ralnode"
+    (machine.layout.config_dir / "two.toml").write_text(f'[node]\ndata_dir = "{further}"\n')
+    open_identity(machine.layout.state_dir("ralnode@two"))
+    assert "First run: sudo ralnode disk unlock" in machine.refusal("install", "--encrypt", "--yes")
+
+
+def test_a_backup_has_no_key_and_is_restored_into_a_plain_folder_only_with_its_flag(machine, tmp_path):
+    node = machine.with_node()
+    backup = tmp_path / "backup.tar"
+    machine.run("backup", "--data", machine.folder, "-o", backup)
+    assert PAPER.encode().encode() not in backup.read_bytes() and PAPER.secret not in backup.read_bytes()
+    plain = machine.place / "plain"
+    assert "--no-encrypt" in machine.refusal("restore", backup, "--data", plain)
+    machine.run("restore", backup, "--data", plain, "--no-encrypt")
+    machine.run("restore", backup, "--data", machine.folder, "--force")
+    assert stored_id(plain) == stored_id(machine.folder) == node
+
+
+def test_a_purge_keeps_the_key_and_a_locked_folder(machine):
+    node = machine.with_node()
+    machine.remount()
+    config = machine.layout.config  # `uninstall` looks for data folders below the tree
+    config.write_text(config.read_text().replace(str(machine.layout.root), ""))
+    output = machine.run("uninstall", "--purge-data", "--confirm", os.uname().nodename)
+    assert f"kept: {machine.folder}" in output and f"kept: the disk key in {machine.key_file}" in output
+    unlocked = json.loads(machine.run("--json", "disk", "unlock", machine.place))
+    assert unlocked["folders"] == [str(machine.folder)]
+    assert stored_id(machine.folder) == node
+
+
+def test_a_key_file_that_appears_meanwhile_is_not_overwritten(machine, monkeypatch):
+    def write_first(descriptor):
+        machine.key_file.write_bytes(OTHER_PAPER.file_content())
+
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "fsync", write_first)
+        with pytest.raises(LocalError, match="File exists"):
+            key_file.save(machine.layout, machine.key_file, PAPER)
+    assert read_key_file(machine.key_file) == OTHER_PAPER

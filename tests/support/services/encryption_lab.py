@@ -1,0 +1,209 @@
+"""Encrypted disks on machines with a real systemd, where the nodes run in their sandbox.
+
+tests/system/systemd-test runs this file, which needs what guide_lab.py needs, and loop devices.
+"""
+
+import json
+import os
+import re
+import subprocess
+
+from disks.loose_disk import LooseDisk
+from waits import wait_for
+
+from services.guide_lab import PATIENCE_SECONDS, boot_lab, run_in_terminal
+
+MACHINES = NAS, ATTIC, CELLAR = ("nas", "attic", "cellar")
+DISK_BYTES = 3 << 30
+KEY_FILE = "/var/lib/ralnode.key"
+KEY = re.compile(r"(?:[0-9a-f]{4}-){9}[0-9a-f]{4}")
+NAME = "tax-return-of-the-family.txt"
+LINE = "Nobody outside the house may read this line."
+PASSWORD = "correct horse battery"
+
+
+class House:
+    """The machines, with shell commands that the owner types on them."""
+
+    def __init__(self, lab):
+        self._lab = lab
+
+    def attempt(self, machine, command, stdin=""):
+        line = [self._lab.entrance(machine), command]
+        done = subprocess.run(line, input=stdin, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+        return done.returncode, done.stdout
+
+    def run(self, machine, command, stdin=""):
+        code, output = self.attempt(machine, command, stdin)
+        assert code == 0, f"{machine}$ {command}\n{output}"
+        return output
+
+    def refusal(self, machine, command):
+        code, output = self.attempt(machine, command)
+        assert code, f"{machine}$ {command}\n{output}"
+        return " ".join(output.split())
+
+    def type(self, machine, command, answers):
+        code, screen = run_in_terminal([self._lab.entrance(machine), command], answers)
+        assert code == 0, f"{machine}$ {command}\n{screen}"
+        return screen
+
+    def plug(self, machine, disk, point):
+        node = f"/{point.replace('/', '-')}.device"
+        number = disk.device.stat().st_rdev
+        self.run(
+            machine,
+            f"sudo mknod {node} b {os.major(number)} {os.minor(number)} && sudo mkdir -p {point} && "
+            f"echo '{node} {point} ext4 nofail' | sudo tee -a /etc/fstab && sudo systemctl daemon-reload && sudo mount {point}",
+        )
+
+    def power(self, action, machine):
+        subprocess.run([self._lab.entrance(action), machine], check=True)
+
+    def wait_until(self, machine, command):
+        def explain():
+            return self.attempt(machine, f"{command}; sudo journalctl -u 'ralnode*' -n 30")[1]
+
+        wait_for(lambda: self.attempt(machine, command)[0] == 0, PATIENCE_SECONDS, command, explain=explain)
+
+    def wait_for_file(self, machine):
+        self.wait_until(machine, f"sudo ralnode cat papers/{NAME} | grep -cF '{LINE}' | grep -x 100000")
+
+    def disks(self, machine):
+        listed = json.loads(self.run(machine, "sudo ralnode --json disk list"))["disks"]
+        return [(disk["state"] == "locked", disk["is_running"], disk["is_encrypted"]) for disk in listed]
+
+
+def passed(words):
+    print(f"ok    {words}", flush=True)
+
+
+def set_up_first_machine(house, first, second):
+    """Install with a new key, store a file and a user, add a disk, and return the key."""
+    house.plug(NAS, first, "/mnt/one")
+    house.plug(NAS, second, "/mnt/two")
+    install = "sudo ./ralnode install --now --disk /mnt/one --encrypt"
+    assert "add --yes" in house.refusal(NAS, install)
+    assert house.run(NAS, "ls /mnt/one").split() == ["lost+found"]
+    answers = {r"for a new one: \Z": "", r"from your paper: \Z": lambda screen: KEY.search(screen)[0]}
+    screen = house.type(NAS, install, answers)
+    key = KEY.search(screen)[0]
+    assert "--disk /mnt/one --encrypt --join" in screen
+    assert house.run(NAS, "sudo ralnode disk key").strip() == key
+    house.run(NAS, "sudo ralnode disk add /mnt/two --encrypt")
+    house.run(NAS, f"mkdir papers && yes '{LINE}' | head -100000 >papers/{NAME}; sudo ralnode add papers --wait")
+    house.type(NAS, "sudo ralnode user add grandmother --admin", {r"(?i)password[^\n]*: ?\Z": PASSWORD})
+    assert house.disks(NAS) == [(False, True, True)] * 2
+    passed("the owner confirms one key on paper, and two encrypted disks store a file")
+    return key
+
+
+def check_reboot_and_lost_key_file(house, key):
+    house.power("reboot", NAS)
+    house.wait_for_file(NAS)
+    passed("the files are back after a reboot")
+    house.run(NAS, f"sudo rm {KEY_FILE}")
+    assert f"the key file {KEY_FILE} is missing" in house.refusal(NAS, "sudo ralnode doctor")
+    house.power("reboot", NAS)
+    house.wait_until(NAS, "systemctl is-failed ralnode && systemctl is-failed ralnode@two")
+    assert house.disks(NAS) == [(True, False, True)] * 2
+    for command in ("status", "install --now", "doctor", "disk add /mnt/two", "backup"):
+        assert "sudo ralnode disk unlock" in house.refusal(NAS, f"sudo ralnode {command}"), command
+    house.type(NAS, "sudo ralnode disk unlock", {r"to skip it: \Z": key.upper()})
+    house.wait_for_file(NAS)
+    assert house.disks(NAS) == [(False, True, True)] * 2
+    passed("doctor reports a lost key file, the locked disks say so, and `disk unlock` brings them back")
+
+
+def check_stick_and_shared_paper(house, key, disk, stick):
+    house.plug(CELLAR, disk, "/mnt/one")
+    house.plug(CELLAR, stick, "/media/stick")
+    code = json.loads(house.run(NAS, "sudo ralnode --json invite"))["code"]
+    install = f"sudo ./ralnode install --disk /mnt/one --encrypt --join {code}"
+    assert "on the same disk" in house.refusal(CELLAR, f"{install} --same-disk --key-file /mnt/one/key")
+    house.type(CELLAR, f"{install} --key-file /media/stick/key", {r"for a new one: \Z": key})
+    house.power("reboot", CELLAR)
+    house.wait_for_file(CELLAR)
+    house.run(CELLAR, "sudo umount /media/stick")
+    assert house.disks(CELLAR) == [(False, True, True)]
+    nodes = json.loads(house.run(NAS, "sudo ralnode --json nodes"))["nodes"]
+    assert [node["is_encrypted"] for node in nodes] == [True] * 3
+    passed("a second machine uses the same paper, and starts with its key on a stick")
+
+
+def check_key_stays_with_root(house, key):
+    house.run(NAS, "sudo ralnode backup -o backup.tar")
+    for machine in (NAS, CELLAR):
+        for form in (key, key.replace("-", "")[:32]):
+            assert form not in house.run(machine, "sudo journalctl --no-pager")
+            code, _ = house.attempt(machine, "sudo grep -rqaFf - /mnt /etc /var/log /home/owner", form)
+            assert code == 1
+    assert house.attempt(NAS, f"sudo -u ralnode cat {KEY_FILE}")[0]
+    passed("no log, backup, setting or data folder has the key")
+
+
+def check_raw_disks(house, key, disks):
+    needles = [LINE.encode(), NAME.encode(), b"grandmother", b"names.db", b"SQLite format", key.encode()]
+    needles.append(bytes.fromhex(key.replace("-", "")[:32]))
+    dumps = [house.run(NAS, f"sudo od -An -tx1 /mnt/one/ralnode/{name}") for name in ("cluster.secret", "identity.key")]
+    needles += map(bytes.fromhex, dumps)
+    control = b"This line lies beside the encrypted folder."
+    for point in ("/mnt/one", "/mnt/two"):
+        house.run(NAS, f"echo '{control.decode()}' | sudo tee {point}/plain && sudo sync -f {point}")
+    house.power("cut", NAS)
+    for disk in disks:
+        assert disk.find([*needles, control]) == {control}
+    passed("the raw disks show no content, name or secret")
+
+
+def check_new_system(house, key, disk):
+    house.plug(ATTIC, disk, "/mnt/old")
+    install = "sudo ./ralnode install --now --disk /mnt/old"
+    assert "is encrypted and locked" in house.refusal(ATTIC, install)
+    house.type(ATTIC, install, {r"to skip it: \Z": key})
+    house.wait_for_file(ATTIC)
+    house.power("reboot", ATTIC)
+    house.wait_for_file(ATTIC)
+    passed("a new system gets the files back from one disk and the paper")
+
+
+def check_giving_up_and_purging(house):
+    house.run(ATTIC, f"sudo rm {KEY_FILE}")
+    house.power("reboot", ATTIC)
+    house.wait_until(ATTIC, "systemctl is-failed ralnode")
+    count_files = "sudo find /mnt/old/{} -type f | wc -l"
+    file_count = house.run(ATTIC, count_files.format("ralnode"))
+    house.run(ATTIC, "sudo ralnode install --now --new-node --yes")
+    assert house.run(ATTIC, count_files.format("old-ralnode-*")) == file_count
+    assert house.disks(ATTIC) == [(False, True, True)]
+    assert KEY_FILE in house.run(ATTIC, "sudo ralnode uninstall --purge-data --confirm attic")
+    house.run(
+        ATTIC, f"sudo dpkg -i ralnode*.deb && sudo RALNODE_PURGE_DATA=yes dpkg --purge ralnode && test -f {KEY_FILE}"
+    )
+    passed("without the key, --new-node sets the disk aside and encrypts again; no purge deletes the key")
+
+
+def main():
+    if not os.access("/dev/loop-control", os.W_OK):
+        print("skipped: encrypted disks need loop devices")
+        raise SystemExit(77)
+    with (
+        LooseDisk(size_bytes=DISK_BYTES) as first,
+        LooseDisk(size_bytes=DISK_BYTES) as second,
+        LooseDisk(size_bytes=DISK_BYTES) as third,
+        LooseDisk() as stick,
+        boot_lab(MACHINES) as lab,
+    ):
+        house = House(lab)
+        key = set_up_first_machine(house, first, second)
+        check_reboot_and_lost_key_file(house, key)
+        check_stick_and_shared_paper(house, key, third, stick)
+        check_key_stays_with_root(house, key)
+        house.power("cut", CELLAR)
+        check_raw_disks(house, key, [first, second])
+        check_new_system(house, key, first)
+        check_giving_up_and_purging(house)
+
+
+if __name__ == "__main__":
+    main()
