@@ -39,6 +39,7 @@ _REASONS = re.compile(
 )
 _BUG = re.compile("Traceback|a bug|Fatal Python error")
 _REPAIR = r"rebuilt|reading all blocks again|started anew|rows were saved|(were|was) lost|list of files is missing"
+_FALSE_ALARM = "the table of names seemed damaged, but is good when read again"
 _SUSPICION = r"damaged|malformed|\. Stop the node and run"
 """No fault of the sweep damages anything. But to SQLite one read with EIO looks like damage, until it reads again."""
 
@@ -60,6 +61,7 @@ class Runner:
         shutil.copytree(self._node.data, self._stopped_folder)
         self._stopped_workload = self._workload
         self._node.warm_up()
+        self._chars_under_fault = 0
         self._timeout_seconds = _TIMEOUT_SECONDS
 
     def trace(self):
@@ -96,6 +98,7 @@ class Runner:
             has_struck = self._request_under_fault(case)
         if (case.call, case.scope) == ("sync", "disk"):  # the next process then finds what was never synced
             self._node.kill()
+        self._chars_under_fault = len(self._node.read_log())
         self._shim.lift()
         if has_struck:
             self._recover(case)
@@ -226,7 +229,12 @@ class Runner:
     def _check_messages(self, case):
         for error in self._errors:
             assert not isinstance(error, AssertionError), error
-        told = "\n".join([self._node.read_log(), *map(str, self._errors)])
+        log = self._node.read_log()
+        log_under_fault, later_log = log[: self._chars_under_fault], log[self._chars_under_fault :]
+        if case.error == "EIO":
+            # If the fault ends between a failed read and the check of the disk, the node sees a read that failed once.
+            later_log = later_log.replace(_FALSE_ALARM, "", 1)
+        told = "\n".join([log_under_fault + later_log, *map(str, self._errors)])
         assert not (found := _BUG.search(told)), f"it speaks of a bug: {_line_of(found)}"
         may_suspect = (case.call, case.error, case.scope) == ("read", "EIO", "once") or _is_damaged_segment(case)
         wrong_words = _REPAIR if may_suspect else f"{_REPAIR}|{_SUSPICION}"
