@@ -48,12 +48,16 @@ def policy_of(folder: Path) -> bytes:
     A folder that does not exist yet has the policy that it would inherit.
     """
     nearest = next(each for each in (folder, *folder.absolute().parents) if os.path.exists(each))  # noqa: PTH110  (never raises)
-    answer = bytearray(_POLICY_SIZE.pack(_POLICY.size) + bytes(_POLICY.size))
     try:
-        with _opened(nearest) as descriptor:
-            fcntl.ioctl(descriptor, _GET_POLICY, answer)
+        return _read_policy(nearest)
     except OSError:
         return b""
+
+
+def _read_policy(folder: Path) -> bytes:
+    answer = bytearray(_POLICY_SIZE.pack(_POLICY.size) + bytes(_POLICY.size))
+    with _opened(folder) as descriptor:
+        fcntl.ioctl(descriptor, _GET_POLICY, answer)
     return bytes(answer[_POLICY_SIZE.size :])
 
 
@@ -91,7 +95,8 @@ def is_locked(folder: Path) -> bool:
 def describe_lock(folder: Path) -> str:
     """Return the sentences that tell the owner what to do about a locked folder."""
     return (
-        f"{folder} is encrypted and locked. To unlock it: sudo ralnode disk unlock {shlex.quote(str(folder))}. "
+        f"{folder} is encrypted and locked. If its key file is on a stick, mount that. To unlock the folder: "
+        f"sudo ralnode disk unlock {shlex.quote(str(folder))}. "
         "If its key is lost, see: ralnode manual encryption#if-the-key-is-lost"
     )
 
@@ -111,14 +116,20 @@ def refuse_plain_target(target: Path, how_to_encrypt: str) -> None:
         )
 
 
+def refuse_encrypted_target(target: Path) -> None:
+    """Raise RefusedError if `--no-encrypt` cannot be honoured, because the folder that is to receive a node is encrypted."""
+    if is_encrypted(target):
+        raise RefusedError(
+            f"{target} is encrypted. Nothing was changed. Leave --no-encrypt out, or choose another folder"
+        )
+
+
 def allows_encryption(folder: Path) -> bool:
-    """Tell whether the file system of an existing folder has encryption turned on. Raises OSError."""
-    answer = bytearray(_POLICY_SIZE.pack(_POLICY.size) + bytes(_POLICY.size))
-    with _opened(folder) as descriptor:
-        try:
-            fcntl.ioctl(descriptor, _GET_POLICY, answer)
-        except OSError as error:
-            return error.errno == errno.ENODATA  # it could have a policy, but has none
+    """Tell whether the file system of an existing folder has encryption turned on."""
+    try:
+        _read_policy(folder)
+    except OSError as error:
+        return error.errno == errno.ENODATA  # it could have a policy, but has none
     return True
 
 

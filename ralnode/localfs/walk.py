@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import stat
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
@@ -24,6 +25,7 @@ from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, Item, Stamp
 from ralnode.localfs.pool_mounts import pool_mount_points
 from ralnode.localfs.posix_acl import plain_mode
 from ralnode.localfs.stamp_trust import FileSystems
+from ralnode.util import disk_key_file
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,6 +123,8 @@ class _Scan:
     file_systems: FileSystems = field(default_factory=FileSystems)
 
     def describe(self, local_path: bytes, path: tuple[bytes, ...], found: os.stat_result) -> Item:
+        if disk_key_file.may_be_key_file(found):
+            _refuse_disk_key(local_path)
         item = local_item(local_path, path, found)
         item.is_stamp_trusted = item.kind == FILE and self.file_systems.is_stamp_trusted(local_path, found)
         return item
@@ -190,6 +194,16 @@ class _Scan:
                 raise UsageError(f"its path is too long: more than {PATH_BYTES_MAX:,} bytes")
             if item.target and len(item.facts.target.encode()) > _TARGET_BYTES_MAX:
                 raise UsageError("the target of the link is too long")
+
+
+def _refuse_disk_key(local_path: bytes) -> None:
+    """Raise UsageError if a file holds a disk key. A file that cannot be read fails later, when it is added."""
+    with suppress(OSError), open(local_path, "rb") as file:  # noqa: PTH123 - bytes
+        if disk_key_file.is_key_file(file.fileno()):
+            raise UsageError(
+                f"cannot add {os.fsdecode(local_path)}: it is the key of encrypted disks, which must not be stored on "
+                "them. Nothing was added."
+            )
 
 
 def brief_reason(error: Exception, name: str) -> str:

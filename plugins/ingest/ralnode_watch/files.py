@@ -21,6 +21,7 @@ from ralnode.localfs.birth_time import birth_ns
 from ralnode.localfs.excludes import IGNORE_FILE
 from ralnode.localfs.model import FILE, SYMLINK, Item
 from ralnode.localfs.walk import local_item
+from ralnode.util import disk_key_file
 from ralnode.util.folders import is_within
 from ralnode_watch.events import add_watch
 from ralnode_watch.model import TOP
@@ -152,7 +153,8 @@ class DirectFiles:
     def describe(self, path: bytes, status: os.stat_result) -> tuple[Item, int]:
         place = self._prefix + path
         item = local_item(place, tuple(path.split(b"/")), status)
-        if item.kind == FILE and not self.privacy.includes_private_keys:
+        may_be_withheld = not self.privacy.includes_private_keys or disk_key_file.may_be_key_file(status)
+        if item.kind == FILE and may_be_withheld:
             item = replace(item, opener=partial(self._open_unless_key, place))
         return item, 0 if item.kind == SYMLINK else birth_ns(place)
 

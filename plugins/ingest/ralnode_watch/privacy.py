@@ -12,6 +12,7 @@ from typing import Final
 
 from ralnode.api import LocalError
 from ralnode.localfs.excludes import is_data_folder
+from ralnode.util import disk_key_file
 from ralnode_watch.model import Reason
 
 _KEY_NAMES: Final = (b".ssh", b".gnupg", b".netrc", b".pgpass")
@@ -47,9 +48,11 @@ class Privacy:
             )
 
     def check_content(self, descriptor: int) -> None:
-        """Withhold an open file that is a PEM key, unless everybody may read it. This reads from the disk, and may
-        raise OSError.
+        """Withhold an open file that is a PEM key, unless everybody may read it. A disk key is always withheld. This
+        reads from the disk, and may raise OSError.
         """
+        if disk_key_file.is_key_file(descriptor):
+            raise WithheldError(Reason.PRIVATE_KEY, "it is the key of encrypted disks, which is never stored")
         if self.includes_private_keys:
             return
         mode = os.fstat(descriptor).st_mode

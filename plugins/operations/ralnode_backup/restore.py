@@ -26,7 +26,7 @@ from ralnode.core.plugins.host import PluginSet
 from ralnode.core.plugins.selection import choose
 from ralnode.dag import cid
 from ralnode.identity import fscrypt
-from ralnode.identity.data_dir import LOCK_FILE, DataDir, Standing
+from ralnode.identity.data_dir import LOCK_FILE, NODE_FILE, DataDir, Standing, has_only_preset_capacity
 from ralnode.identity.identity import KEY_FILE, SECRET_BYTES, SECRET_FILE
 from ralnode.identity.join_source import find_join_code
 from ralnode.internal.offline_store import forget_replaced_node, open_offline_store
@@ -39,7 +39,7 @@ CONFIG_COPY: Final = "restored-ralnode.toml"
 configuration.
 """
 _HOW_TO_ENCRYPT: Final = (
-    "To restore it as the service, first give that an encrypted folder: sudo ralnode install --disk FOLDER --encrypt"
+    "First create an encrypted data folder for the service: sudo ralnode install --new-node --disk FOLDER --encrypt"
 )
 
 
@@ -73,9 +73,9 @@ async def restore(
     me = _identity_of(contents)
     _check_cluster(contents, config, environ)
     _check_storage(config, plugins)
-    if may_decrypt and fscrypt.is_encrypted(folder):
-        raise RefusedError(f"{folder} is encrypted; leave --no-encrypt out. Nothing was changed")
-    if contents.about.has_encrypted_disk and not may_decrypt:
+    if may_decrypt:
+        fscrypt.refuse_encrypted_target(folder)
+    elif contents.about.has_encrypted_disk:
         fscrypt.refuse_plain_target(folder, _HOW_TO_ENCRYPT)
     with DataDir(folder):
         key_file = next((name for name in (KEY_FILE, SECRET_FILE) if (folder / name).exists()), "")
@@ -84,7 +84,8 @@ async def restore(
                 f"there is already a node in {folder} ({key_file}). Nothing was changed. Choose another folder with --data; or use "
                 "--force: then that node is moved aside within the folder"
             )
-        moved_to = _move_aside(folder) if _entries(folder) else ""
+        is_only_prepared = _entries(folder) == [folder / NODE_FILE] and has_only_preset_capacity(folder)
+        moved_to = _move_aside(folder) if _entries(folder) and not is_only_prepared else ""
         _write_files(folder, contents)
     with DataDir(folder) as data:
         if data.standing() is not Standing.JOINING:

@@ -52,7 +52,7 @@ def command(
     ] = None,
     no_encrypt: Annotated[
         bool,
-        typer.Option("--no-encrypt", help="Let a node from an encrypted disk into a folder that is not encrypted."),
+        typer.Option("--no-encrypt", help="Allow restoring an encrypted node into a folder that is not encrypted."),
     ] = False,
 ) -> None:
     """The new machine takes the old one's place in the pool, and fetches its blocks from the others once it runs. Never

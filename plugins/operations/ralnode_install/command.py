@@ -137,8 +137,8 @@ def command(
         raise UsageError("--join needs a running systemd, and cannot be combined with --root. Nothing was changed")
     if disk and layout != Layout():
         raise UsageError("--disk cannot be combined with --root. Nothing was changed")
-    if layout != Layout():
-        refuse_given(ctx, "--encrypt", "--key-file", because="an image gets no node, and must not hold a key")
+    if layout != Layout() and (encrypt is not None or wanted_key_file):
+        raise UsageError("--encrypt, --no-encrypt and --key-file cannot be combined with --root. Nothing was changed")
     if new_node and layout != Layout() and is_occupied(layout.state_dir("ralnode")):
         raise UsageError(
             "--new-node cannot set the node of an image aside. Nothing was changed. Boot the copy, and run it there"

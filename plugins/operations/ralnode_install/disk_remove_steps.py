@@ -62,7 +62,8 @@ def plan_removing(disk: Disk, main: Disk, *, one_copy: bool, is_lost: bool) -> P
         plan.notes.append(f"{disk.folder} stays on the disk. It is encrypted, so do not give its key away with it")
     elif not is_lost:
         plan.notes.append(
-            f"{disk.folder} keeps the pool's secret and file names. Delete it before you give the disk away: "
+            f"{disk.folder} keeps the pool's secret and file names, and even deleted files stay readable until the "
+            "disk is overwritten. To delete the folder: "
             f"sudo rm -r {shlex.quote(str(disk.folder))}"
         )
     return plan

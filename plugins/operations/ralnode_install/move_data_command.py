@@ -13,7 +13,7 @@ from ralnode.cli.context import global_options
 from ralnode.cli.output import show
 from ralnode.cli.path_arguments import local_path
 from ralnode.cli.text import clean
-from ralnode.identity.fscrypt import is_encrypted
+from ralnode.identity.fscrypt import is_encrypted, refuse_encrypted_target
 
 
 def command(
@@ -38,8 +38,8 @@ def command(
     if global_options(ctx).node:
         raise RefusedError("a node is moved on its own machine; leave --node out")
     folder = target.absolute()
-    if no_encrypt and is_encrypted(folder):
-        raise RefusedError(f"{folder} is encrypted; leave --no-encrypt out. Nothing was changed")
+    if no_encrypt:
+        refuse_encrypted_target(folder)
     move_node(source, folder, may_decrypt=no_encrypt)
     if is_encrypted(folder) and not is_encrypted(source):
         typer.echo(f"! {clean(describe_plain_remains(source))}", err=True)

@@ -112,23 +112,33 @@ def _plan_unit(layout: Layout, config: Path, choice: Choice, plan: Plan) -> None
         plan.main_folder = target
     if found is None:
         if is_main:
-            encryption.plan_folder(layout, target, plan, encrypt=encryption_of_new_node(layout, choice, target))
+            plan_encryption_of_main_node(layout, choice, target, plan)
+        elif choice.encrypt:
+            encryption.plan_folder(layout, target, plan, encrypt=True)
         _plan_new_folder(layout, unit, target, plan)
     elif found != target or not _is_service_owned(layout, found):
         _plan_move(layout, unit, found, target, plan, encrypt=choice.encrypt)
 
 
-def encryption_of_new_node(layout: Layout, choice: Choice, target: Path) -> bool | None:
-    """Return whether a new main node in `target` is to be encrypted, or None if nothing speaks for either.
+def plan_encryption_of_main_node(
+    layout: Layout, choice: Choice, target: Path, plan: Plan, *, is_set_aside: bool = False
+) -> None:
+    """Plan whether a new main node in `target` is encrypted. `is_set_aside` says that the present folder gets renamed.
 
     A node that may take the place of an encrypted one is encrypted too, unless the owner says otherwise.
     """
-    if choice.encrypt is not None or not choice.is_new or encryption.is_state_folder(layout, target):
-        return choice.encrypt
     former = access.configured_path(layout.config, "data_dir") or target
-    if os.path.lexists(layout.disk_key) or is_encrypted(former) or is_encrypted(target):
-        return True
-    return None
+    may_follow_encrypted = os.path.lexists(layout.disk_key) or is_encrypted(former) or is_encrypted(target)
+    has_no_wish = choice.is_new and choice.encrypt is None
+    if not (has_no_wish and may_follow_encrypted) or encryption.is_state_folder(layout, target):
+        encryption.plan_folder(layout, target, plan, encrypt=choice.encrypt, is_set_aside=is_set_aside)
+        return
+    try:
+        encryption.plan_folder(layout, target, plan, encrypt=True, is_set_aside=is_set_aside)
+    except RefusedError as error:
+        raise RefusedError(
+            f"this machine uses encryption, so its new node would too. But {error}. To do without it, add --no-encrypt"
+        ) from None
 
 
 def _plan_location(layout: Layout, config: Path, choice: Choice, plan: Plan) -> tuple[Path, Path | None]:
@@ -361,10 +371,10 @@ def _plan_new_folder(layout: Layout, unit: str, target: Path, plan: Plan) -> Non
         check_reachable(layout, target)
         make_data_folder(target, account.owner(layout))
 
-    is_emptied = target in plan.to_encrypt  # that step also gives the folder to root
-    if not is_emptied and (target == layout.state_dir(unit).resolve() or _is_service_owned(layout, target)):
+    will_be_encrypted = target in plan.to_encrypt  # that step also gives the folder to root
+    if not will_be_encrypted and (target == layout.state_dir(unit).resolve() or _is_service_owned(layout, target)):
         return
-    if not is_emptied and target.exists() and any(path.name != "lost+found" for path in target.iterdir()):
+    if not will_be_encrypted and target.exists() and any(path.name != "lost+found" for path in target.iterdir()):
         plan.notes.append(f"{target} has other files, so it was not given to {unit}. Set data_dir to a folder in it")
     else:
         plan.steps.append(Step(f"create the data folder {target}", create))
@@ -375,7 +385,8 @@ def _plan_move(layout: Layout, unit: str, source: Path, target: Path, plan: Plan
     is_running = layout.is_running_system and f"{unit}.service" in node_units.running()
     if not (is_running and _is_service_owned(layout, source)):
         check_stopped(source)
-    check_move(source, target, may_decrypt=encrypt is not None)  # with True, the target is not encrypted yet
+    may_be_plain_now = encrypt is not None  # with --encrypt, a step encrypts the target before the move
+    check_move(source, target, may_decrypt=may_be_plain_now)
     if source != target:
         encryption.plan_move(layout, source, target, plan, encrypt=encrypt)
 

@@ -37,7 +37,6 @@ from ralnode_install.config_editor import chosen_disk_comment, write_settings
 from ralnode_install.disk_checks import check_disk, check_no_other_files, data_folder
 from ralnode_install.disks import MAIN
 from ralnode_install.encryption import key_file
-from ralnode_install.encryption import steps as encryption
 from ralnode_install.node_migration import Choice
 from ralnode_install.plan import Plan
 from ralnode_install.relocation import check_stopped, make_data_folder
@@ -226,8 +225,8 @@ def _plan_new_folder(layout: Layout, choice: Choice, former: Path, disk_folders:
         raise LocalError(f"{point} is not mounted. Nothing was changed. Mount it, then run this again")
     if target not in (former, layout.state_dir(MAIN).resolve(), *disk_folders):
         check_no_other_files(target)
-    encrypt = node_migration.encryption_of_new_node(layout, choice, target)
-    encryption.plan_folder(layout, target, plan, encrypt=encrypt, is_set_aside=target in (former, *disk_folders))
+    is_set_aside = target in (former, *disk_folders)
+    node_migration.plan_encryption_of_main_node(layout, choice, target, plan, is_set_aside=is_set_aside)
     if target != configured:
         head = chosen_disk_comment(target) if choice.disk else ""
         write = partial(write_settings, layout, {DATA_DIR: str(target)}, head)

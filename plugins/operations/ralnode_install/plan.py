@@ -37,10 +37,10 @@ class Plan:
     """False in a dry run without root, which may be unable to read the settings that name the nodes' folders."""
     main_folder: Path | None = None
     """The folder in which the main node is once the steps are done, or None if that is not known."""
-    filled: list[Path] = field(default_factory=list)
+    receiving_folders: list[Path] = field(default_factory=list)
     """Folders that get a new node, or to which the steps move a node."""
     to_encrypt: list[Path] = field(default_factory=list)
-    """Those of the `filled` folders that the steps encrypt."""
+    """Those of the receiving folders that the steps encrypt."""
     gives_up_node: bool = False
     """Whether `--new-node` replaces the service's node, whose key may be lost."""
     caution: str = ""

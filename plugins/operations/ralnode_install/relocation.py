@@ -230,7 +230,7 @@ def _copy_tree(source: Path, target: Path) -> None:
 def _can_link(source: Path, target: Path) -> bool:
     """Tell whether hard links from `source` into `target` work, by making one.
 
-    The kernel also links an encrypted file into a plain folder, where nobody could read it after the next boot.
+    Links must not cross policies: an encrypted file that is linked into a plain folder is unreadable without the key.
     """
     if fscrypt.policy_of(source) != fscrypt.policy_of(target):
         return False

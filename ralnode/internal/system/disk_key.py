@@ -19,19 +19,21 @@ from cryptography.hazmat.primitives.hashes import SHA512
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from ralnode.api import ConfigError, LocalError, RalnodeError, UsageError
+from ralnode.api.filesystem import file_system_type
 from ralnode.api.typed_text import QUOTES, decode_text, tidy
 from ralnode.identity import fscrypt
+from ralnode.internal.system.devices import mount_of
 from ralnode.internal.system.layout import Layout
+from ralnode.util import disk_key_file
 
 SECRET_BYTES: Final = 16
 TEXT_BYTES_MAX: Final = 4096
 _CHECKSUM_BYTES: Final = 4
 _DIGIT_COUNT: Final = 2 * (SECRET_BYTES + _CHECKSUM_BYTES)
 _GROUP_DIGITS: Final = 4
-_FILE_TEXT: Final = "-----BEGIN RALNODE DISK PRIVATE KEY-----\n{}\n-----END RALNODE DISK PRIVATE KEY-----\n"
-"""The key file. Watched folders leave out files that begin like this."""
 _FILLER: Final = re.compile(rf"-----(begin|end) [a-z ]+-----|[-\u2010-\u2015\s.,:{QUOTES}]")
 _LOOKALIKES: Final = str.maketrans("oil", "011")
+_WITHOUT_PERMISSIONS: Final = ("vfat", "exfat", "fuseblk")
 _UNLOCK: Final = "sudo ralnode disk unlock"
 
 
@@ -59,7 +61,7 @@ class DiskKey:
         return "-".join(textwrap.wrap((self.secret + checksum).hex(), _GROUP_DIGITS))
 
     def file_content(self) -> bytes:
-        return _FILE_TEXT.format(self.encode()).encode()
+        return disk_key_file.HEAD + self.encode().encode() + disk_key_file.FOOT
 
     @classmethod
     def decode(cls, text: str) -> DiskKey:
@@ -97,6 +99,14 @@ def is_only_for_root(file: Path) -> bool:
     return found.st_uid == 0 and not found.st_mode & (stat.S_IRWXG | stat.S_IRWXO)
 
 
+def advise_making_private(file: Path) -> str:
+    """Say how to close a key file to all users but root."""
+    if file_system_type(file) in _WITHOUT_PERMISSIONS:
+        return "mount its disk with the options uid=0,umask=077"
+    quoted_file = shlex.quote(str(file))
+    return f"run: sudo chown root {quoted_file} && sudo chmod 600 {quoted_file}"
+
+
 @dataclass(frozen=True, slots=True)
 class KeyFault:
     """Something that is wrong with the key file, and its remedy."""
@@ -109,7 +119,7 @@ class KeyFault:
 
 
 def find_key_fault(layout: Layout, folder: Path) -> KeyFault | None:
-    """Check that the key file will unlock an encrypted folder at the next boot, and that only root can read it."""
+    """Check that the key file will unlock an encrypted folder at the next boot, and that it is not exposed."""
     file = layout.disk_key.resolve()
     quoted_file = shlex.quote(str(file))
     consequence = f"so {folder} will be locked after each boot"
@@ -131,6 +141,10 @@ def find_key_fault(layout: Layout, folder: Path) -> KeyFault | None:
         )
         return KeyFault(f"the key file {file} holds another key, {consequence}", remedy)
     if not is_only_for_root(file):
-        remedy = f"run: sudo chown root {quoted_file} && sudo chmod 600 {quoted_file}"
-        return KeyFault(f"other users can read the key file {file}", remedy)
+        return KeyFault(f"other users can read the key file {file}", advise_making_private(file))
+    if mount_of(file).disks & mount_of(folder).disks:
+        remedy = f"save the key on another disk, and then delete this file: {set_aside} && {_UNLOCK} --key-file FILE"
+        return KeyFault(
+            f"the key file {file} is on the same disk as {folder}, and would leave the house with it", remedy
+        )
     return None

@@ -19,6 +19,7 @@ from ralnode.api.machines import by_host, unit_of_copies
 from ralnode.cli.advice import has_used_sudo
 from ralnode.cli.text import count, files
 from ralnode.identity.data_dir_record import DataDirRecord
+from ralnode.identity.fscrypt import is_encrypted
 from ralnode.internal.system.layout import Layout
 from ralnode.status.joining import NOT_JOINED
 
@@ -73,6 +74,8 @@ def refusal(status: ClusterStatus, invocation: Invocation) -> RefusedError:
         error.add_note(f"  {command}")
     if saves_files:
         error.add_note("Run them in a folder with room for the files. The files arrive in a new folder of the pool.")
+    if saves_files and is_encrypted(invocation.folder):
+        error.add_note("The first command saves the files without this node's encryption.")
     if saves_files and not invocation.is_service:
         error.add_note("Start the new node before the last command, and run that command in another terminal.")
     error.add_note(
@@ -93,7 +96,8 @@ def _commands(invocation: Invocation, machine: str, disks: Sequence[str], *, sav
     commands.append(f"{ralnode} stop")
     commands += [sudo + shlex.join(words) for words in _set_aside(invocation.folder.resolve(), stamp)]
     if invocation.is_service:
-        commands.append(f"{ralnode} install --new-node")
+        encrypt_option = " --encrypt" if is_encrypted(invocation.folder) else ""
+        commands.append(f"{ralnode} install --new-node{encrypt_option}")
     else:
         records = DataDirRecord.of(invocation.folder, os.environ).files()
         commands += [sudo + shlex.join(["rm", str(record)]) for record in records]

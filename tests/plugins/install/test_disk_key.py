@@ -4,6 +4,8 @@ import pytest
 
 from ralnode.api import UsageError
 from ralnode.internal.system.disk_key import DiskKey
+from ralnode.localfs.excludes import Excludes
+from ralnode.localfs.walk import Selection, scan
 from ralnode_watch.privacy import Privacy, WithheldError
 
 KEY = DiskKey(bytes(range(16)))
@@ -43,9 +45,23 @@ def test_every_wrong_missing_or_swapped_digit_is_recognised_and_not_quoted():
         assert "0405" not in str(refusal.value)
 
 
-def test_a_watched_folder_leaves_the_key_file_out(tmp_path):
+@pytest.fixture
+def key_file(tmp_path):
     file = tmp_path / "ralnode.key"
     file.write_bytes(KEY.file_content())
-    file.chmod(0o600)
-    with file.open() as opened, pytest.raises(WithheldError, match="private key"):
-        Privacy(includes_private_keys=False, includes_other_users=True).check_content(opened.fileno())
+    return file
+
+
+def test_a_watched_folder_leaves_the_key_file_out_even_with_private_keys(key_file):
+    with key_file.open() as opened, pytest.raises(WithheldError, match="key of encrypted disks"):
+        Privacy(includes_private_keys=True, includes_other_users=True).check_content(opened.fileno())
+
+
+def test_an_add_leaves_the_key_file_out_and_says_so(key_file, tmp_path):
+    (tmp_path / "as-long").write_bytes(bytes(key_file.stat().st_size))
+    selection = Selection(Excludes())
+    assert [item.path for item in scan(tmp_path, hidden=True, selection=selection)] == [(), (b"as-long",)]
+    (left_out,) = selection.left_out
+    assert left_out.kind == "failed" and "key of encrypted disks" in left_out.reason
+    with pytest.raises(UsageError, match="key of encrypted disks"):
+        list(scan(key_file, hidden=True))

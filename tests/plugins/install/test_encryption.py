@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 from command_line.cli_process import CliNode
 from disks.loose_disk import LooseDisk
+from page.status import status
 from pools.spawned_node import SOURCE
 
 from ralnode.api import ConfigError, LocalError
@@ -25,6 +26,7 @@ from ralnode.identity.data_dir_record import DataDirRecord
 from ralnode.identity.identity import open_identity, stored_id
 from ralnode.identity.move_marker import is_occupied, locate
 from ralnode.internal.system.disk_key import DiskKey, read_key_file
+from ralnode.node.joining import leaving_steps
 from ralnode_doctor.encryption import check_key_file
 from ralnode_install import command, node_migration, service_rights, uninstall_command
 from ralnode_install.encryption import boot, commands, key_file, prompts, steps
@@ -204,7 +206,7 @@ def test_repeating_an_interrupted_install_finishes_it_with_the_same_key(machine,
         assert machine.attempt("install", "--disk", machine.place, "--encrypt", "--yes")[0] == 130
     saved = read_key_file(machine.key_file)
     machine.remount()
-    machine.install("--encrypt", "--yes")
+    assert "write it down now" in machine.install("--encrypt", "--yes")
     key = read_key_file(machine.key_file)
     assert saved in (None, key) and key.opens(machine.folder)
     assert machine.folder.stat().st_uid == 990
@@ -224,6 +226,7 @@ def test_the_feature_is_turned_on_only_after_a_question_and_its_remedy_works(mac
     code, output = machine.attempt(*install, "--yes")
     if code:  # this kernel lets no program write to a mounted disk
         assert not (disk.point / "ralnode").exists()
+        assert machine.key_file.exists(), "the owner's paper must stay valid"
         follow(output[output.index("Run this") :], machine)
         machine.run(*install, "--yes")
     assert fscrypt.is_encrypted(disk.point / "ralnode")
@@ -280,6 +283,8 @@ def test_a_key_on_a_stick_is_never_saved_in_the_sticks_bare_mount_point(machine)
         machine.boot()
     assert "mount the disk that has that file" in machine.run("disk", "unlock", piped=PAPER.encode())
     assert not fscrypt.is_locked(machine.folder) and not file.exists()
+    machine.run("disk", "unlock", "--key-file", machine.key_file, piped=PAPER.encode())
+    assert not machine.key_file.is_symlink() and read_key_file(machine.key_file) == PAPER
 
 
 def test_a_locked_folder_is_taken_for_nothing_else_and_gets_no_neighbour(machine, tmp_path):
@@ -298,7 +303,6 @@ def test_a_locked_folder_is_taken_for_nothing_else_and_gets_no_neighbour(machine
         ("install", "--from", folder),
         ("move-data", folder, tmp_path / "elsewhere"),
         ("backup", "--data", folder, "-o", tmp_path),
-        ("disk", "unlock"),
     ]
     for line in lines:
         assert "sudo ralnode disk unlock" in machine.refusal(*line, typed=[""]), line
@@ -339,7 +343,7 @@ def test_a_piped_key_that_is_wrong_is_refused_and_not_saved(machine):
     machine.with_node()
     machine.key_file.unlink()
     machine.remount()
-    for text, reason in (("", "needs its key"), (OTHER_PAPER.encode(), "not the key"), (PAPER.encode()[1:], "has 39")):
+    for text, reason in (("", "was not given"), (OTHER_PAPER.encode(), "not the key"), (PAPER.encode()[1:], "has 39")):
         assert reason in machine.refusal("disk", "unlock", piped=text)
 
 
@@ -410,9 +414,12 @@ def test_a_plain_node_moves_into_encryption_only_on_another_disk(machine):
     assert stored_id(target) == node
 
 
-def test_a_second_key_is_not_made_while_the_first_is_missing(machine):
+@pytest.mark.parametrize("has_wrong_file", [False, True])
+def test_a_new_folder_gets_no_other_key_than_the_machines_disks(machine, has_wrong_file):
     machine.with_node()
     machine.key_file.unlink()
+    if has_wrong_file:
+        key_file.save(machine.layout, machine.key_file, OTHER_PAPER)
     further = machine.plug("/mnt/two").point / "ralnode"
     (machine.layout.config_dir / "two.toml").write_text(f'[node]\ndata_dir = "{further}"\n')
     open_identity(machine.layout.state_dir("ralnode@two"))
@@ -452,3 +459,66 @@ def test_a_key_file_that_appears_meanwhile_is_not_overwritten(machine, monkeypat
         with pytest.raises(LocalError, match="File exists"):
             key_file.save(machine.layout, machine.key_file, PAPER)
     assert read_key_file(machine.key_file) == OTHER_PAPER
+
+
+def add_further_disk(machine):
+    """Configure an encrypted further disk that has no node yet, and return the disk."""
+    disk = machine.plug("/mnt/two")
+    (machine.layout.config_dir / "two.toml").write_text(f'[node]\ndata_dir = "{disk.point}/ralnode"\n')
+    machine.run("install", "--encrypt")
+    assert PAPER.opens(disk.point / "ralnode")
+    return disk
+
+
+def test_the_key_is_not_saved_on_another_encrypted_disk_of_the_machine(machine):
+    machine.with_node()
+    disk = add_further_disk(machine)
+    machine.key_file.unlink()
+    line = ("disk", "unlock", machine.place, "--key-file", disk.point / "key")
+    assert "on the same disk" in machine.refusal(*line, piped=PAPER.encode())
+    key_file.save(machine.layout, disk.point / "key", PAPER)
+    assert "on the same disk" in machine.key_findings()[1].found
+
+
+def test_a_disk_with_another_key_keeps_no_other_disk_locked(machine):
+    machine.with_node()
+    machine.key_file.unlink()
+    foreign = machine.plug("/mnt/foreign")
+    folder = foreign.point / "ralnode"
+    folder.mkdir()
+    fscrypt.add_key(folder, OTHER_PAPER.kernel_key)
+    fscrypt.set_policy(folder, OTHER_PAPER.identifier)
+    (machine.layout.config_dir / "a.toml").write_text(f'[node]\ndata_dir = "{folder}"\n')
+    machine.remount()
+    machine.remount(foreign)
+    code, output = machine.attempt("disk", "unlock", piped=PAPER.encode())
+    assert code and f"the key of {folder} was not given" in output
+    assert fscrypt.is_locked(folder) and not fscrypt.is_locked(machine.folder)
+    machine.key_file.unlink()
+    machine.run("disk", "unlock", typed=[PAPER.encode(), OTHER_PAPER.encode()])
+    assert read_key_file(machine.key_file) == PAPER
+
+
+def test_a_new_node_that_cannot_be_encrypted_like_the_former_one_names_the_flag(machine, monkeypatch):
+    machine.with_node()
+    monkeypatch.setattr(steps, "file_system_type", lambda _: "xfs")
+    assert "add --no-encrypt" in machine.refusal("install", "--new-node", "--yes")
+
+
+def test_the_remedy_of_a_refused_restore_works_on_a_replaced_disk(machine, tmp_path):
+    node = machine.with_node()
+    backup = tmp_path / "backup.tar"
+    machine.run("backup", "--data", machine.folder, "-o", backup)
+    machine.disk.unmount()
+    machine.plug("/mnt/one")
+    restore = ("restore", backup, "--data", machine.folder)
+    follow(machine.refusal(*restore).replace("FOLDER", str(machine.place)), machine)
+    assert "was moved" not in machine.run(*restore)
+    machine.run("install")
+    assert PAPER.opens(machine.folder) and stored_id(machine.folder) == node
+
+
+def test_the_steps_for_changing_pools_keep_the_encryption(machine):
+    machine.with_node()
+    invocation = leaving_steps.Invocation(machine.folder, True, (), ("CODE",))
+    assert "sudo ralnode install --new-node --encrypt" in str(leaving_steps.refusal(status(1, 2), invocation).__notes__)

@@ -8,15 +8,16 @@ from __future__ import annotations
 import os
 import shlex
 import sys
+from collections.abc import Callable
 from dataclasses import dataclass
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import Annotated
 
 import typer
 from rich.text import Text
 
-from ralnode.api import ConfigError, NotFoundError, RefusedError, UsageError
+from ralnode.api import ConfigError, NotFoundError, RefusedError
 from ralnode.api.typed_text import decode_text
 from ralnode.cli.context import global_options
 from ralnode.cli.option_checks import refuse_given
@@ -27,6 +28,7 @@ from ralnode.identity import fscrypt
 from ralnode.internal.system import units
 from ralnode.internal.system.disk_key import TEXT_BYTES_MAX, DiskKey, read_key_file
 from ralnode.internal.system.layout import Layout
+from ralnode.util.phrases import join_words
 from ralnode_install.disks import MAIN
 from ralnode_install.encryption import key_file, prompts, unlocking
 from ralnode_install.joining import typed_words
@@ -37,7 +39,7 @@ KeyFile = Annotated[
         "--key-file",
         metavar="FILE",
         parser=file_path,
-        help="Keep the disk key in this file, such as one on a USB stick. A key that is in it already is used.",
+        help="Keep the disk key in this file, such as one on a USB stick. If the file exists, its key is used.",
         show_default="/var/lib/ralnode.key",
     ),
 ]
@@ -79,7 +81,8 @@ def show_key(ctx: typer.Context) -> None:
         raise ConfigError(f"{error}. For the remedy, run: sudo ralnode doctor") from None
     if key is None:
         raise NotFoundError(
-            f"there is no key file {file}. If this machine has encrypted disks, enter their key: sudo ralnode disk unlock"
+            f"there is no key file {file}. If it is on a stick, mount that. If it is lost, enter the key from your paper: "
+            "sudo ralnode disk unlock"
         )
     shown = ShownKey(key.encode(), str(file), unlocking.describe_key_faults(layout))
     if global_options(ctx).json:
@@ -116,15 +119,17 @@ def unlock(
     _check_caller(ctx)
     layout = Layout()
     unit_folders = key_file.service_folders(layout)
-    folders = _find_encrypted(folder, list(unit_folders.values()))
+    folders = _find_encrypted(layout, folder)
     locked_units = [unit for unit, each in unit_folders.items() if fscrypt.is_locked(each)]
-    ask = prompts.ask_for_key_of if sys.stdin.isatty() else partial(_check_piped_key, [])
-    try:
-        unlocking.unlock(layout, folders, wanted_file, ask)
-    finally:  # one disk with another key must not keep the others offline
-        started = _start_units(layout, [unit for unit in locked_units if not fscrypt.is_locked(unit_folders[unit])])
-    for each in folders:
-        fscrypt.refuse_if_locked(each)
+    ask = prompts.ask_for_key_of if sys.stdin.isatty() else partial(_piped_key_of, cache(_read_piped_key))
+    without_key = unlocking.unlock(layout, folders, wanted_file, ask)
+    started = _start_units(layout, [unit for unit in locked_units if not fscrypt.is_locked(unit_folders[unit])])
+    if without_key:
+        others = " The other disks are unlocked." if len(without_key) < len(folders) else ""
+        raise RefusedError(
+            f"the key of {join_words(list(map(str, without_key)))} was not given.{others} Repeat this command in a "
+            "terminal, or give the key on standard input. If it is lost, see: ralnode manual encryption#if-the-key-is-lost"
+        )
     notes = unlocking.describe_key_faults(layout)
     notes += [fscrypt.describe_lock(each) for each in unit_folders.values() if fscrypt.is_locked(each)]
     show(ctx, Unlocked(list(map(str, folders)), started, notes), _format)
@@ -136,10 +141,10 @@ def _check_caller(ctx: typer.Context) -> None:
         raise RefusedError(f"this needs root. Nothing was changed. Run: sudo {shlex.join(typed_words())}")
 
 
-def _find_encrypted(named: Path | None, unit_folders: list[Path]) -> list[Path]:
+def _find_encrypted(layout: Layout, named: Path | None) -> list[Path]:
     """List the folders to unlock: the named folder or its subfolder `ralnode`, or else the service's encrypted folders."""
     if named is None:
-        found = [each for each in unit_folders if fscrypt.key_identifier_of(each)]
+        found = key_file.encrypted_service_folders(layout)
         if not found:
             raise NotFoundError(
                 "no mounted disk of the service is encrypted. Nothing was changed. Mount the disk, or name its folder: "
@@ -153,19 +158,19 @@ def _find_encrypted(named: Path | None, unit_folders: list[Path]) -> list[Path]:
     raise NotFoundError(f"neither {place} nor {place / MAIN} is encrypted. Nothing was changed. Is the disk mounted?")
 
 
-def _check_piped_key(read_keys: list[DiskKey], folder: Path) -> DiskKey:
-    """Return the key from standard input if it opens the folder, and else raise UsageError.
+def _read_piped_key() -> DiskKey | None:
+    """Return the key from standard input, or None if that is empty. Raises UsageError for a typo."""
+    text = decode_text(sys.stdin.buffer.read(TEXT_BYTES_MAX))
+    return DiskKey.decode(text) if text.strip() else None
 
-    `read_keys` keeps that key between calls, because standard input can be read only once.
-    """
-    if not read_keys:
-        text = decode_text(sys.stdin.buffer.read(TEXT_BYTES_MAX))
-        if not text.strip():
-            raise UsageError(f"{folder} needs its key. Repeat this in a terminal, or give the key on standard input")
-        read_keys.append(DiskKey.decode(text))
-    if not read_keys[0].opens(folder):
-        raise UsageError(f"this key has no typo, but it is not the key of {folder}")
-    return read_keys[0]
+
+def _piped_key_of(read_key: Callable[[], DiskKey | None], folder: Path) -> DiskKey | None:
+    """Return the key from standard input if it opens the folder."""
+    key = read_key()
+    if key is not None and not key.opens(folder):
+        typer.echo(clean(f"The given key has no typo, but it is not the key of {folder}."), err=True)
+        return None
+    return key
 
 
 def _start_units(layout: Layout, candidates: list[str]) -> list[str]:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import errno
 import os
-import shlex
 import tempfile
 from collections.abc import Sequence
 from pathlib import Path
@@ -17,10 +16,11 @@ from ralnode.api import LocalError, RefusedError, UsageError
 from ralnode.api.files import sync_folder
 from ralnode.api.filesystem import file_system_type
 from ralnode.identity.data_dir_record import TEMPORARY
+from ralnode.identity.fscrypt import key_identifier_of
 from ralnode.identity.suitability import flaw_of_type
 from ralnode.internal.system.access import configured_path
 from ralnode.internal.system.devices import mount_of
-from ralnode.internal.system.disk_key import DiskKey, is_only_for_root
+from ralnode.internal.system.disk_key import DiskKey, advise_making_private, is_only_for_root
 from ralnode.internal.system.layout import Layout
 from ralnode_install import node_units
 
@@ -28,12 +28,20 @@ _CHOOSE_ANOTHER: Final = "Name a file on another disk, such as a USB stick, with
 
 
 def service_folders(layout: Layout) -> dict[str, Path]:
-    """Return the data folder that the configuration of each unit names, by the unit's name."""
+    """Return the data folder that the configuration of each unit names, by the unit's name.
+
+    The main node comes first, so that its key becomes the machine's if the disks have different keys.
+    """
     folders = {}
-    for config in layout.configs:
+    for config in (layout.config, *layout.instances):
         unit = layout.unit_of(config)
         folders[unit] = configured_path(config, "data_dir") or layout.state_dir(unit)
     return folders
+
+
+def encrypted_service_folders(layout: Layout) -> list[Path]:
+    """List the service's data folders that need a key, whether they are locked or not."""
+    return [folder for folder in service_folders(layout).values() if key_identifier_of(folder)]
 
 
 def choose_place(layout: Layout, wanted: Path | None) -> Path:
@@ -44,6 +52,8 @@ def choose_place(layout: Layout, wanted: Path | None) -> Path:
     present = layout.disk_key.resolve()
     if wanted is None:
         return present
+    if wanted.absolute() == layout.disk_key and is_elsewhere_and_missing(layout):
+        return layout.disk_key  # the key returns to its usual place
     place = wanted.resolve()
     if place.is_dir():
         raise UsageError(f"--key-file needs the name of a file, such as {place / 'ralnode.key'}. Nothing was changed")
@@ -67,12 +77,12 @@ def check_place(layout: Layout, place: Path, encrypted_folders: Sequence[Path]) 
 
 
 def find_obstacle(layout: Layout, place: Path, encrypted_folders: Sequence[Path]) -> str:
-    """Say why the key of these folders must not lie at `place`, and what to do. Return "" if it may."""
+    """Say why the key of these folders and of the service must not lie at `place`, and what to do. Return "" if it may."""
     if layout.is_running_system and (point := node_units.missing_mount(place.parent)):
         return f"{point} is not mounted, so the key file cannot be saved there. Mount it"
     if not place.parent.is_dir():
         return f"there is no folder {place.parent} for the key file. Mount its disk, or correct --key-file"
-    kind = file_system_type(place)
+    kind = file_system_type(place.parent)
     is_temporary = place != layout.disk_key and any(map(place.is_relative_to, TEMPORARY))
     if is_temporary or flaw_of_type(kind):
         return f"the key file {place} would be in a temporary or a network folder. {_CHOOSE_ANOTHER}"
@@ -80,15 +90,14 @@ def find_obstacle(layout: Layout, place: Path, encrypted_folders: Sequence[Path]
         if place.is_relative_to(folder.resolve()):
             return f"the key file {place} would be in a data folder, and so in its backups. {_CHOOSE_ANOTHER}"
     key_disks = mount_of(place).disks
-    for folder in encrypted_folders:
+    for folder in (*encrypted_folders, *encrypted_service_folders(layout)):
         if shared := key_disks & mount_of(folder).disks:
             return (
                 f"the key file {place} would be on the same disk ({', '.join(sorted(shared))}) as {folder}, and so "
                 f"leave the house with it. {_CHOOSE_ANOTHER}"
             )
     if place.exists() and not is_only_for_root(place):
-        quoted = shlex.quote(str(place))
-        return f"other users can read the key file {place}. Run: sudo chown root {quoted} && sudo chmod 600 {quoted}"
+        return f"other users can read the key file {place}. To mend that, {advise_making_private(place)}"
     return ""
 
 
@@ -100,6 +109,8 @@ def is_saved(layout: Layout, place: Path) -> bool:
 def save(layout: Layout, place: Path, key: DiskKey) -> None:
     """Make `place` this machine's key file, durably. The key is written unless the file exists. Raises RalnodeError."""
     try:
+        if place == layout.disk_key and is_elsewhere_and_missing(layout):
+            layout.disk_key.unlink()
         if not place.exists():
             _create(place, key)
         if layout.disk_key.resolve() != place:

@@ -1,6 +1,6 @@
 """Plans the encryption of new data folders, for `install` and `disk add`.
 
-The steps turn on the file system's feature, save the key, and encrypt the empty folder, in that order. Only then does a
+The steps save the key, turn on the file system's feature, and encrypt the empty folder, in that order. Only then does a
 node get the folder. So no data is written before its key is saved, and a repeated command goes on with the saved key.
 """
 
@@ -45,12 +45,11 @@ def plan_folder(layout: Layout, folder: Path, plan: Plan, *, encrypt: bool | Non
     `encrypt` is None if the owner has no wish. With `is_set_aside`, an earlier step renames the present folder.
     Raises RefusedError if the wish cannot be met.
     """
-    plan.filled.append(folder)
-    if fscrypt.is_encrypted(folder.parent if is_set_aside else folder):
-        if encrypt is False:
-            raise RefusedError(f"{folder} is encrypted, which cannot be undone. Nothing was changed. Choose another")
-        return
-    if not encrypt:
+    plan.receiving_folders.append(folder)
+    policy_source = folder.parent if is_set_aside else folder
+    if encrypt is False:
+        fscrypt.refuse_encrypted_target(policy_source)
+    if not encrypt or fscrypt.is_encrypted(policy_source):
         return
     _check_file_system(layout, folder)
     if folder.exists() and not is_set_aside and _other_entries(folder):
@@ -60,7 +59,7 @@ def plan_folder(layout: Layout, folder: Path, plan: Plan, *, encrypt: bool | Non
 
 
 def plan_move(layout: Layout, source: Path, target: Path, plan: Plan, *, encrypt: bool | None) -> None:
-    """Do as `plan_folder` for the target of a move. A plain node may only move to an encrypted folder on another disk."""
+    """Plan the encryption of a move's target. A plain node may only move to an encrypted folder on another disk."""
     is_plain = not fscrypt.is_encrypted(source)
     if is_plain and encrypt and mount_of(source).disks & mount_of(target).disks:
         raise RefusedError(
@@ -80,7 +79,7 @@ def check_options(plan: Plan, folder: Path | None, *, encrypt: bool | None, want
     is_encrypted = folder is not None and fscrypt.is_encrypted(folder)
     if wanted_file and not (plan.to_encrypt or is_encrypted):
         raise UsageError("--key-file needs --encrypt, or a disk that is encrypted already. Nothing was changed")
-    if encrypt is None or plan.filled:
+    if encrypt is None or plan.receiving_folders:
         return
     if folder is None:
         reasons = [*map(str, plan.faults.values()), *plan.notes]
@@ -98,32 +97,33 @@ def check_options(plan: Plan, folder: Path | None, *, encrypt: bool | None, want
 
 
 def prepare(layout: Layout, plan: Plan, wanted_file: Path | None, *, yes: bool, dry_run: bool) -> None:
-    """Ask the owner what the encryption needs, and put the steps for the file systems and the key before all others.
+    """Get the owner's consent and key, and put the steps for the key and the file systems before all others.
 
     Raises RalnodeError before anything is changed.
     """
+    # This includes the repetition of a command that was interrupted after it had encrypted its folder.
+    if yes and not dry_run and (plan.to_encrypt or any(map(fscrypt.is_encrypted, plan.receiving_folders))):
+        plan.notes.append("unless you have the disk key on paper, write it down now: sudo ralnode disk key")
     if not plan.to_encrypt:
         return
     place = key_file.choose_place(layout, wanted_file)
     key = _read_usable_key(layout, place, plan, is_place_given=wanted_file is not None)
     key_file.check_place(layout, place, plan.to_encrypt)
-    steps = []
+    feature_steps = []
     for folder in plan.to_encrypt:
         if not fscrypt.allows_encryption(folder.parent):
             what = f"turn on the ext4 feature `encrypt` for {mount_of(folder.parent).point}"
             confirm(clean(what), " Its files stay as they are.", yes=yes or dry_run)
-            steps.append(Step(what, partial(_turn_on_feature, folder.parent)))
-    if key is None:
-        key = prompts.choose_key(yes=yes or dry_run)
-        if yes and not dry_run:
-            plan.notes.append("write the new key on paper, since no copy of it exists elsewhere: sudo ralnode disk key")
+            feature_steps.append(Step(what, partial(_turn_on_feature, folder.parent)))
+    key = key or prompts.choose_key(yes=yes or dry_run)
+    key_steps = []
     if not key_file.is_saved(layout, place):
-        steps.append(Step(f"keep this machine's disk key in {place}", partial(key_file.save, layout, place, key)))
-    plan.steps[:0] = steps
+        what = f"keep this machine's disk key in {place}; `sudo ralnode disk key` shows it"
+        key_steps.append(Step(what, partial(key_file.save, layout, place, key)))
+    plan.steps[:0] = [*key_steps, *feature_steps]
     if not is_mounted_at_boot(place):
-        plan.notes.append(
-            f"{mount_of(place).point} is not in /etc/fstab. After a reboot, the disks stay locked without it"
-        )
+        point = mount_of(place).point
+        plan.notes.append(f"{point} is not in /etc/fstab. After a reboot, the disks stay locked until it is mounted")
     plan.notes.append(f"{SCOPE}. Other files on the disk, also deleted ones, stay readable")
 
 
@@ -133,20 +133,19 @@ def _read_usable_key(layout: Layout, place: Path, plan: Plan, *, is_place_given:
         key = read_key_file(place)
     except ConfigError as error:
         raise ConfigError(f"{error}. Nothing was changed. Correct that file, or move it away") from None
-    if key is not None:
-        return key
-    if key_file.is_elsewhere_and_missing(layout) and not is_place_given:
+    if key is None and key_file.is_elsewhere_and_missing(layout) and not is_place_given:
         raise RefusedError(
             f"this machine's key file {place} is missing. Nothing was changed. Mount its disk. If the file is lost, "
             "choose a place for it with --key-file"
         )
-    for folder in key_file.service_folders(layout).values():
-        if not plan.gives_up_node and fscrypt.key_identifier_of(folder):
-            raise RefusedError(
-                f"the key file {place} is missing, and new disks must get the key of {folder}. Nothing was changed. "
-                "First run: sudo ralnode disk unlock"
-            )
-    return None
+    encrypted = [] if plan.gives_up_node else key_file.encrypted_service_folders(layout)
+    if encrypted and not (key and any(map(key.opens, encrypted))):
+        raise RefusedError(
+            f"a new disk must get the key of {encrypted[0]}, but {place} does not have that key. Nothing was changed. "
+            "First run: sudo ralnode disk unlock. If the key is lost, first give up all disks that need it; see: "
+            "ralnode manual encryption#if-the-key-is-lost"
+        )
+    return key
 
 
 def is_state_folder(layout: Layout, folder: Path) -> bool:
@@ -164,7 +163,9 @@ def _check_file_system(layout: Layout, folder: Path) -> None:
         )
     kind = file_system_type(folder)
     if kind != "ext4":
-        raise RefusedError(f"--encrypt works only on ext4, and {folder} is on {kind}. Nothing was changed. {_SEE_LUKS}")
+        raise RefusedError(
+            f"only folders on ext4 can be encrypted, and {folder} is on {kind}. Nothing was changed. {_SEE_LUKS}"
+        )
     if not KERNEL_FEATURE.exists():
         raise RefusedError(f"this kernel cannot encrypt folders on ext4. Nothing was changed. {_SEE_LUKS}")
 

@@ -33,31 +33,35 @@ def unlock_before_planning(
 
 def unlock(
     layout: Layout, folders: list[Path], wanted_file: Path | None, ask: AskForKey | None, *, may_save: bool = True
-) -> None:
+) -> list[Path]:
     """Unlock the encrypted ones among the folders, and save their key if this machine has no key file.
 
-    `ask` is called for each key that the key file does not have, even if that folder is unlocked.
+    `ask` is called for each key that the key file does not have, even if that folder is unlocked. Return the folders
+    whose key could not be had.
     """
     encrypted = [folder for folder in dict.fromkeys(folders) if fscrypt.key_identifier_of(folder)]
     if not encrypted:
-        return
+        return []
     place = key_file.choose_place(layout, wanted_file)
     if wanted_file:
         key_file.check_place(layout, place, encrypted)
     known_keys: list[DiskKey] = []
     with suppress(RalnodeError):  # `describe_key_faults` reports a damaged key file
         known_keys += filter(None, [read_key_file(place)])
+    without_key = []
     for folder in encrypted:
         key = next((each for each in known_keys if each.opens(folder)), None)
         if key is None and ask is not None:
             key = ask(folder)
         if key is None:
+            without_key.append(folder)
             continue
         known_keys.append(key)
         add_key(folder, key)
-        # Without its stick, the chosen place is a bare mount point on the system disk.
+        # If the stick is not mounted, saving would put the key on the system disk.
         if may_save and (wanted_file or not key_file.is_elsewhere_and_missing(layout)):
             _save_if_missing(layout, place, key, encrypted)
+    return without_key
 
 
 def add_key(folder: Path, key: DiskKey) -> None:
@@ -83,9 +87,6 @@ def _save_if_missing(layout: Layout, place: Path, key: DiskKey, folders: list[Pa
 
 def describe_key_faults(layout: Layout) -> list[str]:
     """Return a note for each unlocked folder of the service that the key file would not unlock at the next boot."""
-    notes = []
-    for folder in key_file.service_folders(layout).values():
-        is_in_use = fscrypt.key_identifier_of(folder) and not fscrypt.is_locked(folder)
-        if is_in_use and (fault := find_key_fault(layout, folder)):
-            notes.append(fault.describe())
-    return list(dict.fromkeys(notes))
+    unlocked = [folder for folder in key_file.encrypted_service_folders(layout) if not fscrypt.is_locked(folder)]
+    faults = [find_key_fault(layout, folder) for folder in unlocked]
+    return list(dict.fromkeys(fault.describe() for fault in faults if fault))
