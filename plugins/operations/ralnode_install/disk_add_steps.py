@@ -8,7 +8,6 @@ from the main node's socket into the data folder, and nowhere else.
 
 from __future__ import annotations
 
-import os
 import shlex
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -18,7 +17,7 @@ from ralnode.api import Address, ClusterStatus, NodeStatus, RefusedError, Unavai
 from ralnode.api.quantities import format_size
 from ralnode.identity.data_dir import BOOT_FILE
 from ralnode.identity.data_dir_record import DataDirRecord
-from ralnode.identity.fscrypt import is_encrypted, refuse_if_locked
+from ralnode.identity.fscrypt import refuse_if_locked
 from ralnode.identity.identity import SECRET_BYTES, SECRET_FILE, open_identity, replace_secret, store_secret
 from ralnode.identity.join_code import JoinCode
 from ralnode.identity.last_start import all_starts
@@ -145,8 +144,6 @@ def _plan_new(disks: list[Disk], pool: _Pool, folder: Path, request: Request, pl
     disk = Disk(layout, config, replace(main.options, name=node, data_dir=folder, announce=()))
     if not is_occupied(folder):
         encryption.plan_folder(layout, folder, plan, encrypt=request.encrypt or None)
-    if os.path.lexists(layout.disk_key) and not (request.encrypt or is_encrypted(folder)):
-        plan.notes.append(f"without --encrypt, whoever has this disk can read the files in {folder}")
     verb = "take over the" if found else "create a"
     plan.steps += [
         Step(f"{verb} node of this pool in {folder}", lambda: _create(disk, pool.code.secret)),

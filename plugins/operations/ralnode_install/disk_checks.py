@@ -11,8 +11,8 @@ from ralnode.identity.data_dir import NODE_FILE, has_only_preset_capacity
 from ralnode.identity.fscrypt import refuse_if_locked
 from ralnode.identity.move_marker import is_occupied
 from ralnode.identity.suitability import find_flaw, flaw_of_type
-from ralnode.internal.system import account, units
-from ralnode.internal.system.devices import is_in_fstab, mount_of
+from ralnode.internal.system import account
+from ralnode.internal.system.devices import is_mounted_at_boot, mount_of
 from ralnode.internal.system.layout import Layout
 from ralnode_install import node_units, service_rights
 from ralnode_install.disks import MAIN
@@ -65,12 +65,6 @@ def check_no_other_files(folder: Path) -> None:
         harmless += (NODE_FILE,)
     if folder.exists() and any(not each.name.startswith(harmless) for each in folder.iterdir()):
         raise RefusedError(f"{folder} has other files. Nothing was changed. Name another folder on this disk")
-
-
-def is_mounted_at_boot(path: Path) -> bool:
-    """Tell whether fstab or a unit mounts the disk of a path at boot."""
-    point = mount_of(path).point
-    return point == Path("/") or is_in_fstab(point) or bool(units.show(str(point), "FragmentPath"))
 
 
 def fstab_notes(folder: Path) -> list[str]:

@@ -21,7 +21,7 @@ from ralnode.api.limits import CAPACITY_BYTES_MIN
 from ralnode.api.quantities import format_size
 from ralnode.cli.advice import with_sudo
 from ralnode.cli.commands.capacity import parse_capacity
-from ralnode.cli.confirmation import Yes, confirm
+from ralnode.cli.confirmation import Yes, confirm, is_typed_by_hand
 from ralnode.cli.console import plain
 from ralnode.cli.context import global_options
 from ralnode.cli.output import show, show_json
@@ -29,8 +29,7 @@ from ralnode.cli.path_arguments import file_path
 from ralnode.cli.render.nodes import usage
 from ralnode.cli.table import grid
 from ralnode.cli.text import clean
-from ralnode.identity.fscrypt import key_identifier_of
-from ralnode.internal.system.disk_key import find_key_fault
+from ralnode.identity.fscrypt import is_encrypted
 from ralnode.internal.system.layout import Layout
 from ralnode_install.disk_add_steps import Request, plan_adding
 from ralnode_install.disk_checks import data_folder
@@ -128,9 +127,21 @@ def add(
         disk, plan = plan_adding(disks, request)
         encryption.check_options(plan, target, encrypt=encrypt or None, wanted_file=wanted_key_file)
         encryption.prepare(layout, plan, wanted_key_file, yes=yes, dry_run=dry_run)
-        if key_identifier_of(target) and (fault := find_key_fault(layout, target)):
-            plan.notes.append(fault.describe())
+        if target in plan.receiving_folders and not (encrypt or is_encrypted(target)):
+            _warn_of_plain_disk(layout, target, plan, may_ask=not (yes or dry_run))
         _carry_out(ctx, disk, plan, dry_run=dry_run)
+
+
+def _warn_of_plain_disk(layout: Layout, folder: Path, plan: Plan, *, may_ask: bool) -> None:
+    """Point out a forgotten `--encrypt` on a machine that has a disk key. A person is asked before the disk is used."""
+    if not os.path.lexists(layout.disk_key):
+        return
+    warning = f"without --encrypt, whoever has this disk can read the files in {folder}"
+    if may_ask and is_typed_by_hand():
+        typer.echo(f"! {clean(warning)}", err=True)
+        confirm("add it without encryption", yes=False)
+    else:
+        plan.notes.append(warning)
 
 
 @app.command("list")
@@ -230,6 +241,7 @@ def _carry_out(ctx: typer.Context, disk: Disk, plan: Plan, *, dry_run: bool) -> 
     """Carry out a plan. Print each step as it ends, or one JSON document at the end."""
     is_json = global_options(ctx).json
     reports = carry_out_and_print(plan.steps, dry_run=dry_run, is_json=is_json)
+    plan.notes += unlocking.describe_key_faults(disk.layout)
     if is_json:
         show_json(Changed(disk.name, disk.options.name, disk.unit, str(disk.folder), reports, plan.notes))
     for note in () if is_json else plan.notes:

@@ -23,6 +23,7 @@ from ralnode.core.config.schema import NodeOptions
 from ralnode.identity import fscrypt
 from ralnode.internal.system import units
 from ralnode.internal.system.layout import Layout
+from ralnode.internal.system.node_room import ask_room
 from ralnode_install import node_units
 
 MAIN: Final = "ralnode"
@@ -133,7 +134,9 @@ def describe(disk: Disk, main: NodeStatus | None) -> DiskLine:
         warning = "; ".join(filter(None, (*node.warnings_below(pool_headline=""), advice)))
         state = node.activity or "online"
         space = (node.used_bytes, node.capacity_bytes)
-        return DiskLine(disk.name, node.name, *place, state, True, *space, warning, node.is_encrypted)
+        room = ask_room(disk.client, disk.folder)
+        folder = room.data_dir if room else str(disk.folder)  # the settings may name the target of a refused move
+        return DiskLine(disk.name, node.name, disk.unit, folder, state, True, *space, warning, node.is_encrypted)
     states = {"failed": "failed", "activating": "starting", "active": "not answering"}
     state = states.get(units.show(disk.unit, "ActiveState"), "stopped")
     if node_units.missing_mount(disk.folder):

@@ -213,10 +213,11 @@ def _check_chosen_disk(layout: Layout, choice: Choice, place: Path, found: Path 
     if found == folder:
         return found
     if found is not None and layout.config.exists():  # without that file, no service is installed yet
+        option = " --encrypt" if choice.encrypt else ""
         raise RefusedError(
             f"the service already has its node in {found}. Nothing was changed. To use {place} as a further disk: "
-            f"sudo ralnode disk add {shlex.quote(str(place))}. To move the node there instead, set "
-            f'data_dir = "{folder}" under [node] in {layout.config}, and run: sudo ralnode install --now'
+            f"sudo ralnode disk add {shlex.quote(str(place))}{option}. To move the node there instead, set "
+            f'data_dir = "{folder}" under [node] in {layout.config}, and run: sudo ralnode install --now{option}'
         )
     configured = [access.configured_path(config, "data_dir") for config in layout.instances]
     others = [each for each in configured if each is not None]

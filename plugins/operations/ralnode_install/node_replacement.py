@@ -114,7 +114,7 @@ def _plan_giving_up(layout: Layout, choice: Choice) -> Plan | None:
         Step("let the service start with a new node", partial(node_migration.forget_missing_node, layout))
     )
     _plan_new_folder(layout, choice, target.resolve(), [], plan)
-    plan.notes.append("nothing was deleted. If its pool still lists the former node, take it out with `ralnode forget`")
+    plan.notes.append("nothing was deleted. Join the pool again, and take the former node out with `ralnode forget`")
     return plan
 
 

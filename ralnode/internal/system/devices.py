@@ -15,6 +15,7 @@ from typing import Final
 
 from ralnode.api import LocalError
 from ralnode.cli import system
+from ralnode.internal.system import units
 
 SYSFS = Path("/sys")
 _FSTAB: Final = Path("/etc/fstab")
@@ -86,6 +87,12 @@ def _zfs_disks(pool: str) -> frozenset[str]:
 def is_in_fstab(point: Path) -> bool:
     """Tell whether fstab names this mount point now. systemd knows the file only as it was at its last reload."""
     return system.run(["findmnt", "--fstab", "--tab-file", _FSTAB, "--mountpoint", point]).returncode == 0
+
+
+def is_mounted_at_boot(path: Path) -> bool:
+    """Tell whether fstab or a unit mounts the disk of a path at boot."""
+    point = mount_of(path).point
+    return point == Path("/") or is_in_fstab(point) or bool(units.show(str(point), "FragmentPath"))
 
 
 def disks_below(entry: Path) -> frozenset[str]:

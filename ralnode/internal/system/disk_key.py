@@ -22,7 +22,8 @@ from ralnode.api import ConfigError, LocalError, RalnodeError, UsageError
 from ralnode.api.filesystem import file_system_type
 from ralnode.api.typed_text import QUOTES, decode_text, tidy
 from ralnode.identity import fscrypt
-from ralnode.internal.system.devices import mount_of
+from ralnode.internal.system.access import configured_path
+from ralnode.internal.system.devices import is_mounted_at_boot, mount_of
 from ralnode.internal.system.layout import Layout
 from ralnode.util import disk_key_file
 
@@ -135,10 +136,10 @@ def find_key_fault(layout: Layout, folder: Path) -> KeyFault | None:
             remedy = f"mount the disk that has that file. If the file is lost, {remedy}"
         return KeyFault(f"the key file {file} is missing, {consequence}", remedy)
     if not key.opens(folder):
-        remedy = (
-            f"set the file aside unless another disk needs it, and enter the right key: {set_aside} && {unlock}. "
-            "For a disk from another machine, see: ralnode manual encryption#a-disk-with-another-key"
-        )
+        remedy = f"set the file aside, and enter the right key: {set_aside} && {unlock}"
+        configured = filter(None, (configured_path(config, "data_dir") for config in layout.configs))
+        if any(map(key.opens, configured)):  # other disks need this file
+            remedy = "give that disk this machine's key; see: ralnode manual encryption#a-disk-with-another-key"
         return KeyFault(f"the key file {file} holds another key, {consequence}", remedy)
     if not is_only_for_root(file):
         return KeyFault(f"other users can read the key file {file}", advise_making_private(file))
@@ -147,4 +148,6 @@ def find_key_fault(layout: Layout, folder: Path) -> KeyFault | None:
         return KeyFault(
             f"the key file {file} is on the same disk as {folder}, and would leave the house with it", remedy
         )
+    if layout.is_running_system and not is_mounted_at_boot(file):
+        return KeyFault(f"{mount_of(file).point} is not in /etc/fstab, {consequence}", "add it there, with `nofail`")
     return None

@@ -245,6 +245,7 @@ def test_places_that_would_expose_or_lose_the_key_are_refused(machine):
         machine.layout.state_dir("ralnode") / "disk.key": "in its backups",
         stick: "name of a file",
         stick / "no/key": "there is no folder",
+        machine.layout.at("/media/key"): "no disk is mounted",
         stick / "open.key": "chmod 600",
         stick / "letter": "holds no valid key",
     }
@@ -267,6 +268,8 @@ def test_folders_that_cannot_be_encrypted_are_refused(machine, monkeypatch):
         assert "#other-file-systems" in machine.refusal("install", "--disk", machine.place, "--encrypt", "--yes")
     machine.with_node(encrypt=False)
     assert "has a node already" in machine.refusal("install", "--disk", machine.place, "--encrypt", "--yes")
+    other = machine.plug("/mnt/two").point
+    assert f"disk add {other} --encrypt" in machine.refusal("install", "--disk", other, "--encrypt")
 
 
 def test_a_key_on_a_stick_is_never_saved_in_the_sticks_bare_mount_point(machine):
@@ -497,6 +500,17 @@ def test_a_disk_with_another_key_keeps_no_other_disk_locked(machine):
     machine.key_file.unlink()
     machine.run("disk", "unlock", typed=[PAPER.encode(), OTHER_PAPER.encode()])
     assert read_key_file(machine.key_file) == PAPER
+    assert [each.remedy.count("sudo mv") for each in machine.key_findings() if each.level is Level.BAD] == [0]
+
+
+def test_unlocking_one_disk_by_its_name_unlocks_all_with_that_key(machine):
+    machine.with_node()
+    disk = add_further_disk(machine)
+    machine.key_file.unlink()
+    machine.remount()
+    machine.remount(disk)
+    machine.run("disk", "unlock", "two", piped=PAPER.encode())
+    assert not fscrypt.is_locked(disk.point / "ralnode") and not fscrypt.is_locked(machine.folder)
 
 
 def test_a_new_node_that_cannot_be_encrypted_like_the_former_one_names_the_flag(machine, monkeypatch):

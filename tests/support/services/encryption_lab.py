@@ -90,6 +90,7 @@ def set_up_first_machine(house, first, second):
     key = KEY.search(screen)[0]
     assert "--disk /mnt/one --encrypt --join" in screen
     assert house.run(NAS, "sudo ralnode disk key").strip() == key
+    assert "without --encrypt" in house.run(NAS, "sudo ralnode disk add /mnt/two --dry-run")
     house.run(NAS, "sudo ralnode disk add /mnt/two --encrypt")
     house.run(NAS, f"mkdir papers && yes '{LINE}' | head -100000 >papers/{NAME}; sudo ralnode add papers --wait")
     house.type(NAS, "sudo ralnode user add grandmother --admin", {r"(?i)password[^\n]*: ?\Z": PASSWORD})
@@ -124,6 +125,8 @@ def check_stick_and_shared_paper(house, key, disk, stick):
     house.type(CELLAR, f"{install} --key-file /media/stick/key", {r"for a new one: \Z": key})
     house.power("reboot", CELLAR)
     house.wait_for_file(CELLAR)
+    house.run(CELLAR, "sudo sed -i /stick/d /etc/fstab && sudo systemctl daemon-reload")
+    assert "/media/stick is not in /etc/fstab" in house.refusal(CELLAR, "sudo ralnode doctor")
     house.run(CELLAR, "sudo umount /media/stick")
     assert house.disks(CELLAR) == [(False, True, True)]
     nodes = json.loads(house.run(NAS, "sudo ralnode --json nodes"))["nodes"]

@@ -100,7 +100,7 @@ def unlock(
         typer.Argument(
             metavar="[FOLDER]",
             parser=file_path,
-            help="An encrypted folder, or where its disk is mounted.",
+            help="An encrypted folder, where its disk is mounted, or the disk's name.",
             show_default="all disks of the service",
         ),
     ] = None,
@@ -123,6 +123,7 @@ def unlock(
     locked_units = [unit for unit, each in unit_folders.items() if fscrypt.is_locked(each)]
     ask = prompts.ask_for_key_of if sys.stdin.isatty() else partial(_piped_key_of, cache(_read_piped_key))
     without_key = unlocking.unlock(layout, folders, wanted_file, ask)
+    unlocking.unlock(layout, list(unit_folders.values()), None, None)  # the saved key may open further disks
     started = _start_units(layout, [unit for unit in locked_units if not fscrypt.is_locked(unit_folders[unit])])
     if without_key:
         others = " The other disks are unlocked." if len(without_key) < len(folders) else ""
@@ -151,7 +152,8 @@ def _find_encrypted(layout: Layout, named: Path | None) -> list[Path]:
                 "sudo ralnode disk unlock FOLDER"
             )
         return found
-    place = named.resolve()
+    by_disk_name = key_file.service_folders(layout).get(f"{MAIN}@{named}")
+    place = by_disk_name or named.resolve()
     for candidate in (place, place / MAIN):
         if fscrypt.key_identifier_of(candidate):
             return [candidate]

@@ -89,6 +89,9 @@ def find_obstacle(layout: Layout, place: Path, encrypted_folders: Sequence[Path]
     for folder in service_folders(layout).values():
         if place.is_relative_to(folder.resolve()):
             return f"the key file {place} would be in a data folder, and so in its backups. {_CHOOSE_ANOTHER}"
+    is_among_mount_points = any(place.is_relative_to(layout.at(each)) for each in ("/media", "/mnt"))
+    if is_among_mount_points and mount_of(place).point == mount_of(layout.root).point:
+        return f"no disk is mounted at {place.parent}, so the key file would be on the system disk. Mount the stick"
     key_disks = mount_of(place).disks
     for folder in (*encrypted_folders, *encrypted_service_folders(layout)):
         if shared := key_disks & mount_of(folder).disks:

@@ -25,7 +25,6 @@ from ralnode.internal.system.disk_key import DiskKey, read_key_file
 from ralnode.internal.system.held_folder import hold_folder
 from ralnode.internal.system.layout import Layout
 from ralnode.internal.system.step import Step
-from ralnode_install.disk_checks import is_mounted_at_boot
 from ralnode_install.encryption import key_file, prompts, unlocking
 from ralnode_install.plan import Plan
 from ralnode_install.relocation import describe_plain_remains, make_data_folder
@@ -121,9 +120,6 @@ def prepare(layout: Layout, plan: Plan, wanted_file: Path | None, *, yes: bool, 
         what = f"keep this machine's disk key in {place}; `sudo ralnode disk key` shows it"
         key_steps.append(Step(what, partial(key_file.save, layout, place, key)))
     plan.steps[:0] = [*key_steps, *feature_steps]
-    if not is_mounted_at_boot(place):
-        point = mount_of(place).point
-        plan.notes.append(f"{point} is not in /etc/fstab. After a reboot, the disks stay locked until it is mounted")
     plan.notes.append(f"{SCOPE}. Other files on the disk, also deleted ones, stay readable")
 
 
