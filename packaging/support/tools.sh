@@ -48,7 +48,7 @@ install_release_tools() { # what any test needs beside the basic tools
     done
 }
 
-install_qemu() { # the virtual machine in which Linux's own SMB client runs
+install_qemu() { # the virtual machines for Linux's own SMB client and for the LUKS recipe
     install_packages 'busybox-static cpio qemu-system-x86'
     [ -d "$tools/linux" ] || attempt "Debian's kernel" "apt-get and its package lists" unpack_kernel
 }
