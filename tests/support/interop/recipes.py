@@ -10,7 +10,7 @@ DOCS = Path(__file__).resolve().parents[3] / "ralnode" / "docs"
 
 def recipe(name: str) -> list[str]:
     """Its lines."""
-    manual = "\n".join(page.read_text(encoding="utf-8") for page in DOCS.glob("*.md"))
+    manual = "\n".join(page.read_text(encoding="utf-8") for page in DOCS.rglob("*.md"))
     found = re.findall(rf"<!-- recipe: {re.escape(name)} -->\n```\w+\n(.*?)```", manual, re.DOTALL)
     assert len(found) == 1, f"the manual has {len(found)} recipes called {name}"
     return found[0].splitlines()
