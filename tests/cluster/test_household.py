@@ -12,7 +12,7 @@ Beside the audit's checks, the test requires the following:
   machine, and on another one.
 - Every byte that `write` has accepted is in the nodes' data folders, or `ralnode unstored` names its file. The database
   is intact and has every committed row.
-- The log, the database and the random writer's image keep no more versions than the rule in mount.md allows.
+- The log, the database and the random writer's image keep no more versions than the rule in rules/mount.md allows.
 - The recorder deletes a clip only if its quota or the pool really lacks room.
 - After the last fault every status turns healthy, each node keeps its share and no more, and erased files have left the
   disks.

@@ -1,4 +1,4 @@
-"""Samba's own tests pass on a mount wherever they pass on a local folder, except those that docs/smb-files.md explains.
+"""Samba's own tests pass on a mount wherever they pass on a local folder, except those that smbtorture.md explains.
 
 With `-s`, each test prints its result, and each group its counts.
 """
@@ -17,8 +17,6 @@ from smb.hosts import PASSWORD
 from smb.lab import SUITES, USER, samba_tree, smb_lab
 from waits import wait_for
 
-import ralnode
-
 pytestmark = [pytest.mark.release, pytest.mark.timeout(3600), needs_fuse]
 
 CACHING_GROUPS = ["smb2.lease.", "smb2.oplock.", "smb2.durable-open.", "smb2.durable-v2-open."]
@@ -29,7 +27,7 @@ GROUPS = [
     *("smb2.notify.", "smb2.ioctl.copy_chunk", "smb2.ioctl.sparse", "smb2.fileid.", "vfs.fruit."),
     *CACHING_GROUPS,
 ]
-MANUAL = (Path(ralnode.__file__).parent / "docs/smb-files.md").read_text()
+EXPLANATIONS = Path(__file__).with_name("smbtorture.md").read_text()
 
 
 @pytest.fixture(scope="module", params=SUITES)
@@ -87,5 +85,5 @@ def test_a_mount_passes_what_a_local_folder_passes(lab, group):
     local_count, differences = len(results), {name: said for name, said in results.items() if said}
     print(f"\n{group} has {len(names)} tests; local passes {local_count}; of those the mount fails {list(differences)}")
     assert names and (local_count or group == "smb2.setinfo")  # that test fails in its set-up on any share
-    unexplained = [f"{name}: {said}" for name, said in differences.items() if f"`{name}`" not in MANUAL]
+    unexplained = [f"{name}: {said}" for name, said in differences.items() if f"`{name}`" not in EXPLANATIONS]
     assert not unexplained, "\n".join(unexplained)

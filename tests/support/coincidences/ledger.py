@@ -1,8 +1,8 @@
 """Says which contents must be current or restorable, by the rules of the manual. It imports nothing of ralnode.
 
-The rules come from "Deleted files and old versions" in folders.md, "Earlier states" in mount.md, "Conflicts" in names.md
-and "Uploads" in page.md. The pool may keep more than the ledger asks for. A content is only a label here, and times are
-Unix seconds.
+The rules come from "Deleted files and old versions" in folders.md, "Which versions stay" in rules/mount.md,
+"Conflicts" in names.md and "Uploads" in page.md. The pool may keep more than the ledger asks for. A content is only a
+label here, and times are Unix seconds.
 """
 
 from dataclasses import dataclass, replace

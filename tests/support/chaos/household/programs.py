@@ -173,8 +173,8 @@ class Program(Member):
         return Counter(path for path, root, size_bytes in rows if root and size_bytes and is_within(path, self.folder))
 
     def _versions_max(self, path):
-        """Apply mount.md, "Earlier states". Beside the current and the latest versions, each hour may keep its first
-        version, and that of a new day. A restart of the node may make one date doubtful.
+        """Apply rules/mount.md, "Which versions stay". Beside the current and the latest versions, each hour
+        may keep its first version, and that of a new day. A restart of the node may make one date doubtful.
         """
         if self.closed_versions_max is None:
             return int(path in self._accepted)

@@ -24,7 +24,7 @@ LIMIT_SECONDS = {
     "read": 0,  # the manual allows a read no wait
     "list": 0,
     "watcher": 2 + 60,  # watching.md: a file is stored two seconds after it stops changing, as a write is
-    "mount without its node": 60,  # mount.md, "Limits": a request waits a minute for a node that is away
+    "mount without its node": 60,  # rules/mount.md, "Limits": a request waits a minute for a node that is away
     "mount write without its node": 180,  # the same row: a write waits three minutes
     "edit": 60,  # one system call on a file in a mount, which may wait for room as a write does
     "transaction": 3 * 60,  # SQLite needs room to create its journal, to fill it, and to change the database
