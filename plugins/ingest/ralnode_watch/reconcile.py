@@ -1,5 +1,5 @@
 """This module decides how a file from a watched folder changes the namespace: it becomes a new file, a new version or a
-move, or it is kept beside a different file of the same name. docs/watching.md has the table of cases.
+move, or it is kept beside a different file of the same name. docs/rules/watching.md has the table of cases.
 
 The publisher runs it inside the namespace transaction, so nothing can change between the decision and the write.
 """

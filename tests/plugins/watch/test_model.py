@@ -1,4 +1,4 @@
-"""A seeded life of a watched folder, against a model of the table in docs/watching.md.
+"""A seeded life of a watched folder, against a model of the table in docs/rules/watching.md.
 
 Every content is unique, so the model need not know the names of conflict copies: it says exactly which contents are
 live, that each is there once, and which have to be under their own name. RALNODE_WATCH_SEEDS asks for more seeds.

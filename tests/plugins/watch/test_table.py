@@ -1,4 +1,4 @@
-"""The table of docs/watching.md, row by row."""
+"""The table of docs/rules/watching.md, row by row."""
 
 import os
 import shutil

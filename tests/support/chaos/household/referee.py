@@ -16,9 +16,9 @@ from chaos.household.doors import Reason, Refusal
 from chaos.ledger import is_within
 
 LIMIT_SECONDS = {
-    "write": 60,  # writing.md, "Room": a write that waits for room is refused within a minute once nothing moves
-    "sync write": 62,  # writing.md, "When a write is answered": a minute, plus two seconds for each MB
-    "move": 1,  # the same section: a change waits up to a second for a second machine
+    "write": 60,  # rules/room.md: a write that waits for room is refused within a minute once nothing moves
+    "sync write": 62,  # rules/writes.md, "Under sync": a minute, plus two seconds for each MB
+    "move": 1,  # writing.md: a change waits up to a second for a second machine
     "delete": 1,
     "empty_trash": 30,  # limits.md, "Cache": asking all members takes up to half a minute
     "read": 0,  # the manual allows a read no wait
@@ -38,7 +38,7 @@ _STEP_SECONDS_MAX = 2.5
 OVERHEAD_BYTES = 16_000_000
 """The most of a small node's capacity that is not for files: 4 MiB to exchange blocks, and two databases with their logs."""
 NAME_BYTES = 600
-"""The most that a quota counts for a name, beside four times the length of its path (folders.md, "Quotas")."""
+"""The most that a quota counts for a name, beside four times the length of its path (rules/room.md)."""
 _REMEMBERED_LOOKS = 600
 _IN_PLACE = ("edit", "transaction")
 """The verbs that change a part of a file, and so must read the rest."""
