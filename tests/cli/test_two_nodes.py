@@ -30,7 +30,7 @@ def test_the_error_about_a_port_in_use_names_its_flag(cli, flag, kind):
 
 
 def test_the_manual_maps_every_variable_of_the_proof_of_concept():
-    rows = (DOCS / "machines.md").read_text().splitlines()
+    rows = (DOCS / "rules/machines-and-disks.md").read_text().splitlines()
     for variable, setting in ALIASES.items():
         assert any(row.startswith(f"| `{variable}` | `{setting}`") for row in rows)
 
