@@ -109,7 +109,7 @@ async def test_every_holder_is_announced_with_the_address_of_its_gateway(tmp_pat
         wanted = {cids.peer_id(node.engine.me.id): shown(node) for node in (a, b, c)}
         assert list(map(len, wanted.values())) == [1, 1, 0]
         await until(named, equals=wanted)
-        # An erase leaves the copies that are still under way (docs/limits.md).
+        # An erase leaves the copies that are still under way (docs/rules/limits.md).
         source = a.engine.content_set.get(root)
         await until(lambda: all(states(node, source) == {COPY} for node in (a, b, c)))
         await a.namespace.change(lambda batch: batch.erase("film"))

@@ -4,6 +4,8 @@ import re
 from dataclasses import dataclass
 from typing import Literal
 
+from interop.recipes import DOCS
+
 
 @dataclass(frozen=True)
 class Announcement:
@@ -30,10 +32,15 @@ ANNOUNCEMENTS = (
 )
 
 
+def read_upgrade_pages() -> str:
+    """Return the text of upgrading.md, followed by that of the page to which its older sections move."""
+    return "\n".join((DOCS / name).read_text() for name in ("upgrading.md", "upgrading-older.md"))
+
+
 def find_announcements(
     manual: str, old_version: str, new_version: str, known: tuple[Announcement, ...] = ANNOUNCEMENTS
 ) -> list[Announcement]:
-    """Return the announcements of the changes between two versions. `manual` is the text of upgrading.md.
+    """Return the announcements of the changes between two versions. `manual` comes from `read_upgrade_pages`.
 
     Raise ValueError if one of them is not in its section, does not state its bound, or excuses CPU time in no phase.
     """

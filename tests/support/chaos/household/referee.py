@@ -20,7 +20,7 @@ LIMIT_SECONDS = {
     "sync write": 62,  # rules/writes.md, "Under sync": a minute, plus two seconds for each MB
     "move": 1,  # writing.md: a change waits up to a second for a second machine
     "delete": 1,
-    "empty_trash": 30,  # limits.md, "Cache": asking all members takes up to half a minute
+    "empty_trash": 30,  # rules/limits.md, "Cache": asking all members takes up to half a minute
     "read": 0,  # the manual allows a read no wait
     "list": 0,
     "watcher": 2 + 60,  # watching.md: a file is stored two seconds after it stops changing, as a write is
