@@ -22,10 +22,10 @@ def regroup(
 ) -> None:
     """Keep each file on the same machines, so that a disaster costs few files.
 
-    New pools do this from the start. A pool from 0.3.0 or earlier scatters each file over all machines, and must move a
+    New pools do this from the start. An older pool scatters each file over all machines, and must move a
     part of its copies once. The command says how much, and asks. Every file keeps its copies meanwhile.
 
-    There is no way back: machines with 0.3.0 or earlier are turned away afterwards.
+    There is no way back: machines that are too old for groups are turned away afterwards.
 
     \b
     Examples:

@@ -74,8 +74,8 @@ def enable(
     """Let the pool's users open their folders over SMB.
 
     Names, passwords and rights are those of `ralnode user`. An existing user must first sign out of the page and sign in
-    again, or get a new password. The output names those users. Needs root, systemd, Samba and fuse3. Machines with
-    release 0.3.0 cannot be in the pool afterwards.
+    again, or get a new password. The output names those users. Needs root, systemd, Samba and fuse3. Machines that
+    are too old for it cannot be in the pool afterwards.
 
     \b
     Example:
@@ -213,7 +213,7 @@ def remove(
 def large_streams(ctx: typer.Context) -> None:
     """Give every file more room for alternate data streams.
 
-    `enable` does this too. It cannot be undone, and machines with release 0.3.0 cannot be in the pool afterwards.
+    `enable` does this too. It cannot be undone, and machines that are too old for it cannot be in the pool afterwards.
 
     \b
     Example:

@@ -50,7 +50,7 @@ def restore(
     no_users: Annotated[bool, typer.Option("--no-users", help="Restore no users, keys or notifications.")] = False,
     untagged: Annotated[
         bool,
-        typer.Option("--untagged", help="Treat the snapshots of 0.4.0 and earlier as a lost pool, and restore it."),
+        typer.Option("--untagged", help="Treat the snapshots that name no pool as a lost pool, and restore it."),
     ] = False,
     give_up: Annotated[
         bool, typer.Option("--give-up", help="End an unfinished restore, so that off-site copies are made again.")
