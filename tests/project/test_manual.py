@@ -276,3 +276,17 @@ def test_the_rclone_recipe_copies_a_folder_over_s3(nas):
     wait_for(lambda: is_open(nas.gateway_url))
     run_recipe("rclone s3", nas, NAS__9070=nas.gateway_url.removeprefix("http://"), SECRET=secret)
     assert nas.read("photos/laptop") == {"cat.jpg": b"fur"}
+
+
+def test_the_manual_that_users_are_led_through_stays_short():
+    pages = [DOCS / "README.md"]
+    for row in read_index():
+        is_led_through = row.group not in ("Exact rules", "For look-up, and for programmers")
+        if is_led_through and row.topic != "performance":
+            pages.append(page_files()[row.topic])
+    assert len(pages) > 30
+    assert sum(len(page.read_text().split()) for page in pages) <= 30_000, "move exact rules to rules/"
+
+
+def test_no_help_text_mentions_a_release():
+    assert re.findall(r".*(?<![.\d])0\.\d+\.0(?![.]?\d).*", (DOCS / "commands.md").read_text()) == []
