@@ -20,7 +20,7 @@ VARIABLE = "TIMED_NODE_SUMS"
 """Names the file that gets the sums."""
 STEPS: dict[str, tuple[Any, str]] = {
     "reading": (hashing.Hasher, "run"),
-    "hashing": (hashing, "make_leaf"),
+    "hashing": (hashing, "make_leaves"),
     "writing": (SegmentWriter, "write"),
     "fsync": (SegmentWriter, "sync"),
     "index": (Committer, "_make_durable"),
