@@ -84,14 +84,14 @@ def test_a_timeout_of_the_diagnosis_does_not_replace_the_advice(properties, monk
         step(stopped_main_disk())
 
 
-def test_the_list_of_disks_says_how_to_start_a_failed_one(properties, monkeypatch):
+def test_the_list_of_disks_says_how_to_start_a_failed_one(properties, monkeypatch, tmp_path):
     monkeypatch.setattr(disks.node_units, "missing_mount", lambda _folder: None)
-    line = disks.describe(Mock(unit="ralnode@red", status=lambda: None), None)
+    line = disks.describe(Mock(unit="ralnode@red", folder=tmp_path, status=lambda: None), None)
     assert line.warning.endswith(RESTART.replace("ralnode", "ralnode@red"))
 
 
-def test_disk_remove_advises_a_restart_of_a_disk_that_is_not_running():
-    disk_to_remove = Mock(unit="ralnode@red", status=lambda: None)
+def test_disk_remove_advises_a_restart_of_a_disk_that_is_not_running(tmp_path):
+    disk_to_remove = Mock(unit="ralnode@red", folder=tmp_path, status=lambda: None)
     with pytest.raises(UnavailableError, match=RESTART.replace("ralnode", "ralnode@red")):
         disk_remove_steps._check_removable(disk_to_remove, Mock(), is_lost=False)
 

@@ -104,7 +104,8 @@ def test_the_template_is_the_service_with_other_names() -> None:
     differing = {"Description", "ExecStart", "StateDirectory", "RuntimeDirectory", "LoadCredential"}
 
     def kept(name: str) -> list[str]:
-        return [line for line in settings(name) if line.partition("=")[0] not in differing]
+        lines = [line.replace("/%i.toml", "/ralnode.toml") for line in settings(name)]
+        return [line for line in lines if line.partition("=")[0] not in differing]
 
     assert kept("ralnode.service") == kept("ralnode@.service")
 

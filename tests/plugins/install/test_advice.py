@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from ralnode.api import LocalError
-from ralnode.internal.system import units
+from ralnode.internal.system import devices, units
 from ralnode.internal.system.devices import Mount
 from ralnode.internal.system.layout import Layout
 from ralnode.internal.system.step import Step
@@ -29,7 +29,8 @@ def test_a_disk_that_was_just_added_to_fstab_gets_no_warning(fstab, tmp_path, mo
     fstab.write_text(f"{prefix}UUID=1234 {tmp_path}/disk\\0402/ ext4 nofail 0 2\n")
     point = tmp_path / "disk 2"
     monkeypatch.setattr(Path, "is_mount", lambda path: path == point)
-    monkeypatch.setattr(disk_checks, "mount_of", lambda _folder: Mount(point, frozenset()))
+    for module in (disk_checks, devices):
+        monkeypatch.setattr(module, "mount_of", lambda _folder: Mount(point, frozenset()))
     monkeypatch.setattr(disk_add_steps, "_start_steps", Mock(return_value=[]))
     for name in ("_ask_main", "check_disk", "check_folder", "_plan_new"):
         monkeypatch.setattr(disk_add_steps, name, Mock())
