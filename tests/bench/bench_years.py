@@ -46,7 +46,8 @@ WRITE_COUNT = sized(200, 5)
 GET_COUNT = sized(4000, 10)
 WARM_UP_COUNT = sized(20, 1)
 UNRELATED_WRITE_COUNT, UNRELATED_PAUSE_SECONDS = sized((9, 10), (1, 0.2))
-TRASH_COUNT = sized(100_000, 600)
+TRASH_COUNT = sized(100_000, 3000)
+"""Some trash must outlast the first eviction, since a mount reserves at least 256 KiB for each new file."""
 TRASH_FILE_BYTES = 2000
 TRASH_WRITE_COUNT = sized(6000, 20)
 """Eviction comes in bursts, so a fair average needs many steps of it."""
