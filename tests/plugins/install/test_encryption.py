@@ -131,14 +131,16 @@ def machine(layout, program, monkeypatch, capsys):
         yield Machine(layout, stack, monkeypatch, capsys)
 
 
-def follow(remedy, machine, **answers):
-    """Type the commands of a remedy."""
+def follow(remedy, machine, disk=None, **answers):
+    """Type the commands of a remedy, which may unmount `disk`."""
     for line in remedy[remedy.index("sudo ") :].split(". ")[0].split(" && "):
         words = line.split()[1:]
         if words[0] == "ralnode":
             machine.run(*words[1:], **answers)
         else:
             subprocess.run(words, check=True, env={"PATH": f"{os.environ['PATH']}:/usr/sbin"})
+        if words[0] == "umount":
+            disk.release(disk.point)
 
 
 def test_a_used_disk_shows_nothing_and_the_paper_alone_opens_it(machine, tmp_path):
@@ -227,7 +229,7 @@ def test_the_feature_is_turned_on_only_after_a_question_and_its_remedy_works(mac
     if code:  # this kernel lets no program write to a mounted disk
         assert not (disk.point / "ralnode").exists()
         assert machine.key_file.exists(), "the owner's paper must stay valid"
-        follow(output[output.index("Run this") :], machine)
+        follow(output[output.index("Run this") :], machine, disk)
         machine.run(*install, "--yes")
     assert fscrypt.is_encrypted(disk.point / "ralnode")
 

@@ -1,9 +1,12 @@
 """An ext4 disk that tests can unmount, carry to another machine, and read byte by byte."""
 
+import errno
 import os
 import subprocess
 import tempfile
 from pathlib import Path
+
+from waits import wait_for
 
 from disks.file_systems import _require, _run
 
@@ -36,8 +39,28 @@ class LooseDisk:
         return point
 
     def unmount(self):
-        _run("umount", self.point)
+        point = self.point
+        _run("umount", point)
         self.point = None
+        self.release(point)
+
+    def release(self, point):
+        """Wait until the kernel has forgotten the file system that was unmounted at `point`, and its keys.
+
+        Other tests' mount namespaces may have copied the mount. Deleting the mount point ends those copies.
+        """
+        point.rmdir()
+        point.mkdir()
+        wait_for(self._is_unused, what=f"{self.device} to be released")
+
+    def _is_unused(self):
+        try:
+            os.close(os.open(self.device, os.O_RDONLY | os.O_EXCL))
+        except OSError as error:
+            if error.errno != errno.EBUSY:
+                raise
+            return False
+        return True
 
     def find(self, needles):
         """Return those of the byte strings that occur anywhere on the disk, also in its journal and its free space."""
