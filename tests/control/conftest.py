@@ -82,6 +82,7 @@ from ralnode.files.tree.policies import PathPolicies
 from ralnode.files.write.destination import Destinations
 from ralnode.files.write.write_path import WritePath
 from ralnode.internal.extension_loader import Extensions
+from ralnode.monitoring.holdings import HoldingsCounter
 from ralnode.monitoring.recorder import HistoryRecorder
 from ralnode.namespace.model.pool_settings import read_settings, write_settings
 from ralnode.namespace.model.rows import Content, Kind
@@ -367,6 +368,7 @@ class ControlNode:
             HolderRanking(self.engine),
             vectors=PeerVectors(self.transport),
         )
+        self.holdings = HoldingsCounter(self.engine, lambda: self.now)
         self.gc_guard = GcGuard()
         self.compat = ControlAdapter()
         self.tasks = Tasks(print)

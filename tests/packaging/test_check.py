@@ -35,6 +35,7 @@ install_packages() { packaging/install "$1"; }
 install_basic_tools() { packaging/install basic; }
 install_ci_tools() { packaging/install ci; }
 install_release_tools() { packaging/install release; }
+install_qemu() { packaging/install qemu; }
 install_s3_peer() { packaging/install s3-peer; }
 install_mount_peers() { packaging/install mount-peers; }
 """
