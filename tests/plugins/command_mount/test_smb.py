@@ -146,7 +146,7 @@ def test_bad_input_is_refused_and_changes_nothing(places, arguments, user, reaso
         ("testparm", f'{TESTPARM}; ! grep -q "include.*ralnode-smb-" "$2"', "testparm rejects"),
         ("testparm", "echo '[global]'", "would not read the share"),
         ("testparm", f"{TESTPARM}; echo '[homes]'; echo \"comment = $2\"", "would change the section [homes]"),
-        ("smbd", "echo '   MODULESDIR: /nonexistent'", "apt install samba samba-vfs-modules"),
+        ("smbd", "echo '   MODULESDIR: /nonexistent'", "apt install samba fuse3"),
         ("systemctl", '[ "$1" != enable ]', "journalctl -u ralnode-smb-second.service"),
         ("systemctl", "exit 1", "journalctl -u ralnode-smb-second.service"),
         ("systemctl", "echo Job failed. >&2; exit 1", "Job failed. See: sudo journalctl"),

@@ -18,6 +18,7 @@ from pathlib import Path
 from playwright.sync_api import sync_playwright
 from waits import wait_for
 
+from ralnode_command_mount.smb.samba import INSTALL_COMMAND
 from services.guide_lab import PATIENCE_SECONDS, boot_lab
 
 POOL = ("nas", "attic", "garage")
@@ -95,10 +96,13 @@ def set_up(family):
     for user in ("boss --admin", "parent --write family", "teen --write family"):
         family.run("nas", f"echo {PASSWORD} | sudo ralnode user add {user} --password-stdin")
     family.run("nas", "sudo ralnode address set ralnode")
-    family.smb_server = min(set(POOL) - {family.holder("nas")})
-    packages = "samba '^samba-vfs-(modules|glusterfs)$' fuse3 avahi-daemon"
-    family.run(family.smb_server, f"sudo DEBIAN_FRONTEND=noninteractive apt-get install -y {packages}")
-    family.run(family.smb_server, "sudo ralnode smb enable")
+    holder = family.holder("nas")
+    family.smb_server = min(set(POOL) - {holder})
+    packages = INSTALL_COMMAND.removeprefix("sudo apt install ") + " avahi-daemon"
+    # The page and SMB are to be used on different machines. The name would leave a holder that has no shares.
+    for machine in (holder, family.smb_server):
+        family.run(machine, f"sudo DEBIAN_FRONTEND=noninteractive apt-get install -y {packages}")
+        family.run(machine, "sudo ralnode smb enable")
 
 
 def sign_in(browser, user):
@@ -156,6 +160,7 @@ def rename_during_work(family, pages):
 
 def switch_off_during_upload(family, page):
     holder, cookies = family.holder("nas"), page.context.cookies()
+    assert holder != family.smb_server
     page.goto(f"{URL}/files/Household")
     family.upload(page, ["film.jpg"], 30_000_000)
     page.locator(".uploads").get_by_text(re.compile(r"^[1-6]\d %")).wait_for()

@@ -22,7 +22,7 @@ no_shares() {
 for who in anna otto; do on "$here" useradd --create-home "$who"; done
 installed "$here"
 must "the service starts" on "$here" systemctl enable --now ralnode
-must "without Samba, a share says how to install it" says 'apt install samba samba-vfs-modules fuse3' share_add photos
+must "without Samba, a share says how to install it" says 'apt install samba fuse3' share_add photos
 on "$here" systemctl --quiet mask nmbd # it would wait for a network
 on "$here" sh -c 'ip link add eth0 type veth peer name end && ip addr add 192.168.9.6/24 dev eth0 &&
     ip link set end up && ip link set eth0 up' # a cable that leads nowhere, for the announcements

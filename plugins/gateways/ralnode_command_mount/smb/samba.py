@@ -18,7 +18,8 @@ from ralnode.api import ConfigError, LocalError, UnavailableError
 from ralnode.cliapi import process
 from ralnode_command_mount.smb.options import LOOKUP_MODULE, VFS_MODULES
 
-INSTALL_COMMAND: Final = "sudo apt install samba samba-vfs-modules fuse3"
+INSTALL_COMMAND: Final = "sudo apt install samba fuse3 '^samba-vfs-(modules|glusterfs)$'"
+"""The pattern also matches the package into which Debian 13 has moved `LOOKUP_MODULE`."""
 _PROGRAM_SECONDS_MAX: Final = 8.0
 """The time after which a program counts as hung, so that the helper can still close the shares within ten seconds."""
 _EXIT_SECONDS_MAX: Final = 2.0
@@ -146,5 +147,5 @@ def _run(name: str, *arguments: str) -> subprocess.CompletedProcess[str]:
 def _missing(what: str) -> UnavailableError:
     return UnavailableError(
         f"this needs {what}, which this machine does not have. Nothing was changed. "
-        f"On Debian 13, also install samba-vfs-glusterfs. On Debian and Ubuntu: {INSTALL_COMMAND}"
+        f"On Debian and Ubuntu: {INSTALL_COMMAND}"
     )
