@@ -29,7 +29,7 @@ from ralnode_address.messages import (
 from ralnode_address.peers import ask_candidacies, catch_up, vector_for_earlier_releases
 from ralnode_address.standbys import find_holder, find_shortcomings, find_standbys, merit_of
 
-NO_STANDBY: Final = "No machine stands by for the SMB shares at the pool's address. See: ralnode address"
+NO_STANDBY: Final = "No machine stands by for the SMB shares at the pool's address; `ralnode address` says why."
 
 
 def keeper_of(node: ControlAccess) -> AddressKeeper:
