@@ -34,12 +34,15 @@ def mark_host_as_set(text: str) -> str:
     return _DERIVED_HOST_LINE.sub(r"\g<0>  # as set for the main node", text)
 
 
-def read_host_setting(file: Path) -> object:
-    """Return `[node] host` of a configuration, or None if the setting or the file is absent. Raise OSError or
-    ValueError if the file cannot be read.
+def read_host_setting(file: Path) -> str:
+    """Return `[node] host` of a configuration, or an empty string if the setting or the file is absent. Raise OSError
+    or ValueError if it cannot be read.
     """
     try:
         section = parse_toml(decode_text(read_small(file))).get("node")
     except FileNotFoundError:
-        return None
-    return section.get("host") if isinstance(section, dict) else None
+        return ""
+    host = section.get("host", "") if isinstance(section, dict) else ""
+    if not isinstance(host, str):
+        raise ValueError("the host must be a text in quotes")
+    return host

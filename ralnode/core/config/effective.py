@@ -20,6 +20,7 @@ from ralnode.api._named_files import read_small
 from ralnode.api.peer_text import TRANSPORT_PORT, likely_transport
 from ralnode.api.typed_text import decode_text
 from ralnode.core.config import disk_host
+from ralnode.core.config.host import last_setting
 from ralnode.core.config.parsing import as_written, convert, convert_text, field_of, parse, requote, suggest, with_line
 from ralnode.core.config.retired_settings import translate_settings
 from ralnode.core.config.schema import NodeOptions, UseOptions
@@ -224,9 +225,9 @@ class _Layers:
         try:
             host = disk_host.read_host_setting(main_file)
         except (OSError, ValueError) as error:
-            self.warnings.append(f"cannot read the host in {main_file}, so this disk uses the default: {error}")
-            return
-        if isinstance(host, str) and host:
+            self.warnings.append(f"cannot read the host in {main_file}, so this disk keeps its host: {error}")
+            host = last_setting()
+        if host:
             self._set("node", "host", host, str(main_file))
 
     def take_environment(self, environ: Mapping[str, str]) -> None:

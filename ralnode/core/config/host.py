@@ -33,6 +33,8 @@ class SharedHost(NamedTuple):
 
     host: str
     boot_id: str
+    setting: str = ""
+    """The main node's `[node] host` at the latest start of any node."""
 
     def encode(self) -> bytes:
         return json.dumps(self._asdict()).encode() + b"\n"
@@ -42,6 +44,12 @@ def default_host() -> str:
     """Return the host for a node without `[node] host`. It is read from `SHARED_FILE`, or else derived now."""
     shared = read_shared(SHARED_FILE)
     return shared.host if shared else derive_host()
+
+
+def last_setting() -> str:
+    """Return the main node's `[node] host` as `SHARED_FILE` has it, or an empty string."""
+    shared = read_shared(SHARED_FILE)
+    return shared.setting if shared else ""
 
 
 def boot_id() -> str:
@@ -78,7 +86,7 @@ def read_shared(file: Path) -> SharedHost | None:
     """Read the shared file. Return None if it is missing, damaged, or known to be from another boot."""
     try:
         table = json.loads(file.read_bytes())
-        shared = SharedHost(str(table["host"]), str(table["boot_id"]))
+        shared = SharedHost(str(table["host"]), str(table["boot_id"]), str(table.get("setting", "")))
     except (OSError, ValueError, TypeError, KeyError):
         return None
     is_of_this_boot = visible_boot_id() in ("", shared.boot_id)

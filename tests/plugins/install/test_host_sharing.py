@@ -2,11 +2,12 @@
 
 import socket
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import Mock, call
 
 import pytest
 from page.status import node
 
+from ralnode.cli import system
 from ralnode.cli.client import NodeClient
 from ralnode.core.config import effective, host
 from ralnode.core.config.derived import info_of, settings_of
@@ -122,6 +123,48 @@ def test_an_upgrade_keeps_the_derived_host_of_a_node_that_still_runs(computer, m
 def test_a_disk_ignores_a_saved_host_and_keeps_the_owners(computer, main, disk, expected):
     computer.layout.config.write_text(f"[node]\n{main}\n")
     assert computer.start_service(computer.disk(disk)).host == (expected or host.derive_host())
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "is_restarted"),
+    [
+        ("", 'host = "rack"', True),
+        ('host = "rack"', 'host = "shelf"', True),
+        ('host = "rack"', "", True),
+        ('host = "rack"', 'host = "rack"\nzone = "attic"', False),
+        ('host = "rack"', "no toml [", False),
+        ('host = "rack"', "host = 5", False),
+    ],
+)
+def test_the_running_nodes_restart_once_when_the_host_setting_changes(
+    computer, monkeypatch, before, after, is_restarted
+):
+    systemctl = Mock(return_value=Mock(returncode=0))
+    monkeypatch.setattr(system, "systemctl", systemctl)
+    layout = computer.layout
+    layout.config.write_text(f"[node]\n{before}\n")
+    host_sharing.main(layout.root)
+    derived = host.read_shared(computer.file).host
+    control = layout.control_socket(computer.disk(""))
+    control.parent.mkdir()
+    control.touch()
+    (layout.config_dir / "stopped.toml").touch()
+
+    computer.rename()
+    layout.config.write_text(f"[node]\n{after}\n")
+    host_sharing.main(layout.root)
+    host_sharing.main(layout.root)
+
+    assert systemctl.call_args_list == ([call("try-restart", "--no-block", "ralnode@disk2")] if is_restarted else [])
+    assert host.read_shared(computer.file).host == derived
+
+
+@pytest.mark.parametrize("slip", ["host = rack", "host = 5"])
+def test_a_disk_keeps_the_owners_host_while_the_main_file_has_a_slip(computer, slip):
+    computer.layout.config.write_text('[node]\nhost = "rack"\n')
+    main = computer.start_service()
+    computer.layout.config.write_text(f"[node]\n{slip}\n")
+    assert computer.start_service(computer.disk(f"{DISK_HEAD}\n[node]\n")).host == main.host == "rack"
 
 
 def test_a_disk_starts_with_a_warning_if_the_main_file_is_damaged(computer):

@@ -51,6 +51,15 @@ must "nodes on one kernel with different hosts are noticed inside the sandbox" u
 restart "$nas" ralnode
 must "... until both have the same host" stays_one
 
+on "$nas" sed -i '/^\[node\]/a host = "rack"' /etc/ralnode/ralnode.toml
+restart "$nas" ralnode
+must "after the owner sets a host, a restart of the main node is enough" stays_one
+must "... for both to have it" test "$(hosts_of "$nas" | sort -u)" = '"host": "rack"'
+on "$nas" sed -i '/^host = "rack"/d' /etc/ralnode/ralnode.toml
+restart "$nas" ralnode@disk1
+must "after the owner removes it, a restart of the disk is enough" stays_one
+must "... for both to lose it" not says rack hosts_of "$nas"
+
 # --- a clone, which has the original's host name and machine id
 
 shut_down "$nas"
