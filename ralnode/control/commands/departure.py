@@ -114,6 +114,8 @@ async def replace(node: ControlAccess, params: parameters.ReplaceParams) -> answ
         raise RefusedError(f"{old.name} cannot replace itself: run this on the new machine. Nothing was changed")
     if engine.me.laptop:
         raise RefusedError(f"{engine.me.name} keeps no copies: run `ralnode storage on` first. Nothing was changed")
+    if engine.me.draining:
+        raise RefusedError(f"{engine.me.name} takes no copies: run `ralnode drain --undo` first. Nothing was changed")
     if old.laptop:
         raise RefusedError(f"{old.name} is a laptop, and has no copies to take over. Nothing was changed")
     is_live = engine.liveness(old.id) in (Liveness.ALIVE, Liveness.SUSPECT)

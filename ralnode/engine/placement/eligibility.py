@@ -3,13 +3,15 @@
 Gossip reports a death within seconds, but a dead node keeps its share for a grace period, so that a reboot moves no
 data. The period is `grace_seconds`, or `grace_last_copy_seconds` when some block may have only one replica left. An
 announced absence extends it. A node that drains or leaves is dropped at once, and a laptop never takes part.
-A node that replaces another is planned
-under the other's id, and so takes over exactly its share.
+
+A node that replaces another is planned under the other's id, and so takes over exactly its share. Two nodes can then
+claim one id: the replaced node may return, or a second node may replace it too. One of them is planned under another id.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+import hashlib
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -100,14 +102,21 @@ class Eligibility:
         return node in self._absent
 
     def nodes(
-        self, infos: Iterable[NodeInfo], has_left: Callable[[NodeId], bool], now: Instant, *, is_urgent: bool
+        self,
+        infos: Iterable[NodeInfo],
+        has_left: Callable[[NodeId], bool],
+        now: Instant,
+        *,
+        is_urgent: bool,
+        may_use_spare_ids: bool = False,
     ) -> tuple[tuple[PlanNode, ...], tuple[NodeId, ...], float]:
         """Return the planner's nodes sorted by id, the real id of each, and the monotonic time at which the next node
         drops out (infinite if none will).
 
         `is_urgent` means that some block may have only one replica left, so the shorter grace period applies.
+        `may_use_spare_ids` means that all live members support the feature `SPARE_IDS`.
         """
-        chosen: dict[NodeId, tuple[PlanNode, NodeInfo]] = {}
+        eligible: list[NodeInfo] = []
         next_change = float("inf")
         for info in infos:
             leaves_at = self.repair_at(info, now, is_urgent=is_urgent)
@@ -117,9 +126,32 @@ class Eligibility:
             if not info.takes_copies or has_left(info.id):
                 continue
             next_change = min(next_change, leaves_at if leaves_at is not None else next_change)
-            known_as = info.replaces or info.id
-            if known_as not in chosen or info.replaces:
-                chosen[known_as] = (PlanNode(known_as, info.room_bytes, info.zone), info)
-        ordered = [chosen[known_as] for known_as in sorted(chosen)]
-        planned = [info for _, info in ordered]
-        return with_hosts((node for node, _ in ordered), planned), tuple(info.id for info in planned), next_change
+            eligible.append(info)
+        chosen = _by_claimed_id(eligible)
+        if may_use_spare_ids:
+            chosen |= self._by_spare_id(eligible, chosen)
+        ids = sorted(chosen)
+        planned = [chosen[each] for each in ids]
+        nodes = (PlanNode(each, chosen[each].room_bytes, chosen[each].zone) for each in ids)
+        return with_hosts(nodes, planned), tuple(info.id for info in planned), next_change
+
+    def _by_spare_id(self, eligible: Sequence[NodeInfo], chosen: Mapping[NodeId, NodeInfo]) -> dict[NodeId, NodeInfo]:
+        """Give an unused id to each node that has lost its claim, so that no online node is left out of the plan.
+
+        A replaced node is planned only while it is online, since its successor must not wait for it.
+        """
+        spare = {}
+        for info in eligible:
+            if chosen[info.replaces or info.id].id == info.id:
+                continue
+            if info.id not in chosen:
+                spare[info.id] = info
+            elif not self.is_absent(info.id):
+                spare[hashlib.sha256(info.id).digest()] = info
+        return spare
+
+
+def _by_claimed_id(infos: Sequence[NodeInfo]) -> dict[NodeId, NodeInfo]:
+    """Return the node that gets each claimed id. A successor wins against the id's owner, and against those before it in `infos`."""
+    owners = {info.id: info for info in infos if not info.replaces}
+    return owners | {info.replaces: info for info in infos if info.replaces}

@@ -176,6 +176,22 @@ async def test_a_new_machine_takes_over_from_an_old_one(home: Home, tmp_path: Pa
             assert states(a, film) == {COPY}
 
 
+async def test_two_machines_that_replace_the_same_one_both_keep_copies(home: Home, tmp_path: Path) -> None:
+    async with home.node("a") as a, home.node("b") as b, home.node("c") as c:
+        await until(lambda: know_each_other(a, b, c))
+        for successor in (a, c):
+            await dispatch(successor, "replace", {"node": "b"}, None)
+        await until(lambda: all(len([info for info in each.engine.nodes() if info.replaces]) == 2 for each in (a, c)))
+        await add(a, tmp_path / "film", SIZE_BYTES)
+        film = content(a, "film")
+        await until(lambda: b.engine.is_drained and states(a, film) == states(c, film) == {COPY})
+        await until(lambda: set(a.engine.active_plan.holders) == {a.engine.me.id, c.engine.me.id})
+        why = " ".join((await dispatch(a, "plan_why", {"path": "film", "index": 0}, None))["lines"])
+        assert "goes to a." in why and "goes to c." in why
+        with pytest.raises(RefusedError, match="drain --undo"):
+            await dispatch(b, "replace", {"node": "a", "one_copy": True}, None)
+
+
 async def test_a_drain_counts_the_room_of_a_machine_that_has_only_just_joined(home: Home, tmp_path: Path) -> None:
     async with home.node("a") as a, home.node("b") as b:
         await until(lambda: know_each_other(a, b))
