@@ -50,7 +50,7 @@ class Joined:
     addresses: tuple[str, ...]
     room: NodeRoom
     warning: str = ""
-    """The caution for a machine that joins without storage."""
+    """The caution for a machine that joins without storage, or without the encryption that other members have."""
     reached: tuple[str, ...] = ()
     """The names of the other nodes that the running node has reached."""
     fault: str = ""
@@ -143,6 +143,8 @@ def command(
         room = measure_room(folder, options.disk_floor_bytes, capacity_bytes)
     addresses = tuple(map(str, found.addresses))
     reached, fault = ((), "") if state == "stored" else running_node.await_members(client, found)
+    if reached and not no_storage:
+        warning = running_node.describe_missing_encryption(client)
     joined = Joined(state, str(folder), addresses, room, warning, reached, fault, has_left)
     show(ctx, joined, partial(_format, runs=runs))
     if runs:

@@ -41,6 +41,13 @@ def test_the_option_wins_over_the_configured_capacity_of_a_node_that_has_never_r
         assert data.wanted_capacity(50_000_000) == 70_000_000
 
 
+@pytest.mark.parametrize("floor", ["1MB", "900000TB"])
+def test_a_disk_without_room_above_the_floor_gets_that_setting_named(folder, capsys, monkeypatch, floor):
+    monkeypatch.setenv("RALNODE_DISK_FLOOR", floor)
+    assert main(["join", CODE]) == 0
+    assert ("less free space than the setting `disk_floor`" in printed(capsys)) == (floor != "1MB")
+
+
 @pytest.mark.parametrize(("size", "fits"), [("20MB", True), ("900000TB", False)])
 def test_a_node_that_has_not_started_gets_the_free_space_of_its_disk_named(folder, capsys, size, fits):
     assert main(["join", CODE, "--capacity", size]) == 0

@@ -30,8 +30,7 @@ def join_step(code: JoinCode, plan: Plan) -> Step:
         if done.returncode:
             raise _error_in(done.stderr)
         joined = json.loads(done.stdout)
-        if joined["fault"]:
-            plan.notes.append(joined["fault"])
+        plan.notes += filter(None, (joined["fault"], joined["warning"]))
         if joined["has_left_pool"]:
             plan.notes.append("any users, keys and settings that this machine had before joining no longer apply")
         if not joined["reached"]:

@@ -43,8 +43,8 @@ from ralnode_install.relocation import check_stopped, make_data_folder
 from ralnode_install.user_settings import DATA_DIR
 
 _CLONE_CAUTION: Final = (
-    "Run this on the copy of a machine, and not on the original. Nothing is deleted, but the new node has none of the old "
-    "one's files. First save the files that only this machine has, with `ralnode get`."
+    "Nothing is deleted, but the new node has none of the old one's files. First save the files that only this machine "
+    "has, with `ralnode get`. If this machine was cloned, run this on the copy and not on the original."
 )
 _LOCKED_CAUTION: Final = (
     "Nothing is deleted, but the new node has none of the locked one's files. If you still have the key, run "
@@ -203,7 +203,7 @@ def _plan_host(layout: Layout, plan: Plan) -> None:
     write = partial(write_settings, layout, {("node", "host"): host})
     plan.steps.append(Step(f"set host to {host} in {layout.config}, so that this counts as another machine", write))
     former = read_host_setting(layout.config)
-    if isinstance(former, str) and is_chosen_by_owner(former):
+    if is_chosen_by_owner(former):
         plan.notes.append(
             f"the host was set to {former!r}. If this machine and the original share a computer, set that again"
         )

@@ -65,6 +65,8 @@ def describe_room(room: NodeRoom) -> str:
     if room.disk_free_bytes is not None:
         disk = f"The file system at {room.file_system}" if room.file_system else "Its disk"
         text += f" {disk} has {format_size(room.disk_free_bytes)} left for it."
+    if room.disk_free_bytes == 0:
+        text += " A node stores nothing while its disk has less free space than the setting `disk_floor`."
     return text
 
 

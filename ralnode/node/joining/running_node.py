@@ -145,3 +145,14 @@ def await_members(client: NodeClient, code: JoinCode) -> tuple[tuple[str, ...], 
         return (), f"{fault.found} {fault.remedy}"
     where = ", ".join(map(str, code.addresses)) or "any known address"
     return (), f"No other machine answers at {where}. This node keeps trying, and `ralnode doctor` says what to check."
+
+
+def describe_missing_encryption(client: NodeClient) -> str:
+    """Warn that this node's disk is not encrypted although another in its pool is, or return an empty string."""
+    nodes = client.ask(ClusterStatus, "status").nodes
+    if not any(node.is_encrypted for node in nodes) or any(node.is_me and node.is_encrypted for node in nodes):
+        return ""
+    return (
+        "This disk is not encrypted, although others in the pool are. Whoever has it can read its files. "
+        "See: ralnode manual encryption#encrypting-an-existing-node"
+    )

@@ -3,17 +3,19 @@
 import json
 import os
 import sys
+from itertools import product
 from subprocess import CompletedProcess
 from unittest.mock import Mock
 
 import pytest
+from page.status import node
 
 from ralnode.api import RefusedError, UnavailableError
 from ralnode.cli import system
 from ralnode.cli.main import main
 from ralnode.cli.systemd_service import WAITS_FOR_ADDRESS
 from ralnode.identity.join_code import JoinCode
-from ralnode.node.joining.running_node import check_inviter_is_no_clone
+from ralnode.node.joining.running_node import check_inviter_is_no_clone, describe_missing_encryption
 from ralnode_install import command, joining
 from ralnode_install.plan import Plan
 
@@ -65,3 +67,10 @@ def test_a_service_that_waits_for_its_address_is_not_taken_for_a_clone():
     client = Mock(command=Mock(side_effect=UnavailableError(f"The service is {WAITS_FOR_ADDRESS} 192.168.1.31")))
     with pytest.raises(UnavailableError, match=r"^The service is waiting"):
         check_inviter_is_no_clone(client, CODE)
+
+
+@pytest.mark.parametrize(("is_own", "is_other"), list(product((False, True), repeat=2)))
+def test_a_plain_disk_that_joins_encrypted_ones_is_warned(is_own, is_other):
+    nodes = [node("attic", is_encrypted=is_own), node("nas", is_encrypted=is_other), node("garage")]
+    warning = describe_missing_encryption(Mock(ask=lambda *_: Mock(nodes=nodes)))
+    assert ("is not encrypted" in warning) == (is_other and not is_own)
