@@ -9,6 +9,7 @@ from ralnode.api import LocalError
 from ralnode.cli import system
 from ralnode.internal.system.layout import Layout
 from ralnode_command_mount.smb.machine import start_unit
+from ralnode_install import ports
 from ralnode_install.install_steps import packaged_install_steps
 from ralnode_install.plan import Plan
 
@@ -52,6 +53,8 @@ def systemd(monkeypatch):
     systemd = Systemd()
     monkeypatch.setattr(system, "run", systemd.run)
     monkeypatch.setattr(Layout, "is_running_system", True)
+    # A test that probes the gateway's real port is skipped wherever it has no private network.
+    monkeypatch.setattr(ports, "is_port_free", lambda *_: True)
     return systemd
 
 
