@@ -222,7 +222,7 @@ def describe_shortfall(engine: PoolView, room_bytes: int) -> tuple[str, bool]:
         return "", True
     if unplaced_bytes := RoomBalance(after, {1: first_two_copies.total()}).unplaced_bytes:
         return f"{format_size(unplaced_bytes)} would have no place: the other machines have no room for it", False
-    return f"{format_size(shortfall)} would be on one machine only: the others have no room for it", True
+    return f"{format_size(shortfall)} would be on one machine only: no second machine could take it", True
 
 
 def _capacity(node: ControlAccess, before_bytes: int | None, gain: Gain | None = None) -> answers.CapacityAnswer:
