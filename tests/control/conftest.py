@@ -122,7 +122,7 @@ def put(batch: WriteBatch, source: Source) -> None:
 
 
 class SilentGossip:
-    """Nobody is there but those whom the test names by their keys; `dead KEY` has died."""
+    """Nobody is there but those whom the test names by their keys; `dead KEY` has died, and `suspect KEY` is silent."""
 
     def __init__(self) -> None:
         self.wake_at = float("inf")
@@ -134,8 +134,8 @@ class SilentGossip:
         return []
 
     def datagram_received(self, data: bytes, sender: Address, now: Instant) -> list[GossipOutput]:
-        key = data.decode().removeprefix("dead ")
-        liveness = Liveness.DEAD if data.startswith(b"dead ") else Liveness.ALIVE
+        key = data.decode().removeprefix("dead ").removeprefix("suspect ")
+        liveness = {b"dead": Liveness.DEAD, b"suspect": Liveness.SUSPECT}.get(data.split()[0], Liveness.ALIVE)
         return [MemberChanged(Member(FakeIdentity(key).id, key, sender, 10090, liveness))]
 
     def exchange(self) -> bytes:
@@ -453,6 +453,10 @@ class ControlNode:
         """The other one dies."""
         del self.wire.nodes[other.identity.id]
         self.handle(ev.DatagramReceived(f"dead {other.key}".encode(), other.address))
+
+    def suspects(self, other: ControlNode) -> None:
+        """The other one stops answering, but does not count as dead yet."""
+        self.handle(ev.DatagramReceived(f"suspect {other.key}".encode(), other.address))
 
     def settle(self) -> None:
         """Until there is a plan for what is known."""

@@ -89,6 +89,17 @@ async def test_of_two_nodes_with_one_name_the_dead_one_is_meant(
     assert {each.id for each in other.engine.nodes()} == {other.identity.id, successor.identity.id}
 
 
+async def test_forgetting_a_node_that_has_only_just_gone_says_to_wait(
+    wire: Wire, node: ControlNode, other: ControlNode, make_machine: MakeMachine
+) -> None:
+    """After `install --new-node`, the former node is such a one, and its successor has its name."""
+    other.meets(type(node)("attic", wire, make_machine, key="another attic"))
+    other.suspects(node)
+    with pytest.raises(RefusedError, match=r"attic has only just stopped answering.*Nothing was changed"):
+        await run(other, "forget", {"node": "attic"})
+    assert len(other.engine.nodes()) == 3
+
+
 async def test_a_capacity_below_what_is_used_would_be_refused(node: ControlNode) -> None:
     found = await preview(node, "capacity", capacity_bytes=59)
     assert "Choose at least 10" in found.refusal
@@ -136,7 +147,7 @@ async def test_what_has_no_place_elsewhere_is_refused_with_the_missing_bytes(
     with pytest.raises(RefusedError, match=r"64 B would be on one machine only.*--one-copy.*Nothing was changed"):
         await run(node, "drain", {"draining": True})
     assert not node.engine.me.draining
-    assert "64 B would be on one machine only" in (await preview(node, "drain")).refusal
+    assert "64 B would be on one machine only: no second machine" in (await preview(node, "drain")).refusal
     found = await preview(node, "drain", one_copy=True)
     assert not found.refusal and "64 B" in found.warnings[0]
     await run(node, "drain", {"draining": True, "one_copy": True})

@@ -31,11 +31,17 @@ def find_node(nodes: Sequence[NodeInfo], name_or_id: str) -> NodeInfo:
 
 def find_dead_node(engine: PoolView, name_or_id: str) -> NodeInfo:
     """Find a node that is dead or has left, preferring it to a live successor of the same name. Raise RefusedError if
-    the match is online.
+    the match does not count as offline.
     """
     nodes = engine.nodes()
-    dead = [node for node in nodes if engine.liveness(node.id) in (Liveness.DEAD, Liveness.LEFT)]
-    found = find_node([node for node in dead if name_or_id in (node.name, cid.peer_id(node.id))] or nodes, name_or_id)
+    matches = [node for node in nodes if name_or_id in (node.name, cid.peer_id(node.id))]
+    dead = [node for node in matches if engine.liveness(node.id) in (Liveness.DEAD, Liveness.LEFT)]
+    silent = [node for node in matches if engine.liveness(node.id) is Liveness.SUSPECT]
+    found = find_node(dead or silent or nodes, name_or_id)
+    if found in silent:
+        raise RefusedError(
+            f"{found.name} has only just stopped answering: try again in half a minute. Nothing was changed"
+        )
     if found not in dead:
         raise RefusedError(f"{found.name} is online: drain and stop it first. Nothing was changed")
     return found
