@@ -13,7 +13,7 @@ from waits import wait_for
 
 from services.guide_lab import PATIENCE_SECONDS, boot_lab, run_in_terminal
 
-MACHINES = NAS, ATTIC, CELLAR = ("nas", "attic", "cellar")
+MACHINES = NAS, ATTIC, CELLAR, LAPTOP = ("nas", "attic", "cellar", "laptop")
 DISK_BYTES = 3 << 30
 KEY_FILE = "/var/lib/ralnode.key"
 KEY = re.compile(r"(?:[0-9a-f]{4}-){9}[0-9a-f]{4}")
@@ -69,6 +69,9 @@ class House:
     def wait_for_file(self, machine):
         self.wait_until(machine, f"sudo ralnode cat papers/{NAME} | grep -cF '{LINE}' | grep -x 100000")
 
+    def invite(self):
+        return json.loads(self.run(NAS, "sudo ralnode --json invite"))["code"]
+
     def disks(self, machine):
         listed = json.loads(self.run(machine, "sudo ralnode --json disk list"))["disks"]
         return [(disk["state"] == "locked", disk["is_running"], disk["is_encrypted"]) for disk in listed]
@@ -116,11 +119,33 @@ def check_reboot_and_lost_key_file(house, key):
     passed("doctor reports a lost key file, the locked disks say so, and `disk unlock` brings them back")
 
 
+def check_forgotten_encryption(house, key, disk):
+    """Follow the manual's recipe for a machine with a single data disk, in a pool of two."""
+    house.plug(LAPTOP, disk, "/mnt/one")
+    joined = house.run(LAPTOP, f"sudo ./ralnode install --now --disk /mnt/one --join {house.invite()}")
+    assert "This disk is not encrypted" in " ".join(joined.split())
+    house.run(LAPTOP, "echo latest >letter && sudo ralnode add letter")
+    former = json.loads(house.run(LAPTOP, "sudo ralnode --json nodes"))["nodes"]
+    [former_id] = [node["id"] for node in former if node["is_me"]]
+    house.run(LAPTOP, "sudo ralnode drain --one-copy --yes")
+    house.wait_until(LAPTOP, "sudo ralnode drain --state | grep 'You can switch it off'")
+    install = f"sudo ralnode install --now --new-node --disk /mnt/one --encrypt --join {house.invite()}"
+    house.type(LAPTOP, install, {r"for a new one: \Z": key, r"\[y/N\]: \Z": "y"})
+    house.wait_until(LAPTOP, "sudo ralnode forget laptop --yes")
+    house.wait_until(LAPTOP, """sudo ralnode --json status | grep '"health": "healthy"'""")
+    house.run(LAPTOP, "sudo sh -c 'rm -r /mnt/one/old-ralnode-*'")
+    house.wait_for_file(LAPTOP)
+    assert house.run(LAPTOP, "sudo ralnode cat letter") == "latest\n"
+    nodes = json.loads(house.run(NAS, "sudo ralnode --json nodes"))["nodes"]
+    assert former_id not in [node["id"] for node in nodes]
+    assert house.disks(LAPTOP) == [(False, True, True)]
+    passed("a machine that joined without --encrypt is warned, and starts again encrypted without losing a file")
+
+
 def check_stick_and_shared_paper(house, key, disk, stick):
     house.plug(CELLAR, disk, "/mnt/one")
     house.plug(CELLAR, stick, "/media/stick")
-    code = json.loads(house.run(NAS, "sudo ralnode --json invite"))["code"]
-    install = f"sudo ./ralnode install --disk /mnt/one --encrypt --join {code}"
+    install = f"sudo ./ralnode install --disk /mnt/one --encrypt --join {house.invite()}"
     assert "on the same disk" in house.refusal(CELLAR, f"{install} --same-disk --key-file /mnt/one/key")
     house.type(CELLAR, f"{install} --key-file /media/stick/key", {r"for a new one: \Z": key})
     house.power("reboot", CELLAR)
@@ -130,8 +155,8 @@ def check_stick_and_shared_paper(house, key, disk, stick):
     house.run(CELLAR, "sudo umount /media/stick")
     assert house.disks(CELLAR) == [(False, True, True)]
     nodes = json.loads(house.run(NAS, "sudo ralnode --json nodes"))["nodes"]
-    assert [node["is_encrypted"] for node in nodes] == [True] * 3
-    passed("a second machine uses the same paper, and starts with its key on a stick")
+    assert [node["is_encrypted"] for node in nodes] == [True] * 4
+    passed("another machine uses the same paper, and starts with its key on a stick")
 
 
 def check_key_stays_with_root(house, key):
@@ -194,15 +219,18 @@ def main():
         LooseDisk(size_bytes=DISK_BYTES) as first,
         LooseDisk(size_bytes=DISK_BYTES) as second,
         LooseDisk(size_bytes=DISK_BYTES) as third,
+        LooseDisk(size_bytes=DISK_BYTES) as fourth,
         LooseDisk() as stick,
         boot_lab(MACHINES) as lab,
     ):
         house = House(lab)
         key = set_up_first_machine(house, first, second)
         check_reboot_and_lost_key_file(house, key)
+        check_forgotten_encryption(house, key, fourth)
         check_stick_and_shared_paper(house, key, third, stick)
         check_key_stays_with_root(house, key)
         house.power("cut", CELLAR)
+        house.power("cut", LAPTOP)
         check_raw_disks(house, key, [first, second])
         check_new_system(house, key, first)
         check_giving_up_and_purging(house)
