@@ -398,6 +398,8 @@ class Household(Trial):
         for path, change in unanswered.items():
             self.ledger.conclude(change, self.auditor.shown(self.attic.name, path))
         for old, new, digest in self.moves:
-            if new in unanswered and [self.ledger.latest(path).after for path in (old, new)].count(digest) != 1:
+            # The unanswered change of the new path may also be a later write, move or deletion.
+            is_interrupted = new in unanswered and unanswered[new].after == digest
+            if is_interrupted and [self.ledger.latest(path).after for path in (old, new)].count(digest) != 1:
                 self.complain(f"an interrupted move has not left exactly one of {old} and {new}")
         self.moves.clear()
