@@ -36,8 +36,8 @@ _LARGE_BYTES: Final = 256 * MIB
 """The size above which a busy process is trimmed as soon as it has grown. Rewriting its block table leaves 40 to 60 MiB
 of holes in the heap.
 """
-_BUSY_TRIM_SECONDS: Final = 30.0
-"""The time between the trims of a smaller process that is never idle, as when a program writes all day."""
+_SMALL_TRIM_SECONDS: Final = 30.0
+"""The time between the trims of a smaller process. It may never be idle, as when a program writes all day."""
 _LARGE_POLL_SECONDS, _SMALL_POLL_SECONDS = 0.5, 10.0
 _STATM: Final = Path("/proc/self/statm")
 
@@ -74,7 +74,7 @@ def freeze_gc() -> None:
 
 
 class HeapTrimmer:
-    """A helper that returns free heap memory to the system whenever the process has grown since the last trim."""
+    """A helper that returns free heap memory to the system."""
 
     def __init__(self) -> None:
         self._idle_bytes = self._busy_bytes = 0
@@ -85,7 +85,8 @@ class HeapTrimmer:
         """
         if not self._has_grown_since_idle():
             return
-        _collect_and_trim()
+        gc.collect()
+        _call("malloc_trim", 0)
         self._idle_bytes = self._busy_bytes = resident_bytes()
 
     async def run(self) -> None:
@@ -100,18 +101,20 @@ class HeapTrimmer:
             if is_large and resident_bytes() > self._busy_bytes + _GROWN_BYTES:
                 await asyncio.to_thread(_call, "malloc_trim", 0)
                 self._busy_bytes = resident_bytes()
-            elif not is_large and self._has_grown_since_idle() and time.monotonic() >= trimmed_at + _BUSY_TRIM_SECONDS:
-                await asyncio.to_thread(_collect_and_trim)
+            elif not is_large and time.monotonic() >= trimmed_at + _SMALL_TRIM_SECONDS:
+                await asyncio.to_thread(self._trim_small_process)
                 trimmed_at = time.monotonic()
             await next_tick(_LARGE_POLL_SECONDS if is_large else _SMALL_POLL_SECONDS)
 
+    def _trim_small_process(self) -> None:
+        if self._has_grown_since_idle():
+            gc.collect()
+        # Memory also becomes free without any growth, for example when unused connections close.
+        _call("malloc_trim", 0)
+        self._idle_bytes = min(self._idle_bytes, resident_bytes())
+
     def _has_grown_since_idle(self) -> bool:
         return resident_bytes() > self._idle_bytes + _GROWN_BYTES
-
-
-def _collect_and_trim() -> None:
-    gc.collect()
-    _call("malloc_trim", 0)
 
 
 def resident_bytes() -> int:

@@ -67,7 +67,7 @@ def test_a_small_process_that_is_never_idle_gives_back_free_memory_and_garbage()
     program = """
 import asyncio, gc
 from ralnode.core.process import memory
-memory._SMALL_POLL_SECONDS = memory._BUSY_TRIM_SECONDS = 0.01
+memory._SMALL_POLL_SECONDS = memory._SMALL_TRIM_SECONDS = 0.01
 keep_buffers()
 gc.disable()
 async def main():
@@ -86,6 +86,29 @@ async def main():
 asyncio.run(main())
 """
     assert outcome_of(program).split() == ["returned"] * 2
+
+
+@needs_glibc
+def test_memory_that_was_in_use_at_the_last_trim_is_given_back_once_it_is_free() -> None:
+    program = """
+import asyncio
+from ralnode.core.process import memory
+memory._SMALL_POLL_SECONDS = memory._SMALL_TRIM_SECONDS = 0.01
+keep_buffers()
+async def main():
+    buffers = [bytes(MIB) + b"x" for _ in range(60)]
+    trimmer = HeapTrimmer()
+    trimmer.trim()
+    running = asyncio.create_task(trimmer.run())
+    before = resident_bytes()
+    del buffers[:-1]
+    async with asyncio.timeout(20):
+        while resident_bytes() > before - 30 * MIB:
+            await asyncio.sleep(0.01)
+    print("returned")
+asyncio.run(main())
+"""
+    assert outcome_of(program) == "returned"
 
 
 @needs_glibc
