@@ -2,5 +2,5 @@
 
 Each credential stands for a `ralnode.api.access.Grant`, which decides what its holder may do. The credentials are
 stored as hidden rows; namespace/model/ has their forms. Read users.py first, and then keys.py and shared_links.py.
-moves.py lets their rights follow a renamed folder.
+namespace/renames/rights.py lets their rights follow a renamed folder.
 """

@@ -1,4 +1,4 @@
-"""Puts the effects of moves (moves.py) into sentences, which the command line and the page show as they are."""
+"""Puts the effects of moves (namespace/renames/rights.py) into sentences, which the command line and the page show as they are."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from ralnode.access.moves import Grantee, Level, MoveEffect
 from ralnode.api.access import User
 from ralnode.namespace.model.rows import folders_above
 from ralnode.namespace.model.shared_links import SharedLink
+from ralnode.namespace.renames.rights import Grantee, Level, MoveEffect
 from ralnode.util.folders import is_within
 from ralnode.util.phrases import join_words
 

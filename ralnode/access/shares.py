@@ -8,36 +8,13 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Mapping
-from typing import NamedTuple
 
-from ralnode.api import Facts
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.namespace.model.encodings import SHARES
-from ralnode.namespace.model.rows import Content, Kind, decode_facts, encode_facts
+from ralnode.namespace.model.shares import Share, shares_in, write_share
 from ralnode.namespace.model.table import Table
-from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.util.folders import joined
-
-
-class Share(NamedTuple):
-    """One share of one node."""
-
-    node: str
-    """The node's id in hex."""
-    name: str
-    folder: str
-    """The shared folder, after all the renames that the share has followed."""
-
-
-def shares_in(table: Table) -> dict[str, Share]:
-    """Return the shares of all nodes by the paths of their rows, skipping rows that lack a field."""
-    metas = {row.path: decode_facts(row.facts).meta for row in ReadTransaction(table).files_in(SHARES).values()}
-    return {
-        path: Share(meta["node"], meta["name"], meta["folder"])
-        for path, meta in metas.items()
-        if meta.keys() >= set(Share._fields)
-    }
 
 
 async def report_shares(
@@ -66,10 +43,6 @@ async def report_shares(
     if own.keys() != reported.keys():
         own = await namespace.change(record)
     return {share.name: own[path].folder for path, share in reported.items()}
-
-
-def write_share(batch: WriteBatch, row_path: str, share: Share) -> None:
-    batch.put(row_path, Content(Kind.FOLDER), encode_facts(Facts(meta=share._asdict())))
 
 
 def _row_path(reported: Share) -> str:

@@ -12,7 +12,6 @@ import json
 import logging
 import secrets
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final, NamedTuple
@@ -22,8 +21,6 @@ from ralnode.access.user_names import NAME_CHARS_MAX, find_name, is_user_name, n
 from ralnode.api import NotFoundError, RalnodeError, RefusedError, Tree, UsageError
 from ralnode.api.access import Grant, Right, User
 from ralnode.api.paths import check_path
-from ralnode.core.times import parse_time
-from ralnode.dag import cid
 from ralnode.engine.cluster import features
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.tree.access import NamespaceAccess, check_not_hidden
@@ -249,7 +246,7 @@ class Users:
         if twice := set(read) & set(write) | set(revoke) & {*read, *write}:
             raise UsageError(f"{min(twice) or '/'} is given two different rights. Nothing was changed")
         for folder in filter(None, (*read, *write)):
-            check_unambiguous(folder)
+            rows.check_unambiguous(folder)
             for path in (*folders_above(folder), folder):
                 entry = await self._namespace.read(partial(ReadTransaction.stat, path=path))
                 if entry is not None and not entry.is_folder:
@@ -329,26 +326,9 @@ def _check_restorable(user: User) -> None:
         for folder in filter(None, (*own.read, *own.write)):
             check_path(folder)
             check_not_hidden(folder)
-            check_unambiguous(folder)
+            rows.check_unambiguous(folder)
     except (ValueError, RecursionError) as error:
         raise UsageError(f"the saved password or a folder is invalid: {error}. Nothing was changed") from None
-
-
-def check_unambiguous(folder: str) -> None:
-    """Raise UsageError if a path in this folder could also be read as `PATH@TIME` or as an IPFS address. Either could
-    lead out of the folder.
-    """
-    if _is_ambiguous(folder):
-        raise UsageError(f"{folder!r} looks like PATH@TIME or an IPFS address. Nothing was changed. Rename it first")
-
-
-def _is_ambiguous(folder: str) -> bool:
-    after_at_sign = folder.rpartition("@")[2] if "@" in folder else ""
-    is_ambiguous = after_at_sign[:1].isdigit() or cid.from_address(folder + "/") != folder
-    with suppress(NotFoundError):
-        parse_time(after_at_sign, 0)
-        is_ambiguous |= bool(after_at_sign)
-    return is_ambiguous
 
 
 def _changed_user(user: User, change: RightsChange) -> User:
@@ -362,7 +342,7 @@ def _changed_user(user: User, change: RightsChange) -> User:
         raise UsageError(f"{min(unknown) or '/'} is not one of the folders of {user.name}. Nothing was changed")
     ending = {*change.read, *change.write, *revoked}
     if was_admin:  # a peer without this check lets a kept folder follow a rename to any name
-        ending |= set(filter(_is_ambiguous, filter(None, (*old.read, *old.write))))
+        ending |= set(filter(rows.is_ambiguous_folder, filter(None, (*old.read, *old.write))))
     read = (*set(old.read) - ending, *change.read)
     write = (*set(old.write) - ending, *change.write)
     new = rows.make_user(user.id, user.name, user.password_hash, read, write, is_admin=is_admin)

@@ -19,10 +19,10 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Final
 
-from ralnode.access.shares import shares_in
 from ralnode.api import NodeId, PeerError
 from ralnode.internal.pool_drive import ADDRESS_OWNER
 from ralnode.namespace.model.pool_settings import VALUE_BYTES_MAX, read_settings, write_settings
+from ralnode.namespace.model.shares import shares_in
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.protocol.jsonable import from_jsonable, to_jsonable

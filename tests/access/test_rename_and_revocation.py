@@ -6,13 +6,13 @@ from dataclasses import replace
 import pytest
 from names.name_tables import Tables
 
-from ralnode.access.moves import move_rights
 from ralnode.api.access import User
 from ralnode.engine.events import GivenKey
 from ralnode.namespace.model import moved_rights
 from ralnode.namespace.model.access_keys import add_key, keys_in, remove_key
 from ralnode.namespace.model.rows import DAY_MS, NEVER
 from ralnode.namespace.model.users import user_grant, users_in, write_user
+from ralnode.namespace.renames.rights import move_rights
 
 
 def grant(node, *folders):

@@ -8,12 +8,12 @@ from dataclasses import dataclass
 import pytest
 from names.name_tables import Tables
 
-from ralnode.access.moves import move_rights
 from ralnode.api.access import User
 from ralnode.engine.events import GivenKey
 from ralnode.namespace.model.access_keys import add_key, keys_in, remove_key
 from ralnode.namespace.model.rows import DAY_MS, NEVER
 from ralnode.namespace.model.users import user_grant, users_in, write_user
+from ralnode.namespace.renames.rights import move_rights
 
 FOLDERS = "abcdefg"
 """There are few names, so that renames return to a former name, and meet at the same one."""

@@ -5,12 +5,12 @@ from contextlib import closing
 import pytest
 from names.damaged_names import NOW, meet, peer, pull, start
 
-from ralnode.access.moves import move_rights
 from ralnode.api.access import User
 from ralnode.engine.events import GivenKey
 from ralnode.namespace.model.access_keys import add_key, keys_in, remove_key
 from ralnode.namespace.model.table import FILE
 from ralnode.namespace.model.users import delete_user, user_grant, users_in, write_user
+from ralnode.namespace.renames.rights import move_rights
 
 pytestmark = pytest.mark.slow
 

@@ -14,7 +14,6 @@ from functools import partial
 from typing import Final, cast
 
 from ralnode.access.keys import SCOPES
-from ralnode.access.shares import shares_in
 from ralnode.access.smb_passwords import KEYS_OWNER
 from ralnode.api import (
     ConfigError,
@@ -36,6 +35,7 @@ from ralnode.control.commands.users import refresh_page
 from ralnode.internal.jobs import read_jobs_to_repeat
 from ralnode.internal.system.mount_units import enabled_mounts
 from ralnode.localfs.walk import text_of
+from ralnode.namespace.model.shares import shares_in
 from ralnode.namespace.model.users import make_user, own_folders
 from ralnode.protocol.jsonable import from_jsonable
 from ralnode.protocol.links import ListLinksParams

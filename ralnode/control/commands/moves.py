@@ -11,7 +11,6 @@ from dataclasses import replace
 from typing import Final
 
 from ralnode.access.move_notes import describe_moves, describe_watched_folder
-from ralnode.access.moves import MoveEffect, effect_of, grantees_in, move_rights
 from ralnode.api import BadNameError, NodeInfo, RalnodeError
 from ralnode.api.tree_answers import MovedAnswer
 from ralnode.control.access import ControlAccess
@@ -23,6 +22,7 @@ from ralnode.namespace.model.renamed_paths import current_path, note_rename
 from ralnode.namespace.model.rows import NEVER, check_path
 from ralnode.namespace.model.shared_links import SharedLink
 from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.renames.rights import MoveEffect, effect_of, grantees_in, move_rights
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.protocol.moves import MovePreview, PreviewMoveParams, RenamedPath, RenamedPathParams
 from ralnode.protocol.parameters import MoveParams

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from itertools import islice
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from ralnode.api import Facts, NotFoundError, RefusedError
 from ralnode.api.access import FULL_CONTROL, Grant, User
@@ -18,8 +18,10 @@ from ralnode.namespace.model.rows import Content, Kind, decode_facts, encode_fac
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.model.users import owner_allows, users_in
 from ralnode.namespace.query.queries import ReadTransaction
-from ralnode.namespace.write.batch import WriteBatch
 from ralnode.util.folders import joined
+
+if TYPE_CHECKING:
+    from ralnode.namespace.write.batch import WriteBatch
 
 KEYS_MAX: Final = 256
 USER_KEYS_MAX: Final = 16

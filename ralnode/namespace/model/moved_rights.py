@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from ralnode.api import Facts
 from ralnode.namespace.integrity.repair_state import has_gaps
@@ -28,8 +28,10 @@ from ralnode.namespace.model.encodings import KEYS, USERS
 from ralnode.namespace.model.rows import NEVER, Content, Kind, Row, decode_facts, encode_facts, split
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import ReadTransaction
-from ralnode.namespace.write.batch import WriteBatch
 from ralnode.util.folders import joined
+
+if TYPE_CHECKING:
+    from ralnode.namespace.write.batch import WriteBatch
 
 _MOVED_TO: Final = "moved_to"
 """The field that marks a cover. It holds the name of the row that has the right now, which for a key is its own."""

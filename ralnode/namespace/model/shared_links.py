@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import closing, suppress
 from dataclasses import asdict, dataclass, field, replace
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from ralnode.api import Facts, NotFoundError, RefusedError
 from ralnode.api.access import FULL_CONTROL, Grant
@@ -24,8 +24,10 @@ from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts, encod
 from ralnode.namespace.model.table import COLUMNS, SUBTREE
 from ralnode.namespace.model.users import owner_allows, users_in
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
-from ralnode.namespace.write.batch import WriteBatch
 from ralnode.util.folders import joined
+
+if TYPE_CHECKING:
+    from ralnode.namespace.write.batch import WriteBatch
 
 LINKS_MAX: Final = 1000
 """The most links that a pool may have. They are always listed together."""

@@ -13,16 +13,21 @@ from __future__ import annotations
 import hashlib
 from collections import defaultdict
 from collections.abc import Mapping
-from typing import Final
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
 
-from ralnode.api import RefusedError
+from ralnode.api import NotFoundError, RefusedError, UsageError
 from ralnode.api.access import FULL_CONTROL, Grant, Right, User
+from ralnode.core.times import parse_time
+from ralnode.dag import cid
 from ralnode.namespace.model.encodings import USERS
 from ralnode.namespace.model.moved_rights import delete_row, put_row, rows_in_force
 from ralnode.namespace.model.rows import decode_facts
 from ralnode.namespace.model.table import Table
-from ralnode.namespace.write.batch import WriteBatch
 from ralnode.util.folders import joined
+
+if TYPE_CHECKING:
+    from ralnode.namespace.write.batch import WriteBatch
 
 USERS_MAX: Final = 64
 """The most users that a pool may have. They are always read together."""
@@ -115,3 +120,20 @@ def _replace_rows(batch: WriteBatch, user: User, wanted: Mapping[str, _Fields]) 
 
 def _rows(table: Table) -> dict[str, _Fields]:
     return {name: decode_facts(row.facts).meta for name, row in rows_in_force(table, USERS).items()}
+
+
+def check_unambiguous(folder: str) -> None:
+    """Raise UsageError if a path in this folder could also be read as `PATH@TIME` or as an IPFS address. Either could
+    lead out of the folder.
+    """
+    if is_ambiguous_folder(folder):
+        raise UsageError(f"{folder!r} looks like PATH@TIME or an IPFS address. Nothing was changed. Rename it first")
+
+
+def is_ambiguous_folder(folder: str) -> bool:
+    after_at_sign = folder.rpartition("@")[2] if "@" in folder else ""
+    is_ambiguous = after_at_sign[:1].isdigit() or cid.from_address(folder + "/") != folder
+    with suppress(NotFoundError):
+        parse_time(after_at_sign, 0)
+        is_ambiguous |= bool(after_at_sign)
+    return is_ambiguous

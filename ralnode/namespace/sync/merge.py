@@ -31,8 +31,8 @@ from ralnode.namespace.model.rows import (
     join,
 )
 from ralnode.namespace.model.table import within
+from ralnode.namespace.renames.late_writes import move_late_writes
 from ralnode.namespace.sync.delta import FRAME_ROWS, ChangedRow, Delta
-from ralnode.namespace.sync.late_writes import move_late_writes
 from ralnode.namespace.sync.outdated_amendments import OutdatedAmendments
 from ralnode.namespace.write.add_wins import AddWinsResolver
 from ralnode.namespace.write.batch import WriteBatch

@@ -9,11 +9,11 @@ import hashlib
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from ralnode.access.shares import shares_in
 from ralnode.namespace.model.encodings import USERS
 from ralnode.namespace.model.moved_rights import rows_in_force
 from ralnode.namespace.model.pool_settings import read_settings, write_settings
 from ralnode.namespace.model.rows import decode_facts
+from ralnode.namespace.model.shares import shares_in
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode_smb.messages import PoolNames

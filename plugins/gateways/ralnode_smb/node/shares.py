@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from ralnode.access.shares import report_shares, shares_in
+from ralnode.access.shares import report_shares
 from ralnode.access.smb_passwords import SmbPasswords, trusted_machines
 from ralnode.api import NodeCommand, UsageError
 from ralnode.api.paths import check_path
 from ralnode.internal.extension import NodeAccess
+from ralnode.namespace.model.shares import shares_in
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode_smb.messages import SharedFolders, SharesParams
 from ralnode_smb.share import check_name, covers

@@ -10,11 +10,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import Literal, NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple
 from unicodedata import normalize
 
-from ralnode.access.shares import shares_in, write_share
-from ralnode.access.users import check_unambiguous
 from ralnode.api import UsageError
 from ralnode.api.access import Grant, Right
 from ralnode.namespace.model import spelling
@@ -23,11 +21,14 @@ from ralnode.namespace.model.encodings import KEYS, USERS
 from ralnode.namespace.model.moved_rights import move_row, rows_in_force
 from ralnode.namespace.model.rows import Kind, check_path, decode_facts, folders_above, split
 from ralnode.namespace.model.shared_links import delete_disallowed_links
+from ralnode.namespace.model.shares import shares_in, write_share
 from ralnode.namespace.model.table import Table
-from ralnode.namespace.model.users import right_row_name, users_in
+from ralnode.namespace.model.users import check_unambiguous, right_row_name, users_in
 from ralnode.namespace.query import by_path
-from ralnode.namespace.write.batch import WriteBatch
 from ralnode.util.folders import is_within
+
+if TYPE_CHECKING:
+    from ralnode.namespace.write.batch import WriteBatch
 
 
 class Grantee(NamedTuple):

@@ -1,0 +1,1 @@
+"""Lets what belongs to a file or folder follow it when it is renamed."""
