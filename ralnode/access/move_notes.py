@@ -31,7 +31,7 @@ def describe_moves(
     `links` are the shared links that work before the moves. A `user` who is no admin is told only of their own links,
     and of those who lose files. They learn the names of users, but not those of keys and shares.
     """
-    notes = [note for effect in effects for note in _describe_rights(effect, is_erased=is_erased)]
+    notes = [note for effect in effects for note in _describe_rights(effect)]
     if user is None:
         notes += _describe_changes(effects)
     if is_erased:
@@ -55,7 +55,7 @@ def describe_watched_folder(effects: Sequence[MoveEffect], machine: str, local_p
     return [f"The watched folder {local_path} on {machine} goes on storing new files in {target}."]
 
 
-def _describe_rights(effect: MoveEffect, *, is_erased: bool) -> Iterator[str]:
+def _describe_rights(effect: MoveEffect) -> Iterator[str]:
     if effect.obstacle:
         yield f"The rights on {effect.old} do not follow it, because {effect.obstacle}."
     if not effect.followers:
@@ -63,8 +63,6 @@ def _describe_rights(effect: MoveEffect, *, is_erased: bool) -> Iterator[str]:
     yield f"{_names(effect.followers)} will have the same access under the name {effect.new}."
     if devices := [each for each in effect.followers if each.kind != "share"]:  # a share keeps its name
         yield f"{_names(devices)} will need the new path on every device that has saved the old one."
-    if not is_erased:
-        yield f"Deleted files and earlier versions stay under the name {effect.old}, where an admin can restore them."
 
 
 def _describe_changes(effects: Sequence[MoveEffect]) -> list[str]:

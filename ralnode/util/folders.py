@@ -25,3 +25,8 @@ def is_within[AnyStr: (bytes, str)](path: AnyStr, folder: AnyStr) -> bool:
 def joined(folder: str, name: str) -> str:
     """Return the path of a name in a folder."""
     return f"{folder}/{name}" if folder else name
+
+
+def moved_path(path: str, old: str, new: str) -> str:
+    """Return what a path within the folder `old` is called once that folder is called `new`."""
+    return new + path.removeprefix(old)

@@ -1,11 +1,10 @@
-"""What a machine writes before it hears of a shared folder's rename ends up in the renamed folder."""
+"""What a machine writes before it hears of a folder's rename ends up in the renamed folder."""
 
 from contextlib import closing
 
 import pytest
 from names.name_tables import Node, Tables, content
 
-from ralnode.namespace.model.renamed_paths import current_path, note_rename
 from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.query.queries import ReadTransaction
 
@@ -18,8 +17,8 @@ def pool():
         yield made
 
 
-def rename(node, old="family", new="home", is_shared=True):
-    node.change(lambda batch: (batch.move(old, new), note_rename(batch, old, new, is_shared=is_shared)))
+def rename(node, old="family", new="home"):
+    node.move(old, new)
 
 
 def assert_files(pool, labels):
@@ -50,7 +49,7 @@ def test_a_late_write_replaces_nothing_that_its_author_has_not_seen(pool):
     cellar.put("family/list", content("mine"))
     cellar.put("family/trip/photo", content("photo"))
     cellar.pull(attic)
-    assert any("family/trip/photo stays" in note for note in cellar.told.notes)
+    assert any("gone or taken: family/trip/photo" in note for note in cellar.told.notes)
     expected = {"home/list": "theirs", "home/list (2)": "mine", "home/trip": "file", "family/trip/photo": "photo"}
     assert_files(pool, expected)
 
@@ -59,13 +58,9 @@ def test_only_a_write_that_knew_of_the_rename_uses_the_old_name_again(pool):
     attic, cellar, _ = pool.nodes
     rename(attic)
     cellar.put("family/late", content("late"))
-    attic.pull(cellar)
-    assert current_path(attic.table, "family/next") == "home/next"
     pool.meet()
-    assert {current_path(node.table, "family/next") for node in pool.nodes} == {"home/next"}
     cellar.put("family/private", content("private"))
     assert_files(pool, {"home/list": "first", "home/late": "late", "family/private": "private"})
-    assert {current_path(node.table, "family/next") for node in pool.nodes} == {"family/next"}
 
 
 def test_a_new_folder_of_the_old_name_does_not_follow_a_concurrent_rename(pool):
@@ -74,13 +69,6 @@ def test_a_new_folder_of_the_old_name_does_not_follow_a_concurrent_rename(pool):
     cellar.put("family/private", content("private"))
     rename(attic)
     assert_files(pool, {"home/list": "first", "house/list": "first", "family/private": "private"})
-
-
-def test_a_write_stays_in_a_folder_whose_rename_moves_no_right(pool):
-    attic, cellar, _ = pool.nodes
-    rename(attic, is_shared=False)
-    cellar.put("family/late", content("late"))
-    assert_files(pool, {"home/list": "first", "family/late": "late"})
 
 
 @pytest.mark.parametrize("first", [1, 2])
@@ -137,11 +125,10 @@ def test_a_restored_node_leaves_what_it_once_wrote_under_the_old_name_on_purpose
 YEAR_SECONDS = 365 * 86_400
 
 
-@pytest.mark.parametrize("is_shared", [True, False])
-def test_settings_that_protect_files_follow_and_the_others_are_logged(pool, is_shared):
+def test_settings_that_protect_files_follow_and_the_others_are_logged(pool):
     attic, cellar, _ = pool.nodes
-    rename(attic, is_shared=is_shared)
-    rename(attic, "home", "house", is_shared=is_shared)
+    rename(attic)
+    rename(attic, "home", "house")
     cellar.set_policy("family", {"keep_seconds": YEAR_SECONDS, "copies": 3, "quota_bytes": 5000, "sync": 1})
     cellar.set_policy("family/list", {"keep_seconds": 60, "priority": 1})
     cellar.pull(attic)

@@ -1,4 +1,4 @@
-"""Rights follow an admin's plain rename of a folder. Every other move says who gains and loses, and changes no right."""
+"""Rights follow a folder's rename within its parent. Every other move says who gains and loses, and changes no right."""
 
 import re
 from html import unescape
@@ -101,21 +101,41 @@ async def test_a_history_that_arises_after_the_preview_keeps_the_rights_back(fam
     assert "will lose access" in (await family.admin.get("/files")).text
 
 
-@pytest.mark.parametrize("way", ["user", "webdav", "tree", "released command"])
-async def test_no_other_rename_changes_a_right(family, way):
+@pytest.mark.parametrize("way", ["user", "webdav", "tree"])
+async def test_any_other_rename_in_one_parent_moves_the_rights_of_users_but_no_key(family, way):
     old, new = "family/kids", "family/teens"
+    await family.key("tablet", "read", folder=old)
     if way == "user":
         question = await rename(family.teen, old, "teens")
-        assert "only an admin can move rights" in question.text
+        assert "The user kid will have the same access" in question.text
         await confirm(family.teen, question)
     elif way == "webdav":
         await family.webdav("phone", family.secret, "MOVE", f"/{old}", Destination=f"/{new}")
-    elif way == "tree":
-        await family.tree.rename(old, new)
     else:
-        await family.run("mv", old=old, new=new)
-    assert await family.tree.is_folder(new)
+        await family.tree.rename(old, new)
+    assert await folders(family) == ("family", new, "family", "family")
+    assert family.node.program_keys.all()["tablet"].folder == old
+    assert (await family.kid.get(f"/content/{new}/game")).status == 200
+
+
+async def test_an_admin_can_leave_all_rights_with_the_old_name(family):
+    await family.run("mv", old="family", new="home", with_rights=False)
     assert await folders(family) == UNCHANGED
+
+
+async def test_rights_follow_a_folder_that_is_renamed_back(family):
+    await family.tree.remove("family/salary.txt")
+    for old, new in (("family", "home"), ("home/kids", "home/teens"), ("home/teens", "home/kids"), ("home", "family")):
+        await family.run("mv", old=old, new=new, with_rights=True)
+    assert await folders(family) == UNCHANGED
+
+
+async def test_rights_do_not_follow_back_to_a_name_that_another_folder_has_had_meanwhile(family):
+    await family.run("mv", old="family", new="home", with_rights=True)
+    await family.put("family/secret")
+    await family.tree.remove("family")
+    await family.run("mv", old="home", new="family", with_rights=True)
+    assert await folders(family) == ("home", "home/kids", "home", "home")
 
 
 async def test_both_names_have_the_quota(house):

@@ -63,7 +63,7 @@ class ConfinedNode:
 
     async def command(self, name: str, params: Mapping[str, Any], node: str | None = None) -> Mapping[str, Any]:
         """Run a command for the user's own keys or links, or one that moves or deletes their files or previews that."""
-        if name == "mv" and not params["erase_history"] and node is None:  # the tree's rename changes no right
+        if name == "mv" and not params["erase_history"] and node is None:  # the tree's rename moves no key or share
             return asdict(await self.tree.rename(params["old"], params["new"], into_folder=params["into_folder"]))
         if name == "preview_mv" and self._user_name and node is None:
             return await self._preview_moves(params)

@@ -1,6 +1,6 @@
 """Handles the control commands that make and preview moves, which both `ralnode mv` and the page use.
 
-access/moves.py has the rule. A move applies it again in its own transaction, so an outdated preview lets nobody in.
+namespace/renames/rights.py has the rule. A move applies it again in its own transaction, so an outdated preview lets nobody in.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from ralnode.control.commands.declaration import command
 from ralnode.control.commands.links import links_of
 from ralnode.dag import cid
 from ralnode.files.tree.node_tree import check_rename
-from ralnode.namespace.model.renamed_paths import current_path, note_rename
-from ralnode.namespace.model.rows import NEVER, check_path
+from ralnode.namespace.model.rows import check_path
 from ralnode.namespace.model.shared_links import SharedLink
 from ralnode.namespace.query.queries import ReadTransaction
-from ralnode.namespace.renames.rights import MoveEffect, effect_of, grantees_in, move_rights
+from ralnode.namespace.renames.heard_moves import follow
+from ralnode.namespace.renames.rights import Followers, MoveEffect, effect_of, grantees_in
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.protocol.moves import MovePreview, PreviewMoveParams, RenamedPath, RenamedPathParams
 from ralnode.protocol.parameters import MoveParams
@@ -38,14 +38,12 @@ async def move(node: ControlAccess, params: MoveParams) -> MovedAnswer:
 
     def work(batch: WriteBatch) -> None:
         nonlocal effect
-        effect = effect_of(batch.table, grantees_in(batch.table, machines), old, new, is_by_admin=params.with_rights)
+        followers = Followers.EVERYBODY if params.with_rights else Followers.NOBODY
+        effect = effect_of(batch.table, grantees_in(batch.table, machines), old, new, followers)
         if params.erase_history:
-            batch.move_without_history(old, new)
+            batch.move_without_history(old, new, effect)
         else:
-            batch.move(old, new)
-        if effect.takes_rights:
-            move_rights(batch, old, new)
-            note_rename(batch, old, new, is_shared=bool(effect.followers))
+            batch.move(old, new, effect=effect)
 
     moved = await node.tree.commit_rename(old, new, work, replaces=params.replaces)
     notes = describe_moves([effect], links, is_erased=params.erase_history)
@@ -63,7 +61,8 @@ async def preview_move(node: ControlAccess, params: PreviewMoveParams) -> MovePr
         for old, new in moves:
             check_rename(txn.table, old, new, replaces=params.replaces)
         grantees = grantees_in(txn.table, machines)
-        return [effect_of(txn.table, grantees, old, new, is_by_admin=user is None) for old, new in moves]
+        followers = Followers.USERS if user else Followers.EVERYBODY
+        return [effect_of(txn.table, grantees, old, new, followers) for old, new in moves]
 
     effects = await node.namespace.read(read)
     notes = describe_moves(effects, await _open_links(node), user, is_erased=params.erase_history)
@@ -76,13 +75,12 @@ async def preview_move(node: ControlAccess, params: PreviewMoveParams) -> MovePr
 
 @command("renamed_path", from_page=True, needs_names=True)
 async def renamed_path(node: ControlAccess, params: RenamedPathParams) -> RenamedPath:
-    """Return what a path is called after an admin's recent renames of folders."""
+    """Return what a path is called after the moves of folders since a time."""
     try:
         path = params.path and check_path(params.path)
     except ValueError as error:
         raise BadNameError(f"{params.path[:200]!r} cannot be a name: {error}") from None
-    begun_ms = params.begun_ms or NEVER
-    return RenamedPath(await node.namespace.read(lambda txn: current_path(txn.table, path, begun_ms=begun_ms)))
+    return RenamedPath(await node.namespace.read(lambda txn: follow(txn.table, path, params.begun_ms)))
 
 
 async def _resolve(node: ControlAccess, old: str, new: str, *, into_folder: bool) -> tuple[str, str]:

@@ -12,14 +12,16 @@ import json
 from bisect import bisect_right
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from ralnode.namespace.model.conflicts import resolve
 from ralnode.namespace.model.encodings import POLICIES
 from ralnode.namespace.model.policy import path_in
 from ralnode.namespace.model.rows import NEVER, Dot, Row, Writer
 from ralnode.namespace.model.table import Table
-from ralnode.namespace.write.batch import WriteBatch
+
+if TYPE_CHECKING:
+    from ralnode.namespace.write.batch import WriteBatch
 
 GAPS: Final = "holes"
 """The `meta` key of the gaps, as a `DotSet`."""

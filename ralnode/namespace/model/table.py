@@ -12,7 +12,7 @@ import sqlite3
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from ralnode.api import LocalError
 from ralnode.disk.database import checkpoint_old_wal, database_uri
@@ -36,8 +36,12 @@ from ralnode.namespace.model.schema import SCHEMA as SCHEMA
 from ralnode.namespace.model.undo_log import UndoLog
 from ralnode.namespace.model.value_lists import value_list
 from ralnode.namespace.model.vector_cache import VectorCache
+from ralnode.namespace.renames.heard_moves import HeardMoves
 from ralnode.util.folders import joined
 from ralnode.vectors.version_vector import VersionVector
+
+if TYPE_CHECKING:
+    from ralnode.namespace.renames.records import CachedMoves
 
 FILE: Final = "names.db"
 MEMORY: Final = ":memory:"
@@ -166,6 +170,10 @@ class Table:
         self._writer_of: dict[int, Writer] = {}
         self.policy_cache: tuple[int, dict[str, dict[str, dict[str, int]]]] = (-1, {})
         """The cache of policy.py: a revision, and that revision's settings by top-level name and path."""
+        self.move_cache: CachedMoves | None = None
+        """The cache of renames/records.py."""
+        self.heard_moves = HeardMoves()
+        """The moves that running writers follow. A reader should be given those of the writing connection."""
         self.change_log = ChangeLog()
         """The paths that this connection has lately changed."""
         self.undo_log = UndoLog()
@@ -262,6 +270,7 @@ class Table:
         """
         self.lookups.clear()
         self.policy_cache = (-1, {})
+        self.move_cache = None
         self.usage_bounds.clear()
         self.row_count_cache = (0, 0)
         self._writers.clear()

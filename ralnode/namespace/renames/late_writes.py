@@ -1,211 +1,126 @@
-"""Moves what this node wrote into a shared folder before it heard that the folder was renamed.
-
-The rights have gone to the new name, so the authors could no longer reach these *late writes* under the old one. Each
-node moves only its own, in the merge that brings the rename's note (model/renamed_paths.py). That is an ordinary
-change, which the other nodes follow. Late settings follow any noted rename, also that of a folder which is not shared.
-"""
+"""Moves the files that this node wrote into a folder before it heard of the folder's move; see late_changes.py."""
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Callable, Iterator
-from typing import Final
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
 
-from ralnode.api import RalnodeError
-from ralnode.api.policy import RANGES, PolicyChange
-from ralnode.namespace.model.conflicts import resolve_one
-from ralnode.namespace.model.encodings import HIDDEN, POLICIES, POLICY_ROW
-from ralnode.namespace.model.policy import path_in, row_facts, row_path
-from ralnode.namespace.model.renamed_paths import current_path, note_path, notes_along, write_receipt
-from ralnode.namespace.model.rows import (
-    NEVER,
-    Dot,
-    Kind,
-    Row,
-    Writer,
-    decode_facts,
-    entry_of,
-    folders_above,
-    node_of,
-    split,
-)
+from ralnode.api import RalnodeError, Root
+from ralnode.namespace.model.conflicts import resolve
+from ralnode.namespace.model.encodings import until_offset_ms
+from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, folders_above, node_of
 from ralnode.namespace.model.table import within
+from ralnode.namespace.renames.heard_moves import follow_moves
+from ralnode.namespace.renames.records import Move, Moves
+from ralnode.namespace.retention.holds import held_within
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.keep_both import free_path
-from ralnode.util.folders import is_within
-
-_PROTECTIVE: Final = ("copies", "keep_seconds", "sync")
-"""The settings of which a higher value protects files better."""
+from ralnode.util.phrases import counted, listed
 
 
-def move_late_writes(batch: WriteBatch, note: Row, was_known: Callable[[Dot], bool]) -> None:
-    """Apply a newly merged note to this node's rows. `was_known` tells whether a row was here before the merge."""
-    fields, table = decode_facts(note.facts).meta, batch.table
-    new, is_shared = fields.get("new", ""), "old" in fields
-    if not new:  # the row is a receipt
-        return
-    old = fields["old"] if is_shared else _old_path_with_settings(batch, note)
-    if not old or old == new or split(old)[0] != split(new)[0]:
-        return
-    if old.startswith(HIDDEN) or new.startswith(HIDDEN):
-        return
-    batch.rows.clock += 1
+class _LateWrite(NamedTuple):
+    """A late row, with the path that it is to get."""
 
-    def renamed(path: str) -> str:
-        return current_path(table, new + path[len(old) :], since_ms=note.born, begun_ms=note.born)
-
-    def is_late_setting(path: str, row: Row) -> bool:
-        if not was_known(row.id) or _is_under_reused_name(batch, path, row, was_known):
-            return False
-        return row.ended == NEVER or _was_replaced(batch, row, was_known)
-
-    if not _is_newcomer(batch, old, new, was_known):  # a newcomer's folder of the old name is another folder
-        if is_shared:
-            _move_own_rows(batch, old, new, renamed, was_known)
-        carry_late_settings(batch, old, new, renamed, is_late_setting)
-    if is_shared:
-        write_receipt(batch, note)
+    row: Row
+    target: str
+    replaced: Sequence[Row]
+    """The versions of its path that had ended here before the merge. The row may replace only one of their contents."""
 
 
-def _old_path_with_settings(batch: WriteBatch, note: Row) -> str:
-    """Return the old path of a note that holds only its hash, or "" if no setting at or below that path is known."""
-    paths = {path_in(row.facts) for row in batch.table.rows(POLICY_ROW)}
-    folders = {folder for path in paths for folder in (*folders_above(path), path)}
-    return next((folder for folder in folders if note_path(folder) == note.path), "")
+def move_late_writes(batch: WriteBatch, heard: Sequence[Move], was_known: Callable[[Dot], bool]) -> set[Root]:
+    """Move this node's live rows through some moves, and return the contents of the files that have moved.
 
-
-def _move_own_rows(
-    batch: WriteBatch, old: str, new: str, renamed: Callable[[str], str], was_known: Callable[[Dot], bool]
-) -> None:
-    staying = []
-    for row in _own_rows(batch, old, was_known):
-        if _is_under_reused_name(batch, row.path, row, was_known):
-            staying.append(row.path)
-            continue
-        try:
-            with batch.checks.restoring():
-                _move(batch, row, renamed(row.path), was_known)
-        except RalnodeError as error:
-            staying.append(row.path)
-            batch.touched.notes.append(f"{row.path} stays there, although {old} is now called {new}: {error}")
-    for row in _own_rows(batch, old, was_known):
-        if row.content.kind is Kind.FOLDER and not any(is_within(path, row.path) for path in staying):
-            batch.endings.end([row])
-            batch.touched.add_roots(resolve_one(batch.table, row.path))
-
-
-def _is_under_reused_name(batch: WriteBatch, path: str, row: Row, was_known: Callable[[Dot], bool]) -> bool:
-    """Tell whether a row for a path is later than a rename of it that this node had already seen.
-
-    The name then stands for another folder, which may have other readers.
+    `was_known` tells whether a row was here before the merge. All rows end before the first is written again, since
+    their new paths may be each other's old ones if two folders were swapped.
     """
-    return any(was_known(note.id) and note.born < row.born for note, _, _ in notes_along(batch.table, path))
+    writes = _plan(batch, heard, was_known)
+    for write in writes:
+        is_held = bool(held_within(batch.table, write.row.path)) and write.row.content.kind is not Kind.FOLDER
+        batch.endings.end([write.row], until_offset_ms(is_held=is_held))
+    batch.touched.add_roots(resolve(batch.table, [write.row.path for write in writes]))
+    with batch.checks.restoring():
+        paths = [path for write in writes if (path := _write_again(batch, write))]
+    if paths:
+        batch.touched.notes.append(
+            f"{counted(len(paths), 'file')} followed a folder that another machine had moved: {listed(paths)}"
+        )
+    return {write.row.content.root for write in writes if write.row.content.root}
 
 
-def _is_this_node(batch: WriteBatch, writer: Writer) -> bool:
-    """Tell whether a writer is this node in any of its runs."""
-    return node_of(writer) == node_of(batch.rows.next_dot.writer)
+def _plan(batch: WriteBatch, heard: Sequence[Move], was_known: Callable[[Dot], bool]) -> list[_LateWrite]:
+    """List the rows that can follow, folders before their files, and log those that cannot."""
+    rows = {row.id: row for move in heard for row in _own_rows(batch, move.old, was_known)}
+    writes: list[_LateWrite] = []
+    staying: list[str] = []
+    for row in sorted(rows.values(), key=lambda row: (row.path, -row.born)):
+        target = follow_moves(batch.table, row.path, heard)
+        if target != row.path and _can_take_file(batch, target):
+            replaced = [each for each in batch.table.ever_at(row.path) if had_ended(batch, each, was_known)]
+            writes.append(_LateWrite(row, target, replaced))
+        elif row.content.kind is not Kind.FOLDER and not _has_returned(row.path, heard):
+            staying.append(row.path)
+    if staying:
+        batch.touched.notes.append(
+            f"{counted(len(staying), 'file')} could not follow a folder that another machine had moved, "
+            f"because the new place is gone or taken: {listed(staying)}"
+        )
+    needed = {folder for path in staying for folder in folders_above(path)}
+    return [write for write in writes if write.row.path not in needed]
 
 
-def _is_newcomer(batch: WriteBatch, old: str, new: str, was_known: Callable[[Dot], bool]) -> bool:
-    """Tell whether this node knew no other node's change before the merge, and no file that the rename has moved."""
-    table, (where, values) = batch.table, within(old)
-    if any(was_known(Dot(writer, 1)) and not _is_this_node(batch, writer) for writer in table.version_vector()):
+def _has_returned(path: str, heard: Sequence[Move]) -> bool:
+    """Tell whether the moves have led a path back to itself."""
+    return Moves(heard).carry(path, 0) == path
+
+
+def _can_take_file(batch: WriteBatch, path: str) -> bool:
+    try:
+        batch.checks.check_name(path)
+        batch.checks.check_folders_above(path)
+    except RalnodeError:
         return False
-    ended = [row for row in table.rows(f"{where} AND +r.ended < {NEVER}", **values) if was_known(row.id)]
-    return not any(
-        moved.has_content(row.content, row.facts)
-        for row in ended
-        for moved in table.ever_at(new + row.path[len(old) :])
-    )
+    return True
 
 
 def _own_rows(batch: WriteBatch, folder: str, was_known: Callable[[Dot], bool]) -> list[Row]:
-    """List this node's live rows, except those that a restored node gets back. They may have known of the rename."""
+    """List this node's live rows, except those that a restored node gets back. They may have known of the move."""
+    me = batch.rows.next_dot.writer
     where, values = within(folder)
     return [
         row
-        for row in batch.table.rows(f"{where} AND +r.ended = {NEVER} ORDER BY r.parent", **values)
-        if row.id.writer == batch.rows.next_dot.writer or (_is_this_node(batch, row.id.writer) and was_known(row.id))
+        for row in batch.table.rows(f"{where} AND +r.ended = {NEVER}", **values)
+        if row.id.writer == me or (node_of(row.id.writer) == node_of(me) and was_known(row.id))
     ]
 
 
-def _was_replaced(batch: WriteBatch, row: Row, was_known: Callable[[Dot], bool]) -> bool:
+def had_ended(batch: WriteBatch, row: Row, was_known: Callable[[Dot], bool]) -> bool:
     """Tell whether a row had ended here before the merge. Otherwise it is the other side of a conflict."""
     if row.ended == NEVER or row.is_conflict_copy:
         return False
-    table, query = batch.table, "SELECT writer, number FROM changes WHERE row_writer = ? AND row_number = ?"
-    changes = table.db.execute(query, batch.rows.key(row)).fetchall()
-    return any(was_known(Dot(table.writer_of(writer), number)) for writer, number in changes)
+    return any(map(was_known, changes_of(batch, row)))
 
 
-def _move(batch: WriteBatch, row: Row, target: str, was_known: Callable[[Dot], bool]) -> None:
-    """Move a file, or copy a folder's own row. A file replaces only a content that this node had replaced."""
-    table, there = batch.table, batch.table.shown_at(target)
-    if row.content.kind is Kind.FOLDER:
-        if table.is_unused(target):
-            batch.put(target, row.content, row.facts)
-        return
-    replaced = (each for each in table.ever_at(row.path) if _was_replaced(batch, each, was_known))
-    if there is None or not any(each.has_content(there.content, there.facts) for each in replaced):
-        target = free_path(table, target, row.content, row.facts)
-    batch.put(target, row.content, row.facts, keeps=True)
-    batch.unlink(table.shown_path(row))
+def changes_of(batch: WriteBatch, row: Row) -> list[Dot]:
+    """List the dots of the changes that have ended or altered a row."""
+    query = "SELECT writer, number FROM changes WHERE row_writer = ? AND row_number = ?"
+    changes = batch.table.db.execute(query, batch.rows.key(row)).fetchall()
+    return [Dot(batch.table.writer_of(writer_id), number) for writer_id, number in changes]
 
 
-def _setting_rows(batch: WriteBatch, folder: str) -> Iterator[tuple[str, str, Row]]:
-    """Yield the path, the name and the row of each present or recent setting at and below a folder."""
-    for row in list(batch.table.rows("r.parent = :parent", parent=POLICIES + entry_of(folder))):
-        path, setting = path_in(row.facts), row.path.rpartition(".")[2]
-        if setting in RANGES and is_within(path, folder):
-            yield path, setting, row
-
-
-def carry_late_settings(
-    batch: WriteBatch,
-    old: str,
-    new: str,
-    renamed: Callable[[str], str],
-    is_late: Callable[[str, Row], bool],
-) -> None:
-    """Carry over or log the late settings of a folder that was renamed from `old` to `new`.
-
-    `renamed` returns a path after this and all later renames. `is_late` tells whether the row of a setting on a path
-    was written, or ended if it is not live, without knowledge of the rename.
-
-    A setting follows if it protects the files better: more copies, a longer `keep`, or `sync`. Any other change could
-    refuse or erase what the renaming side relies on, so it is logged instead.
-    """
-    changes: defaultdict[str, dict[str, int | None]] = defaultdict(dict)
-    for path, setting, row in _setting_rows(batch, old):
-        value = batch.policies.along(path).get(path, {}).get(setting)
-        is_current = value is None or row.facts == row_facts(path, value)
-        if is_current and is_late(path, row):
-            was_taken_along = _has_had(batch, new + path[len(old) :], setting, row)
-            # A removal matters only if the rename took the setting along, and a value only if it did not.
-            is_removal = value is None
-            if was_taken_along == is_removal:
-                changes[path][setting] = value
-    for path, change in sorted(changes.items()):
-        _carry(batch, path, renamed(path), change)
-
-
-def _has_had(batch: WriteBatch, path: str, setting: str, row: Row) -> bool:
-    """Tell whether a path has, or recently had, a setting with the value that is in a row."""
-    values = {decode_facts(each.facts).meta.get("value") for each in batch.table.ever_at(row_path(path, setting))}
-    return decode_facts(row.facts).meta.get("value") in values
-
-
-def _carry(batch: WriteBatch, path: str, target: str, change: PolicyChange) -> None:
-    there, left = batch.policies.for_write(target, 0), []
-    for setting, value in sorted(change.items()):
-        present = getattr(there, setting)
-        if value is not None and value > present and setting in _PROTECTIVE and batch.table.exists(target):
-            batch.settings.carry_settings(target, {setting: value})
-        elif value != present:
-            left.append(setting.partition("_")[0])
-    if left:
-        batch.touched.notes.append(
-            f"the change of {' and '.join(left)} on {path} did not follow its rename to {target} on another machine. "
-            "To repeat it there, use `ralnode set`"
-        )
+def _write_again(batch: WriteBatch, write: _LateWrite) -> str:
+    """Write a row that has just ended at its new path. Return the path of a file, or "" for a folder's own row."""
+    table, row, target = batch.table, write.row, write.target
+    batch.checks.known_folders.clear()  # an earlier file may have taken the name of a folder
+    try:
+        if row.content.kind is Kind.FOLDER:
+            batch.put_if_unused(target, row.content, row.facts)
+            return ""
+        there = table.shown_at(target)
+        if there is None or not any(each.has_content(there.content, there.facts) for each in write.replaced):
+            target = free_path(table, target, row.content, row.facts)
+        batch.put(target, row.content, row.facts, keeps=True)
+    except RalnodeError:  # A merge must not fail, so the row returns to its old path, if need be as a conflict copy.
+        batch.rows.insert_live(row.path, row.content, row.facts)
+        batch.touched.add_roots(resolve(table, [row.path]))
+        return ""
+    return target

@@ -1,8 +1,9 @@
-"""Decides what a move means for access, and lets rights follow a renamed folder. move_notes.py reports it.
+"""Decides what a move means for access, and lets rights follow a renamed folder. access/move_notes.py reports it.
 
-Users' rights, keys and shares follow an admin's rename of a folder if it stays in its parent, and the new name has
-neither history nor rights. Nobody then gains or loses anything: inherited rights are the same, and the new name opens
-no other files. After any other move, every right stays with its path.
+Users' rights follow a folder that stays in its parent, if the new name has neither rights nor another folder's history.
+Nobody then gains anything: inherited rights are the same, and the new name opens no other files. Keys and shares follow
+too if an admin asks for the rename, since their devices have saved the path. After any other move, every right stays
+with its path. The entrances have checked that the renamer may write in the parent.
 """
 
 from __future__ import annotations
@@ -24,8 +25,8 @@ from ralnode.namespace.model.shared_links import delete_disallowed_links
 from ralnode.namespace.model.shares import shares_in, write_share
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.model.users import check_unambiguous, right_row_name, users_in
-from ralnode.namespace.query import by_path
-from ralnode.util.folders import is_within
+from ralnode.namespace.renames.records import moves_in, present_paths
+from ralnode.util.folders import is_within, moved_path
 
 if TYPE_CHECKING:
     from ralnode.namespace.write.batch import WriteBatch
@@ -50,6 +51,14 @@ class Level(IntEnum):
     WRITE = 2
 
 
+class Followers(IntEnum):
+    """The grantees whose rights may follow a rename."""
+
+    NOBODY = 0
+    USERS = 1
+    EVERYBODY = 2
+
+
 class AccessChange(NamedTuple):
     """A grantee's gain or loss. `path` is the moved path or a folder in it, as it was called before the move."""
 
@@ -65,8 +74,12 @@ class MoveEffect:
 
     old: str
     new: str
+    takes_history: bool = False
+    """Whether a folder's move gets a record: it changes nobody's access, or takes the rights along."""
     takes_rights: bool = False
-    """Whether rights follow this rename. It may be true although nobody has a right on the folder."""
+    """Whether the folder has rights, and they follow this rename."""
+    takes_keys: bool = False
+    """Whether keys and shares follow together with the users' rights."""
     followers: Sequence[Grantee] = ()
     obstacle: str = ""
     """The reason why the rights on a folder do not follow it, or "" if they do or there are none."""
@@ -78,8 +91,11 @@ class MoveEffect:
         return [each.grantee for each in self.changes if each.after is Level.NONE]
 
 
-def grantees_in(table: Table, machines: Mapping[str, str]) -> list[Grantee]:
-    """List the users except admins, the valid keys and the shares. `machines` has the members' names by id in hex."""
+def grantees_in(table: Table, machines: Mapping[str, str] | None = None) -> list[Grantee]:
+    """List the users except admins, the valid keys and the shares.
+
+    `machines` has the members' names by id in hex. Without it, the shares of former members count too.
+    """
     users = users_in(table)
     found = [Grantee("user", name, user.grant) for name, user in users.items() if not user.grant.has(Right.ADMIN)]
     for name, key in keys_in(table).items():
@@ -87,37 +103,62 @@ def grantees_in(table: Table, machines: Mapping[str, str]) -> list[Grantee]:
             grant = Grant(read=(key.folder,)) if key.scope == "read" else Grant(write=(key.folder,))
             found.append(Grantee("key", name, grant))
     for share in sorted(shares_in(table).values()):
-        if share.node in machines:
-            name = f"{share.name} on {machines[share.node]}"
+        if machines is None or share.node in machines:
+            name = share.name if machines is None else f"{share.name} on {machines[share.node]}"
             found.append(Grantee("share", name, Grant(write=(share.folder,))))
     return found
 
 
-def effect_of(table: Table, grantees: Sequence[Grantee], old: str, new: str, *, is_by_admin: bool) -> MoveEffect:
+def is_folder_at(table: Table, path: str) -> bool:
+    """Tell whether an existing path is a folder, which may have been imported by its CID."""
+    return table.kind_at(path) in (None, Kind.FOLDER, Kind.DAG)
+
+
+def effect_of(
+    table: Table, grantees: Sequence[Grantee], old: str, new: str, followers: Followers = Followers.USERS
+) -> MoveEffect:
     """Return the effect of a move that is yet to be made. Both paths are in their stored spelling."""
-    is_folder = table.kind_at(old) in (None, Kind.FOLDER, Kind.DAG)
+    # An admin's earlier folders count again if the admin becomes a member.
+    grants = [each.grant for each in grantees] + [user.kept for user in users_in(table).values()]
     attached = [each for each in grantees if each.folders_within(old)]
+    has_rights = any(is_within(folder, old) for folder in _folders_of(grants))
     obstacle = ""
-    if is_folder:
-        obstacle = _obstacle(table, grantees, old, new) if is_by_admin else "only an admin can move rights"
+    if is_folder_at(table, old) and has_rights:
+        obstacle = _obstacle(table, grants, old, new) if followers else "they were to be left"
         if not obstacle:
-            return MoveEffect(old, new, takes_rights=True, followers=attached)
-    changes = [change for each in grantees for change in _changes(table, each, old, new)]
-    return MoveEffect(old, new, obstacle=obstacle if attached else "", changes=changes)
+            takes_keys = followers is Followers.EVERYBODY
+            following = [each for each in attached if takes_keys or each.kind == "user"]
+            left = _changes(table, [each for each in attached if each not in following], old, new)
+            return MoveEffect(
+                old,
+                new,
+                takes_history=True,
+                takes_rights=True,
+                takes_keys=takes_keys,
+                followers=following,
+                changes=left,
+            )
+    is_neutral = not any(any(_differences(grant, old, new)) for grant in grants)
+    changes = _changes(table, grantees, old, new)
+    return MoveEffect(old, new, takes_history=is_neutral, obstacle=obstacle if attached else "", changes=changes)
 
 
-def _obstacle(table: Table, grantees: Sequence[Grantee], old: str, new: str) -> str:
+def _folders_of(grants: Sequence[Grant]) -> list[str]:
+    return [folder for grant in grants for folder in (*grant.read, *grant.write)]
+
+
+def _obstacle(table: Table, grants: Sequence[Grant], old: str, new: str) -> str:
     if split(old)[0] != split(new)[0]:
         return "it moves to another folder"
+    granted = {folder for folder in _folders_of(grants) if is_within(folder, old)}
     # A lookup of the past also finds a name in another Unicode form.
-    for path in {new, spelling.resolve(table, new, with_trash=True)} - {old}:
-        if by_path.has_history(table, path):
+    for name in {new, spelling.resolve(table, new, with_trash=True)} - {old}:
+        if any(_has_foreign_history(table, moved_path(folder, old, name), folder) for folder in {old, *granted}):
             return f"the name {new} has a history of its own"
-    grants = [each.grant for each in grantees] + [user.kept for user in users_in(table).values()]
-    for folder in (folder for grant in grants for folder in (*grant.read, *grant.write)):
-        if is_within(folder, old):
+    for folder in _folders_of(grants):
+        if folder in granted:
             try:
-                check_unambiguous(check_path(new + folder[len(old) :]))
+                check_unambiguous(check_path(moved_path(folder, old, new)))
             except UsageError, ValueError:
                 return f"{new} is too long for a right, or looks like PATH@TIME or an IPFS address"
         elif is_within(normalize("NFC", folder), normalize("NFC", new)):
@@ -125,14 +166,39 @@ def _obstacle(table: Table, grantees: Sequence[Grantee], old: str, new: str) -> 
     return ""
 
 
-def _changes(table: Table, grantee: Grantee, old: str, new: str) -> Iterator[AccessChange]:
-    """Compare a grantee's access to the moved path, and to each granted folder below its old or new name."""
-    tails = {folder[len(top) :] for top in (old, new) for folder in grantee.folders_within(top)}
-    for tail in sorted({"", *tails}):
-        path = old + tail
-        before, after = _level(grantee.grant, path), _level(grantee.grant, new + tail)
-        if before != after and (table.exists(path) or Kind.DAG in map(table.kind_at, folders_above(path))):
-            yield AccessChange(grantee, path, before, after)
+def _has_foreign_history(table: Table, path: str, own: str) -> bool:
+    """Tell whether a right on a path would open a row that is not part of the history of the folder `own`.
+
+    A folder that is renamed back finds only its own rows under its former name.
+    """
+    moves = moves_in(table)
+    if any(not is_within(present, own) for present in present_paths(table, moves, path)):
+        return True
+    earlier_rows = (present for name in moves.earlier_names(path) for present in present_paths(table, moves, name))
+    return any(is_within(present, path) for present in earlier_rows)
+
+
+def _changes(table: Table, grantees: Sequence[Grantee], old: str, new: str) -> list[AccessChange]:
+    """List what some grantees gain or lose of the present files."""
+    return [
+        AccessChange(grantee, path, before, after)
+        for grantee in grantees
+        for path, before, after in _differences(grantee.grant, old, new)
+        if table.exists(path) or Kind.DAG in map(table.kind_at, folders_above(path))
+    ]
+
+
+def _differences(grant: Grant, old: str, new: str) -> Iterator[tuple[str, Level, Level]]:
+    """Compare the access to the moved path, and to each granted folder below its old or new name, also if that folder
+    holds only trash. Yield each old path whose level changes, with both levels.
+    """
+    tails = {""}
+    for top in (old, new):
+        tails.update(folder.removeprefix(top) for folder in _folders_of([grant]) if is_within(folder, top))
+    for tail in sorted(tails):
+        before, after = _level(grant, old + tail), _level(grant, new + tail)
+        if before != after:
+            yield old + tail, before, after
 
 
 def _level(grant: Grant, path: str) -> Level:
@@ -141,11 +207,11 @@ def _level(grant: Grant, path: str) -> Level:
     return Level.READ if grant.may_read(path) else Level.NONE
 
 
-def move_rights(batch: WriteBatch, old: str, new: str) -> None:
-    """Move the rights, keys and shares at and below a folder, for a move that `takes_rights`."""
+def move_rights(batch: WriteBatch, old: str, new: str, *, with_keys: bool = True) -> None:
+    """Move the users' rights at and below a folder, and `with_keys` the keys and shares, for a move that `takes_rights`."""
     delete_disallowed_keys(batch)  # a moved right must not revive a key or link that has ended
     delete_disallowed_links(batch)
-    for parent in (USERS, KEYS):
+    for parent in (USERS, KEYS) if with_keys else (USERS,):
         for name, row in rows_in_force(batch.table, parent).items():
             fields = decode_facts(row.facts).meta
             if is_within(fields.get("folder", ""), old):
@@ -154,6 +220,6 @@ def move_rights(batch: WriteBatch, old: str, new: str) -> None:
                 new_name = right_row_name(fields["user"], fields["right"], folder) if is_right else name
                 move_row(batch, row, new_name, folder)
     for row_path, share in shares_in(batch.table).items():
-        if is_within(share.folder, old):
+        if with_keys and is_within(share.folder, old):
             write_share(batch, row_path, share._replace(folder=new + share.folder[len(old) :]))
     delete_disallowed_links(batch)

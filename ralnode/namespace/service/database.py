@@ -123,6 +123,7 @@ class NamespaceDb:
             reader = on_failure.enter_context(closing(open_reader()))
             self._delta_table = on_failure.enter_context(closing(open_reader()))
             blocking = on_failure.enter_context(closing(open_reader()))
+            reader.heard_moves = blocking.heard_moves = self.store.table.heard_moves
             self._blocking_txn = ReadTransaction(blocking)
             self._txn, self._descriptor = ReadTransaction(reader), os.open(self._folder / FILE, os.O_RDONLY)
             on_failure.pop_all()

@@ -31,7 +31,7 @@ from ralnode.namespace.model.rows import (
     join,
 )
 from ralnode.namespace.model.table import within
-from ralnode.namespace.renames.late_writes import move_late_writes
+from ralnode.namespace.renames.late_changes import LateChanges
 from ralnode.namespace.sync.delta import FRAME_ROWS, ChangedRow, Delta
 from ralnode.namespace.sync.outdated_amendments import OutdatedAmendments
 from ralnode.namespace.write.add_wins import AddWinsResolver
@@ -105,7 +105,7 @@ class _Merge:
         self._amendments = OutdatedAmendments(batch, self._vector, (row for row, _ in delta.rows(AMENDMENT)))
         self._policy_paths: set[str] = set()
         self._has_changed_rights = False
-        self._rename_notes: list[Row] = []
+        self._late_changes = LateChanges(batch, self._vector, (row for row, _ in delta.rows(RENAMES)))
 
     def run(self, quota: NamespaceQuota | None, *, ends_rights: bool = True) -> None:
         for frame in batched(self._delta.rows(), FRAME_ROWS, strict=False):
@@ -135,8 +135,7 @@ class _Merge:
             end_revoked(batch)
         if self._policy_paths:
             batch.settings.policy_changed(())
-        for note in sorted(self._rename_notes, key=lambda row: row.born):
-            move_late_writes(batch, note, self._is_known)
+        self._late_changes.finish()
 
     def _remaining(self) -> _RemainingRows | None:
         return self._delta.remaining
@@ -156,8 +155,6 @@ class _Merge:
             self._policy_paths.add(path_in(row.facts))
         elif row.path.startswith((KEYS, USERS)):
             self._has_changed_rights = True
-        elif row.path.startswith(RENAMES) and not self._is_known(row.id):
-            self._rename_notes.append(row)
 
     def _merge_frame(self, frame: Sequence[ChangedRow]) -> None:
         if len(self._joins) >= _JOINS_MAX or any(row.id in self._joins for row, _ in frame):

@@ -21,7 +21,6 @@ from ralnode.namespace.model.add_target import AddTarget as AddTarget
 from ralnode.namespace.model.amendments import has_facts
 from ralnode.namespace.model.attributes import Write, facts_after
 from ralnode.namespace.model.encodings import HIDDEN
-from ralnode.namespace.model.renamed_paths import current_path
 from ralnode.namespace.model.rows import NEVER, Content, Dot, Kind, Row, decode_facts, entry_of, folders_above, split
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import ReadTransaction
@@ -77,7 +76,7 @@ def add(batch: WriteBatch, files: Sequence[NewFile], target: AddTarget) -> AddOu
     """
     batch.checks.check_name(target.path)
     needed = target.needed_folder
-    if needed and not (batch.table.exists(needed) and current_path(batch.table, needed) == needed):
+    if needed and not batch.table.exists(needed):
         raise ChangedError(f"the folder {needed} has gone during the upload. Nothing was stored")
     if target.since_ms is not None:
         (file,) = files

@@ -35,6 +35,8 @@ from ralnode.namespace.model.rows import (
 from ralnode.namespace.model.table import BELOW, LIVE_BESIDE, Table, within
 from ralnode.namespace.model.trash import ENDED
 from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.renames.folder_move import FolderMove
+from ralnode.namespace.renames.rights import MoveEffect, effect_of, grantees_in, is_folder_at
 from ralnode.namespace.retention import mount_versions
 from ralnode.namespace.retention.holds import held_within
 from ralnode.namespace.retention.thinning import Thinning, thin, thin_gateway_versions
@@ -253,23 +255,36 @@ class WriteBatch:
             self.rows.changed.update(found)
 
     def move(
-        self, old: str, new: str, *, may_shorten: bool = True, is_rewrite: bool = False, is_save: bool = False
+        self,
+        old: str,
+        new: str,
+        *,
+        may_shorten: bool = True,
+        is_rewrite: bool = False,
+        is_save: bool = False,
+        effect: MoveEffect | None = None,
     ) -> None:
         """Move a file or folder with its settings, by ending the old rows and writing new ones in one change.
 
-        No peer is consulted, so a concurrent write elsewhere stays under the old name. For `may_shorten`, see
-        `carry_settings`. With `is_rewrite`, a file at the new path ends as if it were overwritten there. With
-        `is_save`, that file passes on its attributes. Raises NotFoundError, RefusedError and UsageError.
+        `effect` says what follows a folder; see the package `renames`. By default that is its history and the users'
+        rights, as far as nobody gains access. For `may_shorten`, see `carry_settings`. With `is_rewrite`, a file at the
+        new path ends as if it were overwritten there. With `is_save`, that file passes on its attributes. Raises
+        NotFoundError, RefusedError and UsageError.
         """
+        check_movable(self.table, old, new)
+        folder_move = None
+        if is_folder_at(self.table, old) and not (old.startswith(HIDDEN) or new.startswith(HIDDEN)):
+            folder_move = FolderMove(self, effect or effect_of(self.table, grantees_in(self.table), old, new))
         self.checks.is_keeping_depth = new.count("/") <= old.count("/")
         try:
             with self.checks.without_name_charge():  # they are charged together, before anything changes
                 self._move(old, new, may_shorten=may_shorten, is_rewrite=is_rewrite, is_save=is_save)
         finally:
             self.checks.is_keeping_depth = False
+        if folder_move is not None:
+            folder_move.finish()
 
     def _move(self, old: str, new: str, *, may_shorten: bool, is_rewrite: bool, is_save: bool) -> None:
-        check_movable(self.table, old, new)
         top = self.table.shown_at(old)
         has_below = bulk_move.list_below(self.table, old)
         if is_save and top is not None and (replaced := self.table.shown_at(new)):
@@ -308,10 +323,10 @@ class WriteBatch:
         existing = self.table.shown_at(path)
         return existing is not None and existing.born == self.clock and _is_equal(existing, row.content, row.facts)
 
-    def move_without_history(self, old: str, new: str) -> None:
+    def move_without_history(self, old: str, new: str, effect: MoveEffect | None = None) -> None:
         """Move a path, and erase its earlier versions and trash, also under former names. The moved files stay."""
         twins = self._shown_twins(old)
-        self.move(old, new)
+        self.move(old, new, effect=replace(effect or MoveEffect(old, new), takes_history=False))
         self._choose_versions(old, twins)
         self.endings.blank(f"{_CHOSEN_TO_ERASE} AND +r.ended < {NEVER}", {})
 

@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from ralnode.api import numbered_paths, with_remark
 from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts
 from ralnode.namespace.model.table import Table
+from ralnode.namespace.renames.rights import MoveEffect
 from ralnode.namespace.write.batch import WriteBatch
 
 
@@ -25,7 +26,7 @@ def move_aside(batch: WriteBatch, path: str) -> str:
         new = free_path(batch.table, with_remark(path, f"{when:%Y-%m-%d %H.%M}"), row.content, row.facts)
     batch.checks.check_name(new)
     with batch.checks.restoring():
-        batch.move(path, new)
+        batch.move(path, new, effect=MoveEffect(path, new))  # rights and writers stay with the name, for what takes it
     return new
 
 

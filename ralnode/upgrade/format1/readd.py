@@ -19,6 +19,7 @@ from ralnode.files.ingest.publish import new_files
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.namespace.model.rows import Kind
 from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.renames.rights import MoveEffect
 from ralnode.namespace.service.folder_dags import root_of
 from ralnode.namespace.write.add_rules import NewFile, is_same_origin
 from ralnode.namespace.write.batch import WriteBatch
@@ -65,5 +66,5 @@ def _roots(files: Sequence[NewFile]) -> set[Root]:
 def _rename(batch: WriteBatch, path: str) -> str:
     txn = ReadTransaction(batch.table)
     new = next(each for each in numbered_paths(with_remark(path, "before upgrade")) if txn.stat(each) is None)
-    batch.move(path, new)
+    batch.move(path, new, effect=MoveEffect(path, new))  # rights and writers stay with the name, for what takes it
     return new

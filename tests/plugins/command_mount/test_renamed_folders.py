@@ -10,7 +10,6 @@ from mounting.mounts import Mount, needs_fuse
 from pools.home_nodes import Home
 from pools.spawned_pool import Pool
 
-from ralnode.namespace.model.renamed_paths import note_rename
 from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeConnection
 from ralnode_command_mount.node.server import MountServer
@@ -96,7 +95,7 @@ async def test_a_rename_in_the_middle_of_a_commit_is_followed(monkeypatch, size_
                 await prepare(namespace, path)
                 if renames:
                     paths = renames.pop()
-                    await node.namespace.change(lambda batch: (batch.move(*paths), note_rename(batch, *paths)))
+                    await node.namespace.change(lambda batch: batch.move(*paths))
 
             monkeypatch.setattr(type(node.namespace), "prepare", rename_meanwhile)
             await mount.ask(messages.Commit(2, "old/second", FILE, size_bytes))

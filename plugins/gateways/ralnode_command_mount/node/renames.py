@@ -9,9 +9,9 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from ralnode.namespace.model.renamed_paths import current_path
 from ralnode.namespace.model.rows import NEVER, split
 from ralnode.namespace.model.table import Table
+from ralnode.namespace.renames.heard_moves import follow
 from ralnode.util.folders import joined
 from ralnode_command_mount import messages
 
@@ -41,4 +41,5 @@ class RenameFollower:
 
     def _current(self, table: Table, path: str, begun_ms: int = NEVER) -> str:
         folder, name = split(path)
-        return joined(current_path(table, folder, self._connected_ms, begun_ms), name)
+        is_stale = begun_ms != NEVER or not table.exists(folder)
+        return joined(follow(table, folder, self._connected_ms), name) if is_stale else path

@@ -1,0 +1,74 @@
+"""Leads a running writer to the present name of its folder.
+
+A node remembers the moves that it has made or heard of (late_changes.py), in the order of their arrival. The dates of
+the records would not do, since a move on another machine may be older than a write that began before it arrived.
+
+A writer notes `mark_now` when it begins, and calls `follow` in each change that it commits. After a restart nothing is
+remembered, so a writer stays under the old name.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Final
+
+from ralnode.util.folders import is_within, moved_path
+
+if TYPE_CHECKING:
+    from ralnode.namespace.model.table import Table
+    from ralnode.namespace.renames.records import Move
+
+_MOVES_MAX: Final = 10_000
+"""The most moves that are remembered. They take about 5 MB."""
+
+
+class HeardMoves:
+    """The moves that writers may follow, shared by all connections of a node. Only the writing one changes it."""
+
+    def __init__(self) -> None:
+        self._entries: tuple[tuple[int, Move], ...] = ()
+        """The moves, each with the table's clock at its arrival. The tuple is replaced whole, since other threads read it."""
+
+    def add(self, table: Table, move: Move, clock_ms: int) -> None:
+        """Remember a move within the transaction that brings it, and that sets the table's clock to `clock_ms` or later."""
+        before = self._entries
+        table.undo_log.add(lambda: self._replace(before))
+        self._replace((*before[1 - _MOVES_MAX :], (clock_ms, move)))
+
+    def forget_all(self) -> None:
+        """Forget the moves, because the table's clock has been set back."""
+        self._replace(())
+
+    def _replace(self, entries: tuple[tuple[int, Move], ...]) -> None:
+        self._entries = entries
+
+    def between(self, after_ms: int, until_ms: int) -> list[Move]:
+        """List the moves that arrived after one reading of the table's clock, and up to another."""
+        found = []
+        for clock_ms, move in reversed(self._entries):
+            if clock_ms <= after_ms:
+                break
+            if clock_ms <= until_ms:
+                found.append(move)
+        return found[::-1]
+
+
+def mark_now(table: Table) -> int:
+    """Return the mark for `follow` of a writer that sees its path as this transaction does."""
+    clock_ms: int = table.value("clock")
+    return clock_ms
+
+
+def follow(table: Table, path: str, mark: int) -> str:
+    """Return a path after the moves of it, and of the folders above it, that have arrived since a mark."""
+    return follow_moves(table, path, table.heard_moves.between(mark, mark_now(table)))
+
+
+def follow_moves(table: Table, path: str, moves: Iterable[Move]) -> str:
+    """Return a path after some moves. It stays as it is if the folder that it would reach has gone."""
+    target, folder = path, ""
+    for move in moves:
+        if is_within(target, move.old):
+            target = moved_path(target, move.old, move.new)
+            folder = move.new
+    return target if folder and table.exists(folder) else path

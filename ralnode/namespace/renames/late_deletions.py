@@ -1,0 +1,140 @@
+"""Repeats in a moved folder the deletions that this node made before it heard of the move; see late_changes.py.
+
+A move writes all files again, so it would undo those deletions. A file goes to the trash again only if the rows prove
+that it is the very version which this node removed, and that nobody has changed it since. Every other file that has
+come back is reported.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence, Set
+from typing import Final, NamedTuple
+
+from ralnode.api import Root
+from ralnode.namespace.model.encodings import HIDDEN_ROW
+from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, folders_above, node_of, split
+from ralnode.namespace.model.table import within
+from ralnode.namespace.query.totals import shown_totals
+from ralnode.namespace.renames.late_writes import changes_of
+from ralnode.namespace.renames.records import Move, Moves
+from ralnode.namespace.write.batch import WriteBatch
+from ralnode.util.folders import is_within, joined
+from ralnode.util.phrases import counted, listed
+
+_PATHS_SHOWN: Final = 20
+_REMOVED_HERE: Final = f"""
+    SELECT parent, name, root, kind, ended FROM (
+        SELECT r.writer, r.number, r.parent, r.name, r.root, r.kind, max(r.ended) AS ended FROM rows r
+        WHERE {{where}} AND +r.kind != {Kind.FOLDER:d} GROUP BY +r.parent, r.name) r
+    WHERE ended < {NEVER} AND EXISTS (
+        SELECT 1 FROM changes c CROSS JOIN writers w ON w.id = c.writer
+        WHERE c.row_writer = r.writer AND c.row_number = r.number AND substr(w.writer, 1, 32) = :node)"""
+"""Selects the last row of each path, if it has ended and this node has changed it."""
+
+
+class _Removal(NamedTuple):
+    """A file that this node had deleted, erased or moved away, in a folder that a new record moves."""
+
+    move: Move
+    path: str
+    root: Root
+    is_erased: bool
+    ended_ms: int
+
+
+class LateDeletions:
+    """The late deletions of one merge. Create it before the merge changes a row."""
+
+    def __init__(self, batch: WriteBatch, moves: Moves, was_known: Callable[[Dot], bool]) -> None:
+        self._batch = batch
+        self._table = batch.table
+        self._moves = moves
+        self._was_known = was_known
+        self._removals = [removal for move in moves.all for removal in self._removals_in(move)]
+        parents = {split(removal.path)[0] for removal in self._removals}
+        folders = parents.union(*map(folders_above, parents))
+        self._removed_folders = {folder for folder in folders if not self._table.exists(folder)}
+
+    def _removals_in(self, move: Move) -> list[_Removal]:
+        where, values = within(move.old)
+        node = node_of(self._batch.rows.next_dot.writer)
+        found = self._table.db.execute(_REMOVED_HERE.format(where=where), {**values, "node": node})
+        return [
+            _Removal(move, joined(parent, name), root, not root and kind != Kind.LINK, ended_ms)
+            for parent, name, root, kind, ended_ms in found
+        ]
+
+    def follow(self, moved_roots: Set[Root]) -> None:
+        """Delete or report the files that have come back. `moved_roots` are the contents of the late writes that have
+        just followed.
+        """
+        deleted, erased, returned = list[str](), list[str](), list[str]()
+        emptied: set[str] = set()
+        for removal in self._removals:
+            steps = list(self._moves.steps(removal.path, removal.move.time_ms))
+            target = steps[-1][1]
+            file = self._table.shown_at(target)
+            if file is None or file.content.kind is Kind.FOLDER or self._was_known(file.id):
+                continue
+            rows = self._table.ever_at(removal.path)
+            if not self._has_come_back(removal, rows, file):
+                continue
+            is_safe = removal.root in moved_roots or not self._was_moved_away(removal)
+            if is_safe and self._is_unchanged(removal, rows, steps):
+                self._batch.delete(target)
+                (erased if removal.is_erased else deleted).append(target)
+                emptied.update(self._emptied_folders(removal))
+            else:
+                returned.append(target)
+        for folder in sorted(emptied):
+            if self._table.exists(folder) and not shown_totals(self._table, folder)[0]:
+                self._batch.delete(folder)
+        self._report(deleted, "removed here also left a folder that another machine had moved")
+        self._report(erased, "erased here had been moved by another machine, and went to the trash. Erase them again")
+        self._report(returned, "removed here came back, because another machine had moved their folder")
+
+    def _has_come_back(self, removal: _Removal, rows: Sequence[Row], file: Row) -> bool:
+        """Tell whether the other side had not heard of a removal. `rows` are those of its path, and `file` is at the
+        path to which the moves lead.
+        """
+        known = [row for row in rows if self._was_known(row.id)]
+        if not known:  # The rows have expired on the other side.
+            return file.content.root == removal.root
+        mover = node_of(removal.move.id.writer)
+        changes = (change for row in known for change in changes_of(self._batch, row))
+        return any(node_of(change.writer) == mover and not self._was_known(change) for change in changes)
+
+    def _was_moved_away(self, removal: _Removal) -> bool:
+        """Tell whether the file lives on under another name here. If two nodes moved it and each deleted the other's
+        copy, none would be left.
+        """
+        if removal.is_erased:
+            return False
+        where = f"r.born = :time AND NOT {HIDDEN_ROW}"
+        if removal.root:
+            rows = self._table.with_root(removal.root, where, time=removal.ended_ms)
+        else:
+            rows = self._table.rows(f"r.kind = {Kind.LINK:d} AND {where}", time=removal.ended_ms)
+        return any(self._was_known(row.id) for row in list(rows))
+
+    def _is_unchanged(self, removal: _Removal, rows: Sequence[Row], steps: Sequence[tuple[Move, str]]) -> bool:
+        """Tell whether the moves alone have written the file at the end of `steps`, from a version that this node knew."""
+        if not rows or not all(self._was_known(row.id) for row in rows):
+            return False
+        ends = [move.time_ms for move, _ in steps[1:]] + [NEVER]
+        for (move, path), ended_ms in zip(steps, ends, strict=True):
+            copies = [row for row in self._table.ever_at(path) if row.born == move.time_ms and row.ended == ended_ms]
+            if not move.witnesses or not copies:
+                return False
+        return self._table.live_at(path) == copies
+
+    def _emptied_folders(self, removal: _Removal) -> list[str]:
+        """List the new paths of the moved folders that this node had removed together with a file."""
+        move = removal.move
+        removed = (each for each in folders_above(removal.path) if each in self._removed_folders)
+        return [self._moves.carry(folder, move.time_ms) for folder in removed if is_within(folder, move.old)]
+
+    def _report(self, paths: Sequence[str], what: str) -> None:
+        if paths:
+            names = listed(sorted(set(paths)), shown=_PATHS_SHOWN)
+            self._batch.touched.notes.append(f"{counted(len(set(paths)), 'file')} {what}: {names}")
