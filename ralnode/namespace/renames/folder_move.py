@@ -9,6 +9,7 @@ from ralnode.namespace.model.rows import DAY_MS, HOUR_MS, NEVER, Content, Dot, K
 from ralnode.namespace.model.table import within
 from ralnode.namespace.renames.records import RECORD_PATH, Move, moves_in, record_facts, witness_mark
 from ralnode.namespace.renames.rights import MoveEffect, move_rights
+from ralnode.namespace.renames.wastebaskets import is_in_wastebasket
 from ralnode.util.folders import is_within
 
 if TYPE_CHECKING:
@@ -17,8 +18,6 @@ if TYPE_CHECKING:
 _RECORD_MS: Final = 366 * DAY_MS
 """The usual life of a record, and so the longest absence after which a machine's changes follow."""
 _WITNESS_WRITERS_MAX: Final = 8
-_WASTEBASKETS: Final = frozenset({".trash", ".trashes", "$recycle.bin", "#recycle", "@recycle", ".recycle"})
-"""The folders into which file managers move what they delete, in lower case. So are `.Trash-UID` and `share/Trash`."""
 
 
 class FolderMove:
@@ -95,7 +94,7 @@ class FolderMove:
     def _may_lead_writers(self) -> bool:
         """Tell whether a file is as safe in the new place as its writer expects it to be in the old one."""
         pairs = zip(self._protections, self._protections_below(self._new), strict=True)
-        return all(before <= after for before, after in pairs) and not _is_in_wastebasket(self._new)
+        return all(before <= after for before, after in pairs) and not is_in_wastebasket(self._new)
 
     def _write_record(self) -> None:
         batch = self._batch
@@ -111,10 +110,3 @@ class FolderMove:
         if witnesses:
             move = Move(dot, batch.clock, self._until_ms, self._old, self._new, witnesses)
             self._table.heard_moves.add(self._table, move, batch.clock)
-
-
-def _is_in_wastebasket(path: str) -> bool:
-    names = path.lower().split("/")
-    if any(name in _WASTEBASKETS or name.startswith(".trash-") for name in names):
-        return True
-    return "/share/Trash/" in f"/{path}/"
