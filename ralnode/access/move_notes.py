@@ -7,7 +7,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from ralnode.api.access import User
-from ralnode.namespace.model.rows import folders_above
 from ralnode.namespace.model.shared_links import SharedLink
 from ralnode.namespace.renames.rights import Grantee, Level, MoveEffect
 from ralnode.util.folders import is_within
@@ -24,12 +23,16 @@ _LOSS: Final = "will lose access to {}"
 
 
 def describe_moves(
-    effects: Sequence[MoveEffect], links: Sequence[SharedLink], user: User | None = None, *, is_erased: bool = False
+    effects: Sequence[MoveEffect],
+    ending_links: Sequence[SharedLink],
+    user: User | None = None,
+    *,
+    is_erased: bool = False,
 ) -> tuple[str, ...]:
     """Return sentences on how some moves affect access, history and links. Most moves need none.
 
-    `links` are the shared links that work before the moves. A `user` who is no admin is told only of their own links,
-    and of those who lose files. They learn the names of users, but not those of keys and shares.
+    A `user` who is no admin is told only of their own links, and of those who lose files. They learn the names of users,
+    but not those of keys and shares.
     """
     notes = [note for effect in effects for note in _describe_rights(effect)]
     if user is None:
@@ -41,9 +44,8 @@ def describe_moves(
         paths = _paths([each.old for each in exposed])
         advice = " An admin can erase that history." if user else ""
         notes.append(f"The history of {paths} stays behind, with today's content. {readers} can still read it.{advice}")
-    moved = {each.old for each in effects}
-    for link in links:
-        if not moved.isdisjoint((link.path, *folders_above(link.path))) and (not user or link.owner_id == user.id):
+    for link in ending_links:
+        if not user or link.owner_id == user.id:
             notes.append(f"The link {link.id} to {link.path} ends.")
     return tuple(notes)
 

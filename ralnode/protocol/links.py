@@ -35,8 +35,8 @@ class LinkLine:
     created_unix_ms: int
     expires_unix_ms: int
     is_there: bool = True
-    """Whether the link still opens something. It stops once its file has changed, or its file or folder was moved or
-    deleted.
+    """Whether the link still opens something. It stops once its file has changed, or its file or folder was deleted
+    or moved to where it does not follow.
     """
     user: str = ""
     """The user who made the link, if any."""

@@ -51,14 +51,14 @@ async def confirm(browser, question, **ticked):
     return await browser.post(action, fields | ticked)
 
 
-async def test_rights_keys_and_shares_follow_and_the_link_ends(family):
+async def test_rights_keys_shares_and_links_follow(family):
     await family.put("family2/other")
     await family.key("neighbour", "read", folder="family2")
     own_key = await family.key("tablet", "read", folder="family", user="teen")
     link = await family.link("family/salary.txt")
     question = await rename(family.admin, "family", "Household")
     assert re.search("users kid and teen, the keys phone and teen.tablet and the SMB share Family on", question.text)
-    assert "will need the new path" in question.text and "to family/salary.txt ends" in question.text
+    assert "will need the new path" in question.text and "The link" not in question.text
     assert await folders(family) == UNCHANGED
 
     assert (await confirm(family.admin, question)).headers["location"] == "/files/Household"
@@ -69,7 +69,38 @@ async def test_rights_keys_and_shares_follow_and_the_link_ends(family):
     assert (await family.webdav("teen.tablet", own_key, "GET", "/Household/salary.txt")).status == 200
     assert (await family.webdav("phone", family.secret, "PUT", "/Household/new", b"x")).status == 201
     assert (await family.webdav("phone", family.secret, "PUT", "/family/new", b"x")).status == 404
-    assert (await family.browser().get(link)).status == 404
+    assert (await family.browser().get(f"{link}?download")).text == "family/salary.txt"
+    assert [each["path"] for each in (await family.run("link_list"))["links"]] == ["Household/salary.txt"]
+    assert "Household/salary.txt" in (await family.admin.get("/account/links")).text
+
+
+@pytest.mark.parametrize(
+    ("new", "erases", "ends"),
+    [("papers/tax.pdf", False, False), ("papers/tax.pdf", True, True), ("family/x", False, True)],
+)
+async def test_a_link_is_said_to_end_exactly_if_it_does(family, new, erases, ends):
+    old = "papers/taxes/2025.pdf"
+    link = await family.link(old)
+    preview = await family.run("preview_mv", old=[old], new=[new], erase_history=erases)
+    moved = await family.run("mv", old=old, new=new, erase_history=erases)
+    for answer in (preview, moved):
+        assert any(note.endswith(f"to {old} ends.") for note in answer["notes"]) == ends
+    assert (await family.browser().get(link)).status == (404 if ends else 200)
+
+
+async def test_the_links_of_a_user_follow_renames_on_the_page_and_of_folders_through_webdav(family):
+    folder = await family.link("family/kids", user="kid")
+    file = await family.link("family/kids/game", user="kid")
+    await family.put("family/kids/later")
+    assert (await rename(family.teen, "family/kids/game", "chess")).status == 303
+    await family.webdav("phone", family.secret, "MOVE", "/family/kids", Destination="/family/teens")
+    visitor = family.browser()
+    listing = (await visitor.get(f"{folder}/")).text
+    assert "chess" in listing and "later" not in listing
+    for path, status in ((file, 200), (f"{folder}/chess", 200), (f"{folder}/later", 404)):
+        assert (await visitor.get(f"{path}?download")).status == status
+    await family.webdav("phone", family.secret, "MOVE", "/family/teens/chess", Destination="/family/teens/chess~")
+    assert (await visitor.get(file)).status == 404
 
 
 async def test_rights_stay_if_somebody_could_gain_by_following(family):

@@ -58,6 +58,6 @@ def test_eviction_and_conflict_copies_share_one_column() -> None:
 
 
 def test_hidden_rows_keep_their_paths() -> None:
-    kinds = ("KEYS", "LINKS", "SETTINGS", "POLICIES", "HIDE_MARKERS", "ADDED", "REMOVED", "LATE")
-    stored = ("keys", "links", "settings", "policy/", "marks/", "added", "removed", "late")
+    kinds = ("KEYS", "LINKS", "LINK_MOVES", "SETTINGS", "POLICIES", "HIDE_MARKERS", "ADDED", "REMOVED", "LATE")
+    stored = ("keys", "links", "links moved", "settings", "policy/", "marks/", "added", "removed", "late")
     assert [getattr(encodings, kind) for kind in kinds] == [f".ralnode {name}" for name in stored]

@@ -36,7 +36,8 @@ def command(
     ] = False,
 ) -> None:
     """Whoever has the link and can reach the status page may read that file or folder, and nothing else. The link is
-    printed only once. It opens what is there now: files that are added, changed or moved later are not shared.
+    printed only once. It opens what is there now: files that are added or changed later are not shared. It
+    follows a rename.
 
     \b
     Examples:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 from ralnode.access.move_notes import describe_moves, describe_watched_folder
@@ -22,6 +23,7 @@ from ralnode.namespace.model.rows import check_path
 from ralnode.namespace.model.shared_links import SharedLink
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.renames.heard_moves import follow
+from ralnode.namespace.renames.links import ending_links, move_with_links
 from ralnode.namespace.renames.rights import Followers, MoveEffect, effect_of, grantees_in
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.protocol.moves import MovePreview, PreviewMoveParams, RenamedPath, RenamedPathParams
@@ -34,19 +36,23 @@ _ANSWER_SECONDS: Final = 2.0
 @command("mv", from_page=True, needs_names=True)
 async def move(node: ControlAccess, params: MoveParams) -> MovedAnswer:
     old, new = await _resolve(node, params.old, params.new, into_folder=params.into_folder)
-    links, machines, effect = await _open_links(node), _machine_names(node), MoveEffect(old, new)
+    links = await _open_links(node)
+    ending: list[SharedLink] = []
+    machines = _machine_names(node)
+    effect = MoveEffect(old, new)
 
     def work(batch: WriteBatch) -> None:
-        nonlocal effect
+        nonlocal effect, ending
         followers = Followers.EVERYBODY if params.with_rights else Followers.NOBODY
         effect = effect_of(batch.table, grantees_in(batch.table, machines), old, new, followers)
+        ending = _ending_links(ReadTransaction(batch.table), [effect], links, is_erased=params.erase_history)
         if params.erase_history:
             batch.move_without_history(old, new, effect)
         else:
-            batch.move(old, new, effect=effect)
+            move_with_links(batch, effect)
 
     moved = await node.tree.commit_rename(old, new, work, replaces=params.replaces)
-    notes = describe_moves([effect], links, is_erased=params.erase_history)
+    notes = describe_moves([effect], ending, is_erased=params.erase_history)
     return replace(moved, notes=notes)
 
 
@@ -65,7 +71,8 @@ async def preview_move(node: ControlAccess, params: PreviewMoveParams) -> MovePr
         return [effect_of(txn.table, grantees, old, new, followers) for old, new in moves]
 
     effects = await node.namespace.read(read)
-    notes = describe_moves(effects, await _open_links(node), user, is_erased=params.erase_history)
+    find_ending = partial(_ending_links, effects=effects, links=await _open_links(node), is_erased=params.erase_history)
+    notes = describe_moves(effects, await node.namespace.read(find_ending), user, is_erased=params.erase_history)
     if user is None and (folders := [each for each in effects if await node.tree.is_folder(each.old)]):
         answers = await asyncio.gather(*(_describe_watched(node, each, folders) for each in node.engine.nodes()))
         notes += tuple(note for answer in answers for note in answer)
@@ -89,6 +96,14 @@ async def _resolve(node: ControlAccess, old: str, new: str, *, into_folder: bool
 
 async def _open_links(node: ControlAccess) -> list[SharedLink]:
     return [link for link, is_there in await links_of(node).all() if is_there]
+
+
+def _ending_links(
+    txn: ReadTransaction, effects: Sequence[MoveEffect], links: Sequence[SharedLink], *, is_erased: bool
+) -> list[SharedLink]:
+    if is_erased:
+        effects = [replace(each, takes_history=False) for each in effects]
+    return ending_links(txn, effects, links)
 
 
 def _machine_names(node: ControlAccess) -> dict[str, str]:

@@ -67,6 +67,8 @@ from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts, split
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query import totals
 from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.renames.links import move_with_links
+from ralnode.namespace.renames.rights import effect_of, grantees_in
 from ralnode.namespace.write.batch import WriteBatch, check_movable
 from ralnode.util.folders import is_within, joined
 
@@ -338,7 +340,11 @@ class NodeTree:
         self, old: str, new: str, *, replaces: bool = False, into_folder: bool = False, may_shorten_keep: bool = True
     ) -> MovedAnswer:
         old, new = await self.resolve_rename(old, new, into_folder=into_folder)
-        move = partial(WriteBatch.move, old=old, new=new, may_shorten=may_shorten_keep)
+
+        def move(batch: WriteBatch) -> None:
+            effect = effect_of(batch.table, grantees_in(batch.table), old, new)
+            move_with_links(batch, effect, may_shorten=may_shorten_keep)
+
         return await self.commit_rename(old, new, move, replaces=replaces)
 
     async def resolve_rename(self, old: str, new: str, *, into_folder: bool) -> tuple[str, str]:

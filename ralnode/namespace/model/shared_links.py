@@ -8,20 +8,38 @@ A path cannot distinguish a changed file from another file that took its name. A
 when it was made: for a file, that content; for a folder, the rows that were known by then. Changing or moving a file
 gives it a later row. Each node's rows arrive in the order of their births, so one time per node identifies the rows
 that were known.
+
+A link's row is never rewritten, or a concurrent revocation would miss it. When a link follows a move
+(renames/links.py), further rows in `LINK_MOVES` give its new path, and list the new rows of the files that it opened.
+They are written as already ended, and expire with the link. The latest path counts.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from bisect import bisect_right
+from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import asdict, dataclass, field, replace
+from itertools import batched
 from typing import TYPE_CHECKING, Final
 
 from ralnode.api import Facts, NotFoundError, RefusedError
 from ralnode.api.access import FULL_CONTROL, Grant
-from ralnode.namespace.model.encodings import LINKS
-from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts, encode_facts, folders_above, split
-from ralnode.namespace.model.table import COLUMNS, SUBTREE
+from ralnode.namespace.model.encodings import LINK_MOVES, LINKS
+from ralnode.namespace.model.rows import (
+    Content,
+    Dot,
+    Kind,
+    Row,
+    Runs,
+    Writer,
+    check_path,
+    decode_facts,
+    encode_facts,
+    folders_above,
+    split,
+)
+from ralnode.namespace.model.table import COLUMNS, SUBTREE, Table
 from ralnode.namespace.model.users import owner_allows, users_in
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.util.folders import joined
@@ -34,28 +52,46 @@ LINKS_MAX: Final = 1000
 USER_LINKS_MAX: Final = 100
 """The most links of a user who is not an admin, so that one user cannot take them all."""
 ID_CHARS: Final = 12
+RUNS_PER_ROW: Final = 40
+"""The most runs of numbers in one row of `LINK_MOVES`. That many fit into its facts beside the longest path."""
 _SHOWN_BELOW: Final = f"FROM rows r WHERE r.shown IS NOT NULL AND {SUBTREE}"
 
 
 @dataclass(frozen=True, slots=True)
+class LinkMoves:
+    """The rows that a link opens because it has followed the moves that wrote them."""
+
+    bounds: Mapping[tuple[Writer, int], Sequence[int]] = field(default_factory=dict)
+    """By the writer and time of a move, the first number of each run and the number after its last, in order."""
+    row_count: int = 0
+    """The number of the link's rows in `LINK_MOVES`."""
+
+    def __contains__(self, row: Row) -> bool:
+        bounds = self.bounds.get((row.id.writer, row.born), ())
+        return bisect_right(bounds, row.id.number) % 2 == 1
+
+
+@dataclass(frozen=True, slots=True)
 class SharedLink:
-    """One link, as stored in the facts of its row."""
+    """One link, as stored in the facts of its row, with the moves that it has followed since."""
 
     digest: str
     """The hash of the link's secret, in hex."""
     pool: str
     """A value derived from the pool's secret at the time. The link is valid only while that secret is."""
     path: str
+    """The present path."""
     created_unix_ms: int
     expires_unix_ms: int
     content: str = ""
     """The `LinkTarget.content` of the path when the link was made."""
     latest_ms: Mapping[str, int] = field(default_factory=dict)
-    """The birth time of each node's newest row that the link opens."""
+    """The birth time of each node's newest row that the link opens. It is empty once the path has changed."""
     owner_id: str = ""
     """The id of the user who made the link, if any."""
     password_digest: str = ""
     """The hash of the link's password together with its secret, or "" if the link has no password."""
+    moves: LinkMoves = LinkMoves()
 
     @property
     def grant(self) -> Grant:
@@ -86,12 +122,13 @@ class LinkTarget:
 def links_in(txn: ReadTransaction) -> list[SharedLink]:
     """List the links, expired ones too, oldest first."""
     rows = sorted(txn.files_in(LINKS).values(), key=lambda row: row.born)
-    return [link for link in map(_link_of, rows) if link is not None]
+    return [_after_moves(txn.table, link) for link in map(_link_of, rows) if link is not None]
 
 
 def link_with_id(txn: ReadTransaction, link_id: str) -> SharedLink | None:
     row = txn.table.shown_at(joined(LINKS, link_id))
-    return None if row is None else _link_of(row)
+    link = None if row is None else _link_of(row)
+    return None if link is None else _after_moves(txn.table, link)
 
 
 def _link_of(row: Row) -> SharedLink | None:
@@ -109,6 +146,43 @@ def _link_of(row: Row) -> SharedLink | None:
         if int(meta["born"]) == row.born and link.id == split(row.path)[1]:
             return link
     return None
+
+
+def _after_moves(table: Table, link: SharedLink) -> SharedLink:
+    """Return a link with the moves that it has followed. Invalid rows are skipped, and so are those written again."""
+    rows = sorted(table.ever_at(joined(LINK_MOVES, link.id)), key=lambda row: (row.born, row.id))
+    bounds: dict[tuple[Writer, int], list[int]] = {}
+    for row in rows:
+        meta = decode_facts(row.facts).meta
+        if meta.get("row") != _mark_of(row.id):
+            continue
+        with suppress(KeyError, ValueError):
+            runs = Runs.unpack([int(each) for each in meta["runs"].split()])
+            if meta["path"]:
+                link = replace(link, path=check_path(meta["path"]), latest_ms={})
+            own_bounds = bounds.setdefault((row.id.writer, row.born), [])
+            for first, last in runs:
+                own_bounds += [row.id.number + first, row.id.number + last + 1]
+            own_bounds.sort()
+    return replace(link, moves=LinkMoves(bounds, len(rows))) if rows else link
+
+
+def write_link_move(batch: WriteBatch, link: SharedLink, new_path: str, numbers: Sequence[int]) -> None:
+    """Let a link open the rows with these ascending numbers, which this change has written. Without `new_path`, the
+    link keeps its path.
+    """
+    path = joined(LINK_MOVES, link.id)
+    until_ms = max(link.expires_unix_ms, batch.endings.kept_until(path))
+    for part in list(batched(Runs.pack(numbers), 2 * RUNS_PER_ROW, strict=False)) or [()]:
+        dot = batch.rows.next_dot
+        runs = " ".join(f"{first - dot.number} {count}" for first, count in batched(part, 2, strict=True))
+        facts = encode_facts(Facts(meta={"row": _mark_of(dot), "path": new_path, "runs": runs}))
+        batch.rows.insert_ended(path, Content(Kind.FOLDER), facts, batch.clock, batch.clock, until_ms)
+
+
+def _mark_of(row: Dot) -> str:
+    """Return a short form of a dot. A row's runs count from its own number, so they hold only under that dot."""
+    return f"{row.writer[-8:].hex()}.{row.number}"
 
 
 def add_link(batch: WriteBatch, requested: SharedLink) -> SharedLink:
@@ -157,6 +231,7 @@ def _facts_of(link: SharedLink, born: int) -> bytes:
     """Encode a link as facts. Raises RefusedError if it lists too many nodes to fit."""
     latest = " ".join(f"{node}:{born_ms}" for node, born_ms in link.latest_ms.items())
     meta = {name: str(value) for name, value in asdict(link).items()} | {"latest_ms": latest, "born": str(born)}
+    del meta["moves"]
     if link.owner_id or link.password_digest:
         meta["restricted_digest"] = meta.pop("digest")  # a release that would ignore the restriction sees no link
     else:
@@ -213,16 +288,18 @@ def is_shared(txn: ReadTransaction, link: SharedLink, entry: DirEntry) -> bool:
         return True
     if entry.row is not None and entry.row.content.kind is not Kind.FOLDER:
         return False
-    values = {"path": entry.path, "latest": max(link.latest_ms.values(), default=0)}
+    births_ms = [*link.latest_ms.values(), *(born_ms for _, born_ms in link.moves.bounds)]
+    values = {"path": entry.path, "latest": max(births_ms, default=0)}
     with closing(txn.table.db.execute(f"SELECT {COLUMNS} {_SHOWN_BELOW} AND +r.born <= :latest", values)) as rows:
         return any(is_shared_row(link, txn.table.row(row)) for row in rows)
 
 
 def is_shared_row(link: SharedLink, row: Row) -> bool:
-    """Tell whether a row existed when the link was made. Symbolic links are never shared, since their targets may
-    reveal other folders.
+    """Tell whether a row existed when the link was made, or is such a row after a move. Symbolic links are never
+    shared, since their targets may reveal other folders.
     """
-    return row.born <= link.latest_ms.get(_node_of(row), -1) and row.content.kind is not Kind.LINK
+    is_original = row.born <= link.latest_ms.get(_node_of(row), -1)
+    return (is_original or row in link.moves) and row.content.kind is not Kind.LINK
 
 
 def _find(txn: ReadTransaction, path: str) -> LinkTarget | None:

@@ -1,4 +1,4 @@
-"""`FolderMove` does what a folder's move needs beyond its rows: the rights follow, and the record is written."""
+"""`FolderMove` does what a folder's move needs beyond its rows: the rights and links follow, and the record is written."""
 
 from __future__ import annotations
 
@@ -6,7 +6,9 @@ from typing import TYPE_CHECKING, Final
 
 from ralnode.namespace.model.encodings import HOLD_OFFSET
 from ralnode.namespace.model.rows import DAY_MS, HOUR_MS, NEVER, Content, Dot, Kind
+from ralnode.namespace.model.shared_links import delete_disallowed_links
 from ralnode.namespace.model.table import within
+from ralnode.namespace.renames.links import MovingLinks
 from ralnode.namespace.renames.records import RECORD_PATH, Move, moves_in, record_facts, witness_mark
 from ralnode.namespace.renames.rights import MoveEffect, move_rights
 from ralnode.namespace.renames.wastebaskets import is_in_wastebasket
@@ -29,6 +31,7 @@ class FolderMove:
         self._effect = effect
         self._old = effect.old
         self._new = effect.new
+        self._links = MovingLinks(batch, effect)
         if effect.takes_history:
             self._tails = self._tails_with_settings()
             self._protections = self._protections_below(self._old)
@@ -40,6 +43,9 @@ class FolderMove:
             self._write_record()
         if self._effect.takes_rights:
             move_rights(self._batch, self._old, self._new, with_keys=self._effect.takes_keys)
+        self._links.finish()
+        if self._effect.takes_rights:
+            delete_disallowed_links(self._batch)  # those that stayed at a path which their owner's right has left
 
     def _tails_with_settings(self) -> list[str]:
         """List the folder, and each path with settings below its old or new name, by what follows that name."""

@@ -222,4 +222,3 @@ def move_rights(batch: WriteBatch, old: str, new: str, *, with_keys: bool = True
     for row_path, share in shares_in(batch.table).items():
         if with_keys and is_within(share.folder, old):
             write_share(batch, row_path, share._replace(folder=new + share.folder[len(old) :]))
-    delete_disallowed_links(batch)
