@@ -9,7 +9,7 @@ from ralnode.namespace.model.rows import DAY_MS, HOUR_MS, NEVER, Content, Dot, K
 from ralnode.namespace.model.shared_links import delete_disallowed_links
 from ralnode.namespace.model.table import within
 from ralnode.namespace.renames.links import MovingLinks
-from ralnode.namespace.renames.records import RECORD_PATH, Move, moves_in, record_facts, witness_mark
+from ralnode.namespace.renames.records import RECORD_PATH, Followers, Move, moves_in, record_facts, witness_mark
 from ralnode.namespace.renames.rights import MoveEffect, move_rights
 from ralnode.namespace.renames.wastebaskets import is_in_wastebasket
 from ralnode.util.folders import is_within
@@ -102,11 +102,17 @@ class FolderMove:
         pairs = zip(self._protections, self._protections_below(self._new), strict=True)
         return all(before <= after for before, after in pairs) and not is_in_wastebasket(self._new)
 
+    def _followers(self) -> Followers:
+        if not self._effect.takes_rights:
+            return Followers.NOBODY
+        return Followers.EVERYBODY if self._effect.takes_keys else Followers.USERS
+
     def _write_record(self) -> None:
         batch = self._batch
         witnesses = self._witnesses if self._may_lead_writers() else []
+        followers = self._followers()
         try:
-            facts = record_facts(self._old, self._new, witnesses)
+            facts = record_facts(self._old, self._new, witnesses, followers)
         except ValueError:
             batch.touched.notes.append(f"the history of {self._old} stays there, because its paths are too long")
             return
@@ -114,5 +120,5 @@ class FolderMove:
             RECORD_PATH, Content(Kind.FOLDER), facts, batch.clock, batch.clock, self._until_ms
         )
         if witnesses:
-            move = Move(dot, batch.clock, self._until_ms, self._old, self._new, witnesses)
+            move = Move(dot, batch.clock, self._until_ms, self._old, self._new, witnesses, followers)
             self._table.heard_moves.add(self._table, move, batch.clock)

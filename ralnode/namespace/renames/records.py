@@ -10,6 +10,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
+from enum import IntEnum
 from typing import Final
 
 from ralnode.api import Facts
@@ -25,6 +26,14 @@ _OF_RENAMES: Final = (
 """Selects the records. Their dots and dates can be read from the index alone."""
 
 
+class Followers(IntEnum):
+    """The grantees whose rights may follow a rename."""
+
+    NOBODY = 0
+    USERS = 1
+    EVERYBODY = 2
+
+
 @dataclass(frozen=True, slots=True)
 class Move:
     """The record of one folder's move."""
@@ -36,6 +45,8 @@ class Move:
     new: str
     witnesses: Sequence[str]
     """The marks of some rows that were in the folder; see `witness_mark`. Without any, no writer follows the move."""
+    followers: Followers = Followers.NOBODY
+    """The grantees whose rights the move has taken along."""
 
 
 def witness_mark(row: Dot) -> str:
@@ -43,9 +54,12 @@ def witness_mark(row: Dot) -> str:
     return f"{row.writer[-8:].hex()}.{row.number}"
 
 
-def record_facts(old: str, new: str, witnesses: Sequence[str]) -> bytes:
+def record_facts(old: str, new: str, witnesses: Sequence[str], followers: Followers = Followers.NOBODY) -> bytes:
     """Encode a record. Raises ValueError if it is too large for a row."""
-    return encode_facts(Facts(meta={"from": old, "to": new, "witnesses": " ".join(witnesses)}))
+    fields = {"from": old, "to": new, "witnesses": " ".join(witnesses)}
+    if followers:
+        fields["rights"] = followers.name.lower()
+    return encode_facts(Facts(meta=fields))
 
 
 def move_in(row: Row) -> Move | None:
@@ -60,7 +74,8 @@ def move_in(row: Row) -> Move | None:
         return None
     if old.startswith(HIDDEN) or new.startswith(HIDDEN) or is_within(new, old):
         return None
-    return Move(row.id, row.born, row.until, old, new, tuple(fields.get("witnesses", "").split()))
+    followers = Followers.__members__.get(fields.get("rights", "").upper(), Followers.NOBODY)
+    return Move(row.id, row.born, row.until, old, new, tuple(fields.get("witnesses", "").split()), followers)
 
 
 class Moves:

@@ -25,6 +25,7 @@ from ralnode.namespace.model.shared_links import delete_disallowed_links
 from ralnode.namespace.model.shares import shares_in, write_share
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.model.users import check_unambiguous, right_row_name, users_in
+from ralnode.namespace.renames.records import Followers as Followers
 from ralnode.namespace.renames.records import moves_in, present_paths
 from ralnode.util.folders import is_within, moved_path
 
@@ -49,14 +50,6 @@ class Level(IntEnum):
     NONE = 0
     READ = 1
     WRITE = 2
-
-
-class Followers(IntEnum):
-    """The grantees whose rights may follow a rename."""
-
-    NOBODY = 0
-    USERS = 1
-    EVERYBODY = 2
 
 
 class AccessChange(NamedTuple):
