@@ -20,6 +20,7 @@ from ralnode.namespace.retention.mount_history import MountHistory
 from ralnode_command_mount.messages import XATTR_BYTES_MAX, Attributes, Commit
 from ralnode_command_mount.node import snapshots
 from ralnode_command_mount.node.attributes import entry_of_row, other_facts
+from ralnode_command_mount.node.renames import RenameFollower
 from ralnode_command_mount.node.versions import VersionWriter
 
 FILE = Attributes(stat.S_IFREG | 0o644, 10**18)
@@ -103,7 +104,7 @@ def test_a_private_folder_stays_private_in_a_snapshot_whose_row_for_it_has_expir
 def test_a_commit_drops_and_reports_the_metadata_of_gateways_that_no_longer_fits():
     attributes = replace(FILE, xattrs={"user.note": base64.b64encode(bytes(900)).decode()})
     request = Commit(1, "file", attributes, size_bytes=100, base=content("old").root)
-    writer = VersionWriter(request, MountHistory(), "attic", XATTR_BYTES_MAX, "key", lambda: True, None)
+    writer = VersionWriter(request, MountHistory(), "attic", XATTR_BYTES_MAX, "key", lambda: True, RenameFollower())
 
     def commit(batch):
         writer.write("etag", None, content("new"), batch)

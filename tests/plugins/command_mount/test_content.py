@@ -8,6 +8,7 @@ import pytest
 from mounting.clients import MIB, fails_with
 
 from ralnode_command_mount import messages
+from ralnode_command_mount.client.anchors import Anchors
 from ralnode_command_mount.client.connection import NodeRefusal, Reply
 from ralnode_command_mount.client.editor import Editor
 from ralnode_command_mount.client.inodes import Inodes
@@ -61,7 +62,14 @@ class FakeNode:
 class Lab:
     def __init__(self, folder):
         self.node, self.inodes = FakeNode(), Inodes(lambda *_: None)
-        self.editor = Editor(self.node, self.inodes, self.node, Reports(self.node, folder / "note"), Presentation(0, 0))
+        self.editor = Editor(
+            self.node,
+            self.inodes,
+            self.node,
+            Reports(self.node, folder / "note"),
+            Presentation(0, 0),
+            Anchors(self.node, self.inodes, None),
+        )
 
     def file(self, name, *stored):
         inode = self.inodes.add(self.inodes.top, MountEntry(name, FILE, *stored))

@@ -15,7 +15,7 @@ def open_file(features=messages.FEATURES):
     """Return an editor beside a node with these features, and the inode of a file that is open."""
     edits = Edits()
     edits.open_count = 1
-    editor = Editor(SimpleNamespace(features=features), None, None, None, SimpleNamespace(is_for_smb=False))
+    editor = Editor(SimpleNamespace(features=features), None, None, None, SimpleNamespace(is_for_smb=False), None)
     return editor, SimpleNamespace(editable=lambda: edits)
 
 

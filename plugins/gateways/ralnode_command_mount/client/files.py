@@ -11,6 +11,7 @@ import os
 import stat
 import time
 from collections.abc import Awaitable, Callable, Collection, Coroutine
+from contextlib import nullcontext
 from functools import partial
 from typing import Any, Final, TypeVar
 
@@ -70,15 +71,20 @@ class FileHandlers:
         content = await self._editor.reserve(entry, Target(parent.path(entry.name)))
         inode = self._names.add_new(parent, entry)
         self._editor.attach(inode, content)
+        await self._editor.anchors.add(inode)
         return self._presentation.entry_out(inode) + self._opened(inode, _WRITING)
 
     async def open(self, request: Request, flags: int) -> bytes:
         inode, is_writing = self._inodes[request.inode_id], flags & (os.O_ACCMODE | os.O_TRUNC) != os.O_RDONLY
         if is_writing and inode.is_in_snapshots:
             raise refusal(errno.EROFS)
+        async with self._editor.anchors.opening(inode) if is_writing else nullcontext():
+            return await self._open(inode, flags, request.pid, is_writing=is_writing)
+
+    async def _open(self, inode: Inode, flags: int, pid: int, *, is_writing: bool) -> bytes:
         # The marks are read first. Once a mark is gone, the version that its mount has stored is here too.
         is_interrupted = is_writing and await self._editor.guard.is_interrupted(inode)
-        await self.check_is_current(inode, request.pid)
+        await self.check_is_current(inode, pid)
         if inode.entry.root == MISSING_ROOT:
             raise refusal(errno.EIO)
         if is_writing:
@@ -242,5 +248,6 @@ class FileHandlers:
                 await self._editor.finish(inode)
             edits.open_count -= 1
             edits.writer_count -= handle == _WRITING
+            self._editor.anchors.drop_if_unused(inode)
             if not edits.open_count:
                 self.open_inodes.discard(inode)

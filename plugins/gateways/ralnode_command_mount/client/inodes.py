@@ -183,6 +183,12 @@ class Inode:
             inode = inode.parent
         return "/".join(reversed(names))
 
+    def is_below(self, folder: Inode) -> bool:
+        above = self.parent
+        while above is not None and above is not folder:
+            above = above.parent
+        return above is folder
+
     def note_change(self) -> None:
         """Record a change here, so that answers which were requested before it are not applied."""
         self.changed_at = self.checked_at = time.monotonic()

@@ -13,6 +13,7 @@ from itertools import count
 from ralnode.util.filenames import unescape_name
 from ralnode_command_mount import messages
 from ralnode_command_mount.client import snapshots
+from ralnode_command_mount.client.anchors import Anchors
 from ralnode_command_mount.client.connection import NodeConnection
 from ralnode_command_mount.client.inodes import CACHE_SECONDS, Inode, Inodes, refusal
 from ralnode_command_mount.client.lookups import Lookups
@@ -41,7 +42,10 @@ class _Listing:
 class ListingHandlers:
     """The handlers for open folders. The kernel orders the requests of one handle."""
 
-    def __init__(self, node: NodeConnection, lookups: Lookups, inodes: Inodes, presentation: Presentation) -> None:
+    def __init__(
+        self, node: NodeConnection, lookups: Lookups, inodes: Inodes, anchors: Anchors, presentation: Presentation
+    ) -> None:
+        self._anchors = anchors
         self._node = node
         self._lookups = lookups
         self._inodes = inodes
@@ -69,6 +73,7 @@ class ListingHandlers:
         if folder.children is None:
             raise refusal(errno.ENOTDIR)
         if listing is None or not offset or offset < listing.page_offset:
+            await self._anchors.update(folder.children.values())
             listing = self._listings[handle] = _Listing(folder)
         while offset >= listing.page_offset + len(listing.page) and listing.next_start is not None:
             await self._turn_page(folder, listing)

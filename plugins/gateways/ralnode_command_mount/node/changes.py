@@ -31,6 +31,7 @@ from ralnode.util.folders import joined
 from ralnode_command_mount import messages
 from ralnode_command_mount.messages import XATTR_BYTES_MAX, Attributes, Written
 from ralnode_command_mount.node.attributes import entry_of_row, other_facts
+from ralnode_command_mount.node.renames import RenameFollower
 from ralnode_command_mount.node.transient_versions import is_from_draft, is_transient, next_mark
 
 _STREAM_PREFIX: Final = "user.DosStream."
@@ -41,6 +42,7 @@ class Changes:
     """The changes of one mount that store no content."""
 
     def __init__(self, node: NodeAccess, history: MountHistory) -> None:
+        self.renames = RenameFollower()
         self._node = node
         self._history = history
         self._namespace = node.namespace
@@ -52,6 +54,7 @@ class Changes:
         facts = facts_with(attributes, other_facts(None), xattr_room(self._node))
 
         def work(content: Content, batch: WriteBatch) -> Written | OSError:
+            path = self.renames.follow(batch.table, request).path  # the request may have waited behind a rename
             existing = _stat(batch, path)
             if existing is None:
                 batch.put(path, content, facts, is_separate=True)
@@ -74,6 +77,7 @@ class Changes:
         room_bytes = xattr_room(self._node)
 
         def work(batch: WriteBatch) -> Written | OSError:
+            path = self.renames.follow(batch.table, request).path  # the request may have waited behind a rename
             if (found := _stat(batch, path)) is None:
                 return _error(errno.ENOENT)
             current = entry_of_row(found.name, found.row)

@@ -41,7 +41,7 @@ from ralnode_command_mount import messages
 from ralnode_command_mount.messages import FILE_BYTES_MAX, LEAF_BYTES, StagedLeaf, Written
 from ralnode_command_mount.node.borrowing import BorrowedLeaves
 from ralnode_command_mount.node.leaves import Assembly, LostContentError, assemble, find_holes
-from ralnode_command_mount.node.renames import RenameFollower
+from ralnode_command_mount.node.renames import Change, RenameFollower
 from ralnode_command_mount.node.versions import VersionWriter, reserve_quota
 
 T = TypeVar("T")
@@ -78,8 +78,7 @@ class Drafts:
     def __init__(self, node: NodeAccess, history: MountHistory) -> None:
         self.is_connected = True
         """Whether the mount still waits for answers. Otherwise it may have sent later commits on a new connection."""
-        self.renames: RenameFollower | None = None
-        """The renames that this mount follows, if it has asked for that."""
+        self.renames = RenameFollower()
         self._node = node
         self._history = history
         self._writes = node.writes
@@ -100,17 +99,15 @@ class Drafts:
         self._writes.register(transaction)
         return transaction
 
-    async def followed(self, request: T) -> T:
-        """Return a request with the present names of its folders, if this mount follows renames."""
-        if (renames := self.renames) is None:
+    async def followed[R: Change](self, request: R) -> R:
+        """Return a request with the present names of its folders."""
+        if not self.renames.may_concern(request):
             return request
-        followed: T = await self._node.namespace.read(lambda txn: renames.follow(txn.table, request))
-        return followed
+        return await self._node.namespace.read(lambda txn: self.renames.follow(txn.table, request))
 
-    def _remove(self, number: int) -> _Draft | None:
-        if self.renames is not None:
-            self.renames.forget(number)
-        return self._drafts.pop(number, None)
+    async def locate(self, request: messages.Locate) -> list[Any]:
+        located = await self._node.namespace.read(lambda txn: self.renames.locate(txn.table, request))
+        return located.to_wire()
 
     async def reclaim(self, opened: Sequence[messages.OpenDraft]) -> None:
         """Protect the leaves of these drafts again, and then renew their room as far as it is free."""
@@ -261,7 +258,7 @@ class Drafts:
             raise
         finally:
             if not may_be_repeated:
-                self._remove(request.draft)
+                self._drafts.pop(request.draft, None)
                 await self._end(draft, keeps_leaves=_is_cancelled())
         folder, name = split(request.path)
         self._writes.trash.release_soon(joined(folder, written.entry.name))
@@ -367,7 +364,7 @@ class Drafts:
                 await self._writes.committer.discard(cids.short_keys(list(unused)))
 
     async def abort(self, request: messages.Abort) -> None:
-        if (draft := self._remove(request.draft)) is not None:
+        if (draft := self._drafts.pop(request.draft, None)) is not None:
             await self._end(draft, keeps_leaves=False)
 
     async def close(self, *, keeps_leaves: bool) -> None:

@@ -1,45 +1,124 @@
-"""Lets the changes of a mount for SMB follow a folder that an administrator has renamed together with its rights.
+"""Leads a mount's changes to the present name of a folder that was renamed elsewhere. They would otherwise bring the old
+folder back.
 
-They would otherwise bring the old folder back, where their authors have no access any more. A deletion does not
-follow, and so fails.
+A file that is open for writing has an `Anchor` (client/anchors.py), and follows every move that a running writer may
+follow. It never leaves the mounted folder, but follows that folder itself.
+
+The other changes of a mount for SMB follow only a move that took the share's rights along, since their authors have no
+access to the old name any more. That ends once the old name is in use again. A deletion never follows, and so fails.
 """
 
 from __future__ import annotations
 
-from dataclasses import replace
-from typing import Any
+from dataclasses import dataclass, replace
+from typing import cast
 
+from ralnode.api.paths import check_path
 from ralnode.namespace.model.rows import NEVER, split
-from ralnode.namespace.model.table import Table
-from ralnode.namespace.renames.heard_moves import follow
-from ralnode.util.folders import joined
-from ralnode_command_mount import messages
+from ralnode.namespace.model.table import Table, within
+from ralnode.namespace.renames.heard_moves import follow, follow_moves, mark_now
+from ralnode.namespace.renames.records import Followers, Move, moves_in
+from ralnode.util.folders import is_within, joined, moved_path
+from ralnode_command_mount.messages import Anchor, Commit, Locate, Located, Make, Rename, Reserve, SetAttributes
+
+type Change = Commit | Reserve | SetAttributes | Make | Rename
+"""The requests that follow a rename."""
 
 
+@dataclass(frozen=True, slots=True)
 class RenameFollower:
-    """The renames since one connection began. An earlier one must not count: a new share may have the old name."""
+    """Follows the renames for one connection. Paths are those of the pool."""
 
-    def __init__(self, table: Table) -> None:
-        self._connected_ms: int = table.value("clock")
-        self._beginnings: dict[int, tuple[str, int]] = {}
-        """The path and the time of each draft's first request."""
+    folder: str = ""
+    """The mounted folder."""
+    followers_min: Followers | None = None
+    """For SMB, the grantees that a move must take along so that the share's rights have moved."""
+    connected_mark: int = 0
+    """The mark of the greeting. An earlier move must not count, since a new share may have the old name."""
 
-    def follow(self, table: Table, request: Any) -> Any:
+    def locate(self, table: Table, request: Locate) -> Located:
+        path, anchor = self._place(table, request.path, request.anchor)
+        is_displaced = path != request.path and table.exists(split(request.path)[0])
+        return Located(anchor, is_displaced)
+
+    def may_concern(self, request: Change) -> bool:
+        """Tell whether `follow` may change a request."""
+        return self.followers_min is not None or getattr(request, "anchor", None) is not None
+
+    def follow[T: Change](self, table: Table, request: T) -> T:
         """Return a request with the present names of the folders in its paths."""
-        begun_ms = NEVER
-        if hasattr(request, "draft"):
-            first_path, first_ms = self._beginnings.setdefault(request.draft, (request.path, table.value("clock")))
-            begun_ms = first_ms if first_path == request.path else NEVER
-        request = replace(request, path=self._current(table, request.path, begun_ms))
-        if isinstance(request, messages.Rename) and (new := self._current(table, request.new_path)) != request.new_path:
-            return replace(request, new_path=new, may_replace=False)  # the program could not see what is there
+        return cast("T", self._follow(table, request)) if self.may_concern(request) else request
+
+    def _follow(self, table: Table, request: Change) -> Change:
+        if isinstance(request, Commit | Reserve | SetAttributes):
+            path, anchor = self._place(table, request.path, request.anchor)
+            return replace(request, path=path, anchor=anchor if request.anchor else None)
+        request = replace(request, path=self._place(table, request.path)[0])
+        if isinstance(request, Rename):
+            new_path = self._place(table, request.new_path)[0]
+            if new_path != request.new_path:  # the program could not see what is there
+                return replace(request, new_path=new_path, may_replace=False)
         return request
 
-    def forget(self, draft: int) -> None:
-        """Note that a draft has ended."""
-        self._beginnings.pop(draft, None)
-
-    def _current(self, table: Table, path: str, begun_ms: int = NEVER) -> str:
+    def _place(self, table: Table, path: str, anchor: Anchor | None = None) -> tuple[str, Anchor]:
+        """Return the present path of an entry, and its anchor as of now."""
         folder, name = split(path)
-        is_stale = begun_ms != NEVER or not table.exists(folder)
-        return joined(follow(table, folder, self._connected_ms), name) if is_stale else path
+        if anchor is not None and self._is_own_top(table, anchor.top):
+            top = follow(table, anchor.top, anchor.mark)
+            stored = _inside(anchor.top, anchor.folder)
+            moved = follow(table, stored, anchor.mark)
+            staying = _inside(top, anchor.folder)
+        else:
+            moves = self._moves_with_rights(table, folder)
+            top = follow_moves(table, self.folder, moves)
+            moved = follow_moves(table, folder, moves)
+            staying = moved
+        for each in (moved, staying):
+            if is_within(each, top) and _is_possible(joined(each, name)):
+                return joined(each, name), Anchor(top, _relative(each, top), mark_now(table))
+        return path, Anchor(self.folder, _relative(folder, self.folder), mark_now(table))
+
+    def _is_own_top(self, table: Table, top: str) -> bool:
+        """Tell whether the mounted folder may have been renamed to `top`. The records tell that also after a restart."""
+        if top == self.folder:
+            return True
+        names = {self.folder}
+        for move in moves_in(table).all:
+            names |= {moved_path(name, move.old, move.new) for name in names if is_within(name, move.old)}
+        return top in names
+
+    def _moves_with_rights(self, table: Table, folder: str) -> list[Move]:
+        """List the moves that a change in a folder follows without an anchor."""
+        if self.followers_min is None:
+            return []
+        moves = []
+        for move in table.heard_moves.between(self.connected_mark, mark_now(table)):
+            if is_within(folder, move.old) and move.followers >= self.followers_min and not _is_used_again(table, move):
+                moves.append(move)
+                folder = moved_path(folder, move.old, move.new)
+        return moves
+
+
+def _is_used_again(table: Table, move: Move) -> bool:
+    """Tell whether a move's old name has a newer live row. It may then stand for another folder, with other readers."""
+    if not table.exists(move.old):
+        return False
+    where, values = within(move.old)
+    newer = table.rows(f"{where} AND +r.ended = {NEVER} AND +r.born >= :moved LIMIT 1", moved=move.time_ms, **values)
+    return bool(list(newer))
+
+
+def _inside(top: str, folder: str) -> str:
+    return joined(top, folder) if folder else top
+
+
+def _relative(folder: str, top: str) -> str:
+    return folder.removeprefix(top).removeprefix("/")
+
+
+def _is_possible(path: str) -> bool:
+    try:
+        check_path(path)
+    except ValueError:
+        return False
+    return True

@@ -9,14 +9,17 @@ import errno
 import stat
 from typing import Any, Final
 
+from ralnode.api.paths import check_path
 from ralnode.dag import cid as cids
 from ralnode.dag.errors import DagError
+from ralnode.namespace.model.encodings import HIDDEN
 from ralnode_command_mount.messages import (
     BORROWED_LEAVES_MAX,
     FILE_BYTES_MAX,
     LEAF_BYTES,
     REASON_CHARS_MAX,
     UNSTORED_MAX,
+    Anchor,
     Attributes,
     Borrow,
     Commit,
@@ -52,6 +55,8 @@ def check_values(request: Any) -> None:
     is_valid &= _is_text(request.folder if isinstance(request, Hello) else getattr(request, "start", ""))
     if hasattr(request, "attributes"):
         is_valid &= _are_attributes(request.attributes)
+    if getattr(request, "anchor", None) is not None:
+        is_valid &= _is_anchor(request.anchor)
     is_valid &= all(map(_is_leaf, getattr(request, "superseded", ())))
     if isinstance(request, FindHoles):
         is_valid &= _is_cid(request.root)
@@ -87,6 +92,15 @@ def _are_attributes(attributes: Attributes) -> bool:
         and all(0 <= number < 1 << 32 for number in numbers)
         and all(map(_is_text, (attributes.target, *attributes.xattrs, *attributes.xattrs.values())))
     )
+
+
+def _is_anchor(anchor: Anchor) -> bool:
+    path = "/".join(filter(None, (anchor.top, anchor.folder)))
+    try:
+        is_visible = not path or not check_path(path).startswith(HIDDEN)
+    except ValueError:
+        return False
+    return is_visible and 0 <= anchor.mark <= _COUNT_MAX
 
 
 def _is_text(text: str) -> bool:

@@ -62,13 +62,15 @@ class VersionWriter:
     """The key of the draft's reserved quota."""
     is_latest_attempt: Callable[[], bool]
     """Tells whether the request may replace what another commit of its draft has stored."""
-    renames: RenameFollower | None
+    renames: RenameFollower
 
     def write(self, etag: str, assembly: Assembly | None, content: Content, batch: WriteBatch) -> Written:
         """Write the new version, beside the file at its path if that is no longer the base."""
-        if self.renames is not None:  # the folder may have been renamed while the blocks were stored
-            followed = replace(self, request=self.renames.follow(batch.table, self.request), renames=None)
-            return followed.write(etag, assembly, content, batch)
+        request = self.renames.follow(batch.table, self.request)  # a rename may have come while the blocks were stored
+        written = replace(self, request=request)._write(etag, assembly, content, batch)
+        return written._replace(anchor=request.anchor)
+
+    def _write(self, etag: str, assembly: Assembly | None, content: Content, batch: WriteBatch) -> Written:
         request = self.request
         marks = self._patch_mark(assembly, content, batch)
         path = self._free_path(content, batch)
