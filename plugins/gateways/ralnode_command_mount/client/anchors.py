@@ -56,7 +56,7 @@ class Anchors:
 
     async def add(self, inode: Inode) -> None:
         """Anchor a file at its present path. If the node is away, the file gets no anchor, and stays under that path."""
-        async with self._inodes.paths:
+        async with self._inodes.paths.shared(inode):
             await self._add(inode)
 
     async def _add(self, inode: Inode) -> None:

@@ -42,7 +42,7 @@ class FolderTimes:
         for folder, changed_at in list(self._unstored.items()):
             if time.monotonic() - changed_at < seconds:
                 continue
-            async with (edits := folder.editable()).lock, self._inodes.paths:
+            async with (edits := folder.editable()).lock, self._inodes.paths.shared(folder):
                 if edits.has_unstored_time and _may_store(folder):
                     with suppress(OSError):  # the connection has logged the reason
                         await self._node.ask(messages.TouchFolder(folder.path(), folder.entry.attributes.mtime_ns))

@@ -54,7 +54,7 @@ class CopyingLinkHandler:
         async with source.editable().lock:
             _check_source(source)
             entry = source.entry
-            async with self.inodes.paths:
+            async with self.inodes.paths.shared(source, (parent, named.name)):
                 link = messages.Link(source.path(), parent.path(named.name), entry.root, entry.attributes)
                 answer = await self.names.node.ask(link)
             written = Written.from_wire(answer.value)

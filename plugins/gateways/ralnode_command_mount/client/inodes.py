@@ -14,13 +14,13 @@ import os
 import stat
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from collections.abc import Callable
 from dataclasses import replace
 from itertools import count, islice
 from typing import TYPE_CHECKING, Final
 
 from ralnode.util.filenames import unescape_name
+from ralnode_command_mount.client.path_lock import PathLock
 from ralnode_command_mount.fuse.abi import ROOT_ID
 from ralnode_command_mount.messages import Attributes, MountEntry
 
@@ -196,37 +196,6 @@ class Inode:
             self.parent.changed_at = self.changed_at
 
 
-class PathLock:
-    """Keeps the rename of a folder from changing a path while a request with that path is on its way. Renames go first."""
-
-    def __init__(self) -> None:
-        self._renames = asyncio.Lock()
-        self._user_count = 0
-        self._is_unused = asyncio.Event()
-        self._is_unused.set()
-
-    async def __aenter__(self) -> None:
-        """Hold the lock together with others, for one request. This must not be nested."""
-        if self._renames.locked():
-            async with self._renames:
-                pass
-        self._user_count += 1
-        self._is_unused.clear()
-
-    async def __aexit__(self, *_: object) -> None:
-        self._user_count -= 1
-        if not self._user_count:
-            self._is_unused.set()
-
-    @asynccontextmanager
-    async def exclusive(self) -> AsyncIterator[None]:
-        """Hold the lock alone."""
-        async with self._renames:
-            while self._user_count:
-                await self._is_unused.wait()
-            yield
-
-
 class Inodes:
     """The table of inodes. `invalidate` asks the kernel to drop a name, given the id of its folder."""
 
@@ -307,6 +276,8 @@ class Inodes:
         if was_superseded:  # it becomes a conflict copy, and the other version has taken over its number
             self._renumber(inode)
         parent.children[name] = inode
+        if inode.id not in self._by_id:  # the kernel has forgotten it meanwhile, since the renaming program was killed
+            self.supersede(inode)
         below = [inode]
         while below:
             self._displace(each := below.pop())

@@ -100,7 +100,7 @@ class ListingHandlers:
             listing.next_start or "",
             [*_DOTS, *listing.uncommitted.values()] if not listing.next_start else [],
         )
-        async with self._inodes.paths:
+        async with self._inodes.paths.shared(folder):
             asked_at = time.monotonic()
             if folder.is_snapshot_list:
                 entries, next_start = await snapshots.list_entries(self._node), None

@@ -34,6 +34,8 @@ _READS_PER_TURN: Final = 16
 """The most requests that are read before the event loop may do something else."""
 _CANCELLABLE: Final = frozenset({"lookup", "getattr", "open", "create", "read", "write", "readdirplus", "statfs"})
 """The operations whose handlers may be cancelled at any wait. The others run to their end without their program."""
+_READS_OF_NAMES: Final = frozenset({"lookup", "getxattr"})
+_RENAMES: Final = frozenset({"rename", "rename2"})
 log = logging.getLogger("ralnode.mount")
 
 
@@ -56,9 +58,10 @@ class Session:
         self._buffer = memoryview(bytearray(abi.IO_BYTES_MAX + 4096))
         self._handlers: Mapping[str, Handler] = {}
         self._tasks: set[asyncio.Task[None]] = set()
-        self._unanswered: dict[Request, asyncio.Task[None]] = {}
-        self._abandoned: set[asyncio.Task[None]] = set()
-        """The changes of names that go on after their programs were killed."""
+        self._unanswered: dict[Request, tuple[asyncio.Task[None], Sequence[Any]]] = {}
+        """The task and the arguments of each request in progress."""
+        self._abandoned: dict[asyncio.Task[None], set[int]] = {}
+        """The changes of names that go on after their programs were killed, with the ids of their folders."""
         self._invalidations: SimpleQueue[bytes] = SimpleQueue()
         self._page_threads = ThreadPoolExecutor(thread_name_prefix="pages")
         """The threads that wait for the kernel's pages. They must not use up those that a new connection needs."""
@@ -82,13 +85,15 @@ class Session:
             return
         # A thread reads /proc, because that waits while the program is in `execve`, which may wait for this mount.
         for request in await asyncio.to_thread(lambda: [each for each in waiting if callers.is_killed(each.pid)]):
-            if (task := self._unanswered.pop(request, None)) is not None:
+            if request in self._unanswered:
+                task, arguments = self._unanswered.pop(request)
                 self._send(request, None, errno.EINTR)
                 if (operation := abi.OPERATIONS[request.opcode]).name in _CANCELLABLE:
                     task.cancel()
                 elif operation.name_count:
-                    self._abandoned.add(task)
-                    task.add_done_callback(self._abandoned.discard)
+                    new_parent_ids = arguments[:1] if operation.name in _RENAMES else ()
+                    self._abandoned[task] = {request.inode_id, *new_parent_ids}
+                    task.add_done_callback(self._abandoned.pop)
 
     def drop_pages(self, inode_id: int, offset: int = 0, size_bytes: int = 0) -> asyncio.Future[None]:
         """Have the kernel write an inode's changed pages back, and forget its other pages and its attributes. A size of
@@ -165,7 +170,7 @@ class Session:
             code = self._refuse(request, arguments, error)
         if isinstance(answer, CoroutineType):
             task = asyncio.create_task(self._send_later(request, arguments, answer), name=REQUEST_TASK)
-            self._unanswered[request] = task
+            self._unanswered[request] = task, arguments
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
         elif operation.is_answered:
@@ -175,14 +180,22 @@ class Session:
         code, answer = 0, None
         try:
             with closing(work):
-                # The kernel no longer locks the names of an abandoned change, so a program could open the wrong file.
-                if self._abandoned and abi.OPERATIONS[request.opcode].name_count:
-                    await asyncio.wait(self._abandoned)
+                if self._abandoned and (earlier := self._abandoned_before(request)):
+                    await asyncio.wait(earlier)
                 answer = await work
         except Exception as error:
             code = self._refuse(request, arguments, error)
         if self._unanswered.pop(request, None) is not None:
             self._send(request, answer, code)
+
+    def _abandoned_before(self, request: Request) -> list[asyncio.Task[None]]:
+        """List the abandoned changes for which a request must wait. The kernel no longer locks their names, so a program
+        could open the wrong file.
+        """
+        operation = abi.OPERATIONS[request.opcode]
+        if operation.name in _READS_OF_NAMES:
+            return [task for task, folder_ids in self._abandoned.items() if request.inode_id in folder_ids]
+        return list(self._abandoned) if operation.name_count else []
 
     def _refuse(self, request: Request, arguments: Sequence[Any], error: Exception) -> int:
         """Log a handler's error, and return the errno with which to answer."""
