@@ -41,6 +41,7 @@ class Lab(NamedTuple):
     samba: Samba
     prefix: list
     """The words before a command that runs where the server's programs are."""
+    pool: Pool
 
     def connect(self, share="ordinary", **options):
         return SmbClient(self.samba.port, share, **options)
@@ -61,7 +62,8 @@ def smb_lab(tree=None, *, more="", local_options=None):
     `more` is added to `[global]`.
     """
     with ExitStack() as stack:
-        node, account = stack.enter_context(Pool()).machine("attic").start(), pwd.getpwnam(USER)
+        pool = stack.enter_context(Pool())
+        node, account = pool.machine("attic").start(), pwd.getpwnam(USER)
         root = node.folder.parent
         root.chmod(0o755)
         (root / "etc/samba").mkdir(parents=True)
@@ -82,7 +84,7 @@ def smb_lab(tree=None, *, more="", local_options=None):
         samba.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, start_new_session=True)
         stack.push(samba)
         samba.wait_until_listening()
-        yield Lab(mount, local, samba, prefix)
+        yield Lab(mount, local, samba, prefix, pool)
 
 
 def _section(name, path, options):
