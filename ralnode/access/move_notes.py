@@ -34,7 +34,7 @@ def describe_moves(
     A `user` who is no admin is told only of their own links, and of those who lose files. They learn the names of users,
     but not those of keys and shares.
     """
-    notes = [note for effect in effects for note in _describe_rights(effect)]
+    notes = [note for effect in effects for note in _describe_rights(effect, is_discreet=bool(user))]
     if user is None:
         notes += _describe_changes(effects)
     if is_erased:
@@ -57,9 +57,12 @@ def describe_watched_folder(effects: Sequence[MoveEffect], machine: str, local_p
     return [f"The watched folder {local_path} on {machine} goes on storing new files in {target}."]
 
 
-def _describe_rights(effect: MoveEffect) -> Iterator[str]:
+def _describe_rights(effect: MoveEffect, *, is_discreet: bool) -> Iterator[str]:
     if effect.obstacle:
         yield f"The rights on {effect.old} do not follow it, because {effect.obstacle}."
+    if effect.takes_rights and effect.changes:
+        staying = _names((each.grantee for each in effect.changes), is_discreet=is_discreet)
+        yield f"{staying} will not follow {effect.old} to its new name, unless an admin renames it."
     if not effect.followers:
         return
     yield f"{_names(effect.followers)} will have the same access under the name {effect.new}."

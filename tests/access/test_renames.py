@@ -4,6 +4,7 @@ import re
 from html import unescape
 
 import pytest
+from pools.household import PASSWORD
 
 from ralnode.access.shares import report_shares
 from ralnode.api.policy import QuotaError
@@ -136,9 +137,11 @@ async def test_a_history_that_arises_after_the_preview_keeps_the_rights_back(fam
 async def test_any_other_rename_in_one_parent_moves_the_rights_of_users_but_no_key(family, way):
     old, new = "family/kids", "family/teens"
     await family.key("tablet", "read", folder=old)
+    own_key = await family.key("tv", "read", folder=old, user="kid")
     if way == "user":
         question = await rename(family.teen, old, "teens")
         assert "The user kid will have the same access" in question.text
+        assert "keys will not follow" in question.text and not re.search("tablet|stays behind", question.text)
         await confirm(family.teen, question)
     elif way == "webdav":
         await family.webdav("phone", family.secret, "MOVE", f"/{old}", Destination=f"/{new}")
@@ -147,6 +150,13 @@ async def test_any_other_rename_in_one_parent_moves_the_rights_of_users_but_no_k
     assert await folders(family) == ("family", new, "family", "family")
     assert family.node.program_keys.all()["tablet"].folder == old
     assert (await family.kid.get(f"/content/{new}/game")).status == 200
+    assert (await (await family.sign_in("kid")).get(f"/content/{new}/game")).status == 200
+    assert (await family.webdav("kid", PASSWORD, "GET", f"/{new}/game")).status == 200
+    assert (await family.webdav("kid.tv", own_key, "GET", f"/{new}/game")).status == 401
+    events = "\n".join(each.text for each in family.node.status().events)
+    assert f"the key kid.tv has stopped working, because its folder {old} is now {new}" in events
+    assert f"the key tablet stays with the folder {old}, although that is now {new}" in events
+    assert "key phone stays" not in events
 
 
 async def test_an_admin_can_leave_all_rights_with_the_old_name(family):

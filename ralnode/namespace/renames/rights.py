@@ -77,10 +77,13 @@ class MoveEffect:
     obstacle: str = ""
     """The reason why the rights on a folder do not follow it, or "" if they do or there are none."""
     changes: Sequence[AccessChange] = ()
+    """With `takes_rights`, these are the losses of the keys and shares that do not follow."""
 
     @property
     def history_readers(self) -> list[Grantee]:
         """Those who lose the files, but can still read their versions at the old path."""
+        if self.takes_history:
+            return []
         return [each.grantee for each in self.changes if each.after is Level.NONE]
 
 
@@ -215,3 +218,20 @@ def move_rights(batch: WriteBatch, old: str, new: str, *, with_keys: bool = True
     for row_path, share in shares_in(batch.table).items():
         if with_keys and is_within(share.folder, old):
             write_share(batch, row_path, share._replace(folder=new + share.folder[len(old) :]))
+    if not with_keys:
+        batch.touched.notes += _describe_staying(batch.table, old, new)
+
+
+def _describe_staying(table: Table, old: str, new: str) -> Iterator[str]:
+    """Yield a line for the event log on each key and share that has stayed while the users' rights followed."""
+    users = users_in(table)
+    staying = [(f"key {name}", key.folder, is_allowed(key, users)) for name, key in keys_in(table).items()]
+    staying += [(f"SMB share {share.name}", share.folder, True) for share in shares_in(table).values()]
+    for name, folder, is_valid in staying:
+        if not is_within(folder, old):
+            continue
+        present = moved_path(folder, old, new)
+        if is_valid:
+            yield f"the {name} stays with the folder {folder}, although that is now {present}"
+        else:
+            yield f"the {name} has stopped working, because its folder {folder} is now {present}. Make a new key"
