@@ -63,3 +63,28 @@ async def test_s3_moves_by_copying_and_deleting_and_so_needs_the_right_to_write_
         assert (await house.s3(name, secret, "DELETE", "/shared/file")).status == 403
     assert await names_in(house, "shared") == {"file", "folder"}
     assert await names_in(house, "own") == {"mine", "box"}
+
+
+async def test_no_entrance_renames_a_granted_folder_without_the_right_to_write_in_its_parent(house, browser):
+    """Otherwise a user could move the rights of others, and their own, to a name of their choice."""
+    await house.add_user("kid", read=["own"])
+    secret = await house.key("phone", "write", folder="own")
+    own_secret = await house.key("tablet", "write", user="teen", folder="own")
+    await house.run("user_set", name="teen", write=["free"])
+    await house.tree.remove("free")
+    for new in ("other", "free"):
+        for fields in ({"name": new}, {"new": new}):
+            assert (await browser.post("/actions/move", {"path": "own", "confirmed": "yes", **fields})).status == 403
+        assert await by_api(house, browser, "move", "own", new) == 403
+        for login in (("teen", PASSWORD), ("phone", secret), ("teen.tablet", own_secret)):
+            assert (await house.webdav(*login, "MOVE", "/own", Destination=f"/{new}")).status in (403, 404)
+    assert await names_in(house, "") == {"own", "shared"}
+    assert house.node.users.named("kid").grant.read == ("own",)
+
+
+async def test_a_move_through_s3_takes_no_right_along(house, browser):
+    await house.add_user("kid", read=["own/box"])
+    login = ("phone", await house.key("phone", "write", folder="own"))
+    copied = await house.s3(*login, "PUT", "/own/case/other", **{"x-amz-copy-source": "/own/box/other"})
+    assert (copied.status, (await house.s3(*login, "DELETE", "/own/box/other")).status) == (200, 204)
+    assert house.node.users.named("kid").grant.read == ("own/box",)

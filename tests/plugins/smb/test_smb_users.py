@@ -108,6 +108,18 @@ def test_a_moved_right_closes_its_old_share_for_good_and_spares_the_users_other_
         assert "putting file" in own("put note")
 
 
+def test_a_share_follows_a_rename_by_another_user_but_its_own_user_cannot_rename_it(node, machine, add_user):
+    add_user("child", "house/room")
+    add_user("keeper", "house")
+    assert can_write(machine, "room", "child")
+    for command in ("rename . ../den", "rename ../room ../den"):
+        assert "NT_STATUS" in machine.smb("room", "child", PASSWORD, command)
+    assert "NT_STATUS" not in machine.smb("house", "keeper", PASSWORD, "rename room den")
+    share = machine.wait_for_share("house/den", "child")
+    assert "a note" in machine.smb(share, "child", PASSWORD, "get note -")
+    assert can_write(machine, share, "child")
+
+
 def test_a_link_in_place_of_a_shared_folder_leads_nowhere(node, machine, add_user):
     add_user("linker", "linked")
     node.add("private", {"secret": b"the secret"})
