@@ -35,7 +35,7 @@ def build_status(node: Node) -> ClusterStatus:
     is_healthy = status.stored_health in (Health.HEALTHY, Health.FULL)
     advice = "" if is_healthy else node.upgrade_advice(node.engine.ever_met())
     status = replace(
-        with_remarks(status, [limit.status_text if limit else "", advice]),
+        with_remarks(status, [limit.status_text if limit else "", advice, *node.missing_folders.remarks]),
         nodes=tuple(replace(n, warning=warning, warnings=warnings) if n.is_me else n for n in nodes),
         gateways=node.open_gateways(),
         check=node.verify_job.state.status,

@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any, Final
 
 from ralnode.access import reset_links
+from ralnode.access.missing_folders import missing_folders
 from ralnode.access.smb_passwords import SmbPasswords, trusted_machines
 from ralnode.access.users import Ended, RightsChange
 from ralnode.api import NotFoundError, UsageError
@@ -196,6 +197,6 @@ async def _line_of(node: ControlAccess, user: User, link_expiries: Mapping[str, 
         is_admin=False,
         read=tuple(each or "/" for each in grant.read),
         write=tuple(each or "/" for each in grant.write),
-        missing=tuple([each for each in (*grant.read, *grant.write) if not await node.tree.is_folder(each)]),
+        missing=await node.namespace.read(partial(missing_folders, user=user)),
         reset_link_expires_unix_ms=link_expires_ms,
     )
