@@ -140,6 +140,15 @@ def test_a_link_that_stays_behind_ends_when_the_right_of_its_owner_follows(attic
     assert not links_in(attic.txn)
 
 
+@pytest.mark.parametrize("folder", ["rome", "album/day"])
+def test_no_move_revives_a_link_whose_owner_has_lost_the_right(attic, folder):
+    grant(attic, "kid", "album")
+    share(attic, owner_id="kid")
+    grant(attic, "kid", folder)  # as on a machine that did not know the link, and so could not delete it
+    attic.change(lambda batch: batch.move("album", "rome"), NOW)
+    assert not opened(attic)
+
+
 def test_a_revocation_during_the_rename_holds(machines):
     attic, barn = machines
     share(attic)

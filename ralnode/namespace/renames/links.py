@@ -22,7 +22,6 @@ from ralnode.namespace.model.shared_links import (
     write_link_move,
 )
 from ralnode.namespace.model.table import COLUMNS, SUBTREE, Table
-from ralnode.namespace.model.users import owner_allows, users_in
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.renames.rights import MoveEffect, is_folder_at
 from ralnode.namespace.renames.wastebaskets import is_in_wastebasket
@@ -128,7 +127,7 @@ def _plan(txn: ReadTransaction, effect: MoveEffect, link: SharedLink) -> _Plan |
         return None
     if not effect.takes_history or is_in_wastebasket(new) or len(new_path.encode()) > PATH_BYTES_MAX:
         return None
-    if not owner_allows(users_in(txn.table), link.owner_id, link.grant) or find_through(txn, link) is None:
+    if find_through(txn, link) is None:
         return None
     rows = () if link.content else _shown_within(txn.table, source)
     places = {moved_path(path, old, new): at for at, (path, row) in enumerate(rows) if is_shared_row(link, row)}
