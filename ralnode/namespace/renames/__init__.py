@@ -6,5 +6,5 @@ records. Without a record, everything stays behind.
 
 Read records.py first. folder_move.py writes a record, once rights.py has judged the move. links.py takes shared links
 along. heard_moves.py leads running writers to the new name. late_changes.py does so for a machine that was away,
-with late_writes.py, late_deletions.py and late_settings.py.
+with late_writes.py, late_deletions.py and late_settings.py. bookmarks.py leads the writers that outlast a restart.
 """

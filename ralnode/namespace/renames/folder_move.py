@@ -8,6 +8,7 @@ from ralnode.namespace.model.encodings import HOLD_OFFSET
 from ralnode.namespace.model.rows import DAY_MS, HOUR_MS, NEVER, Content, Dot, Kind
 from ralnode.namespace.model.shared_links import delete_disallowed_links
 from ralnode.namespace.model.table import within
+from ralnode.namespace.renames.bookmarks import move_bookmarks
 from ralnode.namespace.renames.links import MovingLinks
 from ralnode.namespace.renames.records import RECORD_PATH, Followers, Move, moves_in, record_facts, witness_mark
 from ralnode.namespace.renames.rights import MoveEffect, move_rights
@@ -122,3 +123,4 @@ class FolderMove:
         if witnesses:
             move = Move(dot, batch.clock, self._until_ms, self._old, self._new, witnesses, followers)
             self._table.heard_moves.add(self._table, move, batch.clock)
+            move_bookmarks(self._table, [move])

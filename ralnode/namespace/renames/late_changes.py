@@ -16,6 +16,7 @@ from typing import Final
 from ralnode.namespace.model.encodings import ENDED_PLAINLY
 from ralnode.namespace.model.rows import NEVER, Dot, Row, folders_above
 from ralnode.namespace.model.table import within
+from ralnode.namespace.renames.bookmarks import move_bookmarks
 from ralnode.namespace.renames.late_deletions import LateDeletions
 from ralnode.namespace.renames.late_settings import carry_late_settings
 from ralnode.namespace.renames.late_writes import move_late_writes
@@ -50,6 +51,7 @@ class LateChanges:
             self._table.set_value("clock", arrival_ms)
             for move in self._heard:
                 self._table.heard_moves.add(self._table, move, arrival_ms)
+            move_bookmarks(self._table, self._heard)
         batch.rows.clock = max(batch.clock, self._table.value("clock")) + 1
         moved_roots = move_late_writes(batch, self._heard, self._was_known)
         carry_late_settings(batch, self._heard, self._was_known)
