@@ -13,6 +13,8 @@ folder that root has granted to the system service. Nothing here writes to a wat
 does not delete it from the pool. Between batches, `removals.py` finds the files that were removed from the pool, and
 `pruning.py` deletes the index entries of files that have left both the disk and the pool.
 
+`target.py` says where the files belong in the pool, and `following.py` catches up after that place was renamed.
+
 `FolderState.verdict` in `model.py` decides for every interface whether a folder is up to date.
 """
 

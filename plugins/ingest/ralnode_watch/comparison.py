@@ -4,19 +4,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from ralnode.files.ingest.file_index import NO_VERSION, IndexEntry, Presence
-from ralnode.internal.system.folder_list import WatchedFolder
 from ralnode.localfs.model import DIRECTORY, SYMLINK
 from ralnode.namespace.model.rows import NEVER, Kind, Row, decode_facts, folders_above
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query import published
 from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.renames.records import moves_in
 from ralnode.util.filenames import escape_target, unescape_name
-from ralnode_watch.model import SavedState
+from ralnode_watch.target import Target, place_of_version
 
 Clue: TypeAlias = str | bytes
 """A reason to compare an index entry again. A `str` is a path of the pool, at or below which a change may concern the
@@ -28,8 +28,7 @@ entry. A `bytes` is the digest of an absent file or link, which may reappear any
 class Comparison:
     """One pass over some index entries. A file that was moved or edited in the pool does not count as removed."""
 
-    folder: WatchedFolder
-    saved: SavedState
+    target_in: Callable[[ReadTransaction], Target]
     _newest_links: dict[str, Row] | None = field(default=None, init=False)
     """The newest live symbolic link to each target. Links have no database index, so they are read once."""
 
@@ -40,18 +39,19 @@ class Comparison:
 
         An entry's own place in the pool is always a clue for it, and is not listed.
         """
+        target = self.target_in(names)
         shown = published.shown_paths(names.table, (each.version for each in entries))
         absent: list[IndexEntry] = []
         dependents: dict[Clue, list[bytes]] = {}
         for entry in entries:
+            own_place = target.pool_path(entry.path)
             clues: list[Clue] = []
             if entry.version in shown:
                 clues.append(shown[entry.version])
-            elif not self._find_place(entry, names.table, clues):
+            elif not self._find_place(entry, own_place, names.table, clues):
                 absent.append(entry)
                 if entry.kind != DIRECTORY:
                     clues.append(entry.digest)
-            own_place = self.saved.pool_path(self.folder, entry.path)
             for clue in clues:
                 if clue != own_place:
                     dependents.setdefault(clue, []).append(entry.path)
@@ -61,24 +61,25 @@ class Comparison:
         self, paths: set[str], entries: Sequence[IndexEntry], names: ReadTransaction
     ) -> dict[bytes, IndexEntry]:
         """Return, by path, the files and links on the disk that the pool has within these paths."""
+        target = self.target_in(names)
         found = {}
         for entry in entries:
             if entry.kind != DIRECTORY and entry.presence is Presence.HERE:
-                place = self._find_place(entry, names.table, [])
+                place = self._find_place(entry, target.pool_path(entry.path), names.table, [])
                 if not paths.isdisjoint((*folders_above(place), place)):
                     found[entry.path] = entry
         return found
 
-    def _find_place(self, entry: IndexEntry, table: Table, clues: list[Clue]) -> str:
+    def _find_place(self, entry: IndexEntry, own_place: str, table: Table, clues: list[Clue]) -> str:
         """Return the path at which the pool has an entry, also after a move, or "" if it has none. Add to `clues` every
         path on which the answer depends.
         """
         row = table.by_id(entry.version) if entry.version != NO_VERSION else None
-        path = row.path if row and row.path else self.saved.pool_path(self.folder, entry.path)
-        clues.append(path)
         if row is not None and row.ended == NEVER:
-            clues.append(table.shown_path(row))
-            return path
+            clues += [row.path, table.shown_path(row)]
+            return row.path
+        path = place_of_version(row, own_place)
+        clues.append(path)
         if published.may_exist(table, path):
             return path
         for successor in self._successors(entry, row, table):
@@ -86,8 +87,10 @@ class Comparison:
             if successor.ended == NEVER:
                 clues.append(table.shown_path(successor))
                 return successor.path
-            if table.exists(successor.path):
-                return successor.path
+            present_path = moves_in(table).carry(successor.path, successor.ended)
+            clues.append(present_path)
+            if table.exists(present_path):
+                return present_path
         return ""
 
     def _successors(self, entry: IndexEntry, row: Row | None, table: Table) -> Iterator[Row]:

@@ -25,12 +25,14 @@ from ralnode.util.filenames import escape_path
 from ralnode.util.ticks import seconds_to_tick
 from ralnode_watch.backlog import RETRY_SECONDS
 from ralnode_watch.files import DirectFiles, DiskIdentity, FolderFiles, MissingError
+from ralnode_watch.following import add_bookmark, log_move
 from ralnode_watch.model import TOP, FolderState, LeftOut, Reason, SavedState
 from ralnode_watch.publisher import Publisher
 from ralnode_watch.reader.client import ReaderAddress, ReaderFiles
 from ralnode_watch.replication import ReplicationChecker
 from ralnode_watch.schedule import MOUNT_SECONDS
 from ralnode_watch.session import GATHER_SECONDS, Clock, WatchSession
+from ralnode_watch.target import read_target
 
 _HUNG_SECONDS: Final = 60.0
 """The time after which a disk check or a part of a scan counts as hanging."""
@@ -128,6 +130,21 @@ class FolderWatcher:
         if self._is_new:
             state = asdict(SavedState(is_adopting=False))
             await asyncio.to_thread(self._node.file_index.update, self.folder.index_key, state=state)
+
+    async def add_bookmark(self, *, is_from_last_run: bool) -> None:
+        """Have the target follow moves from now on, even if the disk is missing. Raises RalnodeError."""
+        state = await asyncio.to_thread(self._node.file_index.state, self.folder.index_key)
+        top_names = SavedState(**state).top_names
+        await add_bookmark(self._node, self.folder, top_names, is_from_last_run=is_from_last_run)
+
+    async def refresh_target(self) -> None:
+        """Bring `folder.to` up to date, and log a change. This does not wait for the folder's disk."""
+        if not self.folder.to:
+            return
+        target = await self._node.namespace.read(lambda names: read_target(names.table, self.folder, {}))
+        if target.to != self.folder.to:
+            self.folder = replace(self.folder, to=target.to)
+            log_move(self._node, self.folder.path, target.to)
 
     async def rescan_for_private_keys(self) -> None:
         """Mark stored files for rereading if they are small enough to be private keys, since only the content shows a

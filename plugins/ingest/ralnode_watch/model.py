@@ -11,8 +11,6 @@ from typing import Final
 
 from ralnode.internal.system.folder_list import WatchedFolder
 from ralnode.localfs.model import Item
-from ralnode.util.filenames import escape_path, unescape_path
-from ralnode.util.folders import is_within, joined
 
 TOP: Final = b""
 """The relative path of the watched folder itself."""
@@ -35,22 +33,14 @@ class SavedState:
     mounts: list[str] = field(default_factory=list)
     """The directories in the folder where a disk was mounted."""
     top_names: dict[str, str] = field(default_factory=dict)
-    """The pool name of each top-level directory. It is used only if the folder's target is the top of the pool.
+    """The pool path of each top-level directory. It is used only if the folder's target is the top of the pool.
     pruning.py drops a directory once neither the index nor the pool has it, unless a clash gave it another name.
     """
 
-    def pool_path(self, folder: WatchedFolder, path: bytes) -> str:
-        """Return where a local path belongs in the pool."""
-        top, slash, rest = escape_path(path).partition("/")
-        return joined(folder.to, self.top_names.get(top, top) + slash + rest)
-
-    def local_paths(self, folder: WatchedFolder, pool_path: str) -> set[bytes]:
-        """Return the local paths that may belong at a path of the pool. There are none outside the folder's target."""
-        if pool_path == folder.to or not is_within(pool_path, folder.to):
-            return set()
-        top, slash, rest = pool_path[len(folder.to) :].lstrip("/").partition("/")
-        tops = {top, *(local for local, name in self.top_names.items() if name == top)}
-        return {unescape_path(each + slash + rest) for each in tops}
+    def is_kept_apart(self, top: str) -> bool:
+        """Tell whether a clash gave a top-level directory its name. The machine may have had another name then."""
+        name = self.top_names[top]
+        return name != top and " (from " in name
 
 
 @dataclass(frozen=True, slots=True)

@@ -63,16 +63,16 @@ class IndexPruner:
                 await run(node.file_index.compact)
 
     async def _forget_top_names(self) -> None:
-        """Forget the top-level directories that kept their own name, and that neither the index nor the pool has.
+        """Forget the top-level directories that neither the index nor the pool has.
 
-        Such a directory gets the same name if it returns, unless another machine has taken that name. A directory that
-        was renamed is never forgotten, because it might then be merged into the folder from which it was kept apart.
+        Such a directory gets its own name if it returns, unless another machine has taken that name. A directory that
+        was kept apart from another folder is never forgotten, because it might then be merged into that folder.
         """
         node, saved = self._publisher.node, self._publisher.saved
         index, key = node.file_index, self._publisher.folder.index_key
         run = self._publisher.disk.run
-        tops = [top for top, name in saved.top_names.items() if top == name]
-        absent = await node.namespace.read(lambda names: [top for top in tops if not names.table.exists(top)])
+        tops = {top: name for top, name in saved.top_names.items() if not saved.is_kept_apart(top)}
+        absent = await node.namespace.read(lambda names: [top for top in tops if not names.table.exists(tops[top])])
         unused = await run(lambda: [top for top in absent if not index.has_entries_within(key, unescape_path(top))])
         for top in unused:
             del saved.top_names[top]
@@ -87,8 +87,7 @@ class IndexPruner:
     def _find_useless(self, entries: Sequence[IndexEntry], names: ReadTransaction) -> list[bytes]:
         """Return the paths of the entries of which the pool has neither the version, the content nor the name."""
         table = names.table
-        folder = self._publisher.folder
-        saved = self._publisher.saved
+        target = self._publisher.target_in(names)
         if has_gaps(table):  # gaps remain even after the owner has accepted the loss
             return []
         dropped = published.dropped_versions(table, (each.version for each in entries))
@@ -97,7 +96,7 @@ class IndexPruner:
             for each in entries
             if (each.version in dropped or each.version == NO_VERSION)
             and not (each.kind == FILE and published.has_row_with_content(table, each.digest))
-            and not published.may_exist(table, saved.pool_path(folder, each.path))
+            and not published.may_exist(table, target.pool_path(each.path))
         ]
         targets = {escape_target(each.digest) for each in useless if each.kind == SYMLINK}
         kept_targets = published.targets_with_links(table, targets)

@@ -31,26 +31,29 @@ from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, IngestedFile, Item, 
 from ralnode.localfs.walk import ENTRY_BYTES, text_of
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import Content, Dot, Kind, folders_above, split
+from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.published import live_row_with_content
 from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.renames.bookmarks import write_bookmark
 from ralnode.namespace.write.add_rules import is_other_machine, origin_prefix
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.keep_both import has_content
 from ralnode.upgrade.format1.seeds import Untouched
-from ralnode.util.filenames import escape_name
+from ralnode.util.filenames import escape_name, unescape_path
 from ralnode.util.folders import is_below
 from ralnode_watch.files import FolderFiles
 from ralnode_watch.model import DISPLACED, Candidate, LeftOut, Reason, SavedState
 from ralnode_watch.privacy import WithheldError
 from ralnode_watch.reconcile import LocalFile, Move, Reconciler
 from ralnode_watch.scanner import digest_of
+from ralnode_watch.target import Target, read_target
 
 COPIED_BYTES_MAX: Final = 256 * KIB
 """The size up to which a file is copied at once if there is room. That costs less than a link now and a copy later."""
 _SPARE_BYTES: Final = 8 * MIB
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Publisher:
     """The writer of one watched folder's files. `disk` is the thread for calls that may hang with that folder's disk.
     `untouched` knows the files that were published before the folder had a file index, and have not changed since.
@@ -65,8 +68,12 @@ class Publisher:
     indexed_paths: set[bytes] = field(default_factory=set)
     """The paths whose index entries were written or dropped. The session empties this after each batch."""
 
+    def target_in(self, names: ReadTransaction) -> Target:
+        return read_target(names.table, self.folder, self.saved.top_names)
+
     async def publish(self, batch: Sequence[Candidate]) -> list[LeftOut]:
         """Publish a batch, and return the entries that have failed, with the reasons."""
+        await self._forget_reused_top_names(batch)
         groups = await self.node.namespace.read(partial(self._group, batch))
         return [
             each
@@ -74,13 +81,34 @@ class Publisher:
             for each in await self._store_what_fits(path, group, is_small=is_small)
         ]
 
+    async def _forget_reused_top_names(self, batch: Sequence[Candidate]) -> None:
+        """Let a top-level directory begin under its own name, if the one that had followed a move has left the disk."""
+        saved, key = self.saved, self.folder.index_key
+        tops = {escape_name(each.path.partition(b"/")[0]) for each in batch}
+        followed = [top for top in tops if saved.top_names.get(top, top) != top and not saved.is_kept_apart(top)]
+        if not followed:
+            return
+        entries = await self.disk.run(partial(self.node.file_index.with_paths, key, map(unescape_path, followed)))
+        departed = [escape_name(each.path) for each in entries.values() if each.presence is not Presence.HERE]
+        for top in departed:
+            del saved.top_names[top]
+        if departed:
+            await self.node.namespace_db.change(self._write_bookmark)
+
+    def _write_bookmark(self, batch: WriteBatch) -> None:
+        """Give the bookmark the top-level directories that the saved state has now."""
+        target = read_target(batch.table, self.folder, self.saved.top_names)
+        write_bookmark(batch.table, self.folder.index_key, target.bookmark())
+
     def _group(self, batch: Sequence[Candidate], names: ReadTransaction) -> dict[tuple[str, bool], list[Candidate]]:
         """Sort files by the path whose policy they inherit, and by whether they are small. Small ones come first."""
-        with_settings, groups = Policies(names.table).within(self.folder.to), dict[tuple[str, bool], list[Candidate]]()
+        target = self.target_in(names)
+        with_settings = Policies(names.table).within(target.to)
+        groups: dict[tuple[str, bool], list[Candidate]] = {}
         for each in batch:
-            nearest = self.folder.to
+            nearest = target.to
             if with_settings:
-                path = self.saved.pool_path(self.folder, each.path)
+                path = target.pool_path(each.path)
                 nearest = next((at for at in (path, *reversed(folders_above(path))) if at in with_settings), nearest)
             groups.setdefault((nearest, each.item.stamp.size_bytes <= COPIED_BYTES_MAX), []).append(each)
         return dict(sorted(groups.items(), key=lambda group: not group[0][1]))
@@ -117,13 +145,14 @@ class Publisher:
         failures = [_failure(item, error) for item, error in added.failed.items()]
         assert added.transaction is not None
         async with added.transaction as transaction:
-            files = await self.disk.run(partial(self._describe, group, stored, failures))
+            target = await self.node.namespace.read(self.target_in)
+            files = await self.disk.run(partial(self._describe, target, group, stored, failures))
             files = await self.node.namespace.read(partial(self._assign_top_names, files))
             entries = [each.now for each in files if self.untouched.has(each.now)]
             files = await self._expand_folders([each for each in files if not self.untouched.has(each.now)], failures)
         dags = [(ingested.built.cid, ingested.dag) for ingested in added.files if ingested.built and ingested.dag]
         contents = ((each.file.path, each.file.content) for each in files)
-        results = await transaction.commit(dags, contents, partial(self._reconcile, files))
+        results = await transaction.commit(dags, contents, partial(self._reconcile, target, files))
         moved = []
         for each, result in zip(files, results, strict=True):
             if isinstance(result, RalnodeError):
@@ -149,13 +178,19 @@ class Publisher:
         whole = await self.node.namespace.copies.whole(live)
         return {item: content for item, content in found.items() if content.root in whole}
 
-    def _reconcile(self, files: Sequence[LocalFile], batch: WriteBatch) -> list[Dot | RalnodeError]:
+    def _reconcile(self, described: Target, files: Sequence[LocalFile], batch: WriteBatch) -> list[Dot | RalnodeError]:
+        """Write the rows of files at the present target, which may have moved since they were `described`."""
+        target = read_target(batch.table, self.folder, self.saved.top_names)
+        if target.top_names.keys() != described.top_names.keys():
+            self._write_bookmark(batch)
+        if target.move_count:
+            files = [_after_moves(each, target, batch.table) for each in files]
         me = self.node.engine.me
         origin = AddOptions(origin=origin_prefix(me) + text_of(str(self.folder.path))).target.origin
-        return Reconciler(batch, me.name, origin, self.folder.to, is_adopting=self.saved.is_adopting).apply(files)
+        return Reconciler(batch, me.name, origin, target.to, is_adopting=self.saved.is_adopting).apply(files)
 
     def _describe(
-        self, group: Sequence[Candidate], stored: Sequence[IngestedFile], failures: list[LeftOut]
+        self, target: Target, group: Sequence[Candidate], stored: Sequence[IngestedFile], failures: list[LeftOut]
     ) -> list[LocalFile]:
         """Combine each ingested file with its index entry, and detect moves. Moves are sorted first, since they free
         names. This blocks on the disk.
@@ -175,20 +210,20 @@ class Publisher:
         for ingested in stored:
             item, found = ingested.item, candidates[ingested.item.path]
             try:
-                file = new_file(ingested, self.saved.pool_path(self.folder, found.path))
+                file = new_file(ingested, target.pool_path(found.path))
             except ValueError as error:
                 failures.append(LeftOut(found.path, Reason.BAD_NAME, str(error)))
                 continue
             now = IndexEntry(found.path, item.kind, item.stamp, found.birth_ns, file.content.root or digest_of(item))
             before = known.get(now.path)
             is_new = before is None or before.presence is not Presence.HERE or _identity(before) != _identity(now)
-            move = self._find_move(now, twins.get(_identity(now), [])) if is_new else None
+            move = self._find_move(target, now, twins.get(_identity(now), [])) if is_new else None
             if move and before and before.presence is Presence.HERE and not is_coarse(before.birth_ns):
                 move = replace(move, replaces=_identity(before) in on_disk)
             files.append(LocalFile(file, now, before, move, item.kind == DIRECTORY and self.files.is_empty(now.path)))
         return sorted(files, key=lambda each: (each.now.kind == DIRECTORY, each.move is None))
 
-    def _find_move(self, now: IndexEntry, twins: list[IndexEntry]) -> Move | None:
+    def _find_move(self, target: Target, now: IndexEntry, twins: list[IndexEntry]) -> Move | None:
         """Return the move that has brought a file to its name, or None. `twins` are the index entries with the file's
         inode and birth time; the matching entry is removed from them.
         """
@@ -198,7 +233,8 @@ class Publisher:
             )
             if is_same and entry.path != now.path and self._has_left(entry):
                 twins.remove(entry)
-                return Move(entry, self.saved.pool_path(self.folder, entry.path), list(self._vacated(entry.path)))
+                vacated = list(map(target.pool_path, self._vacated(entry.path)))
+                return Move(entry, target.pool_path(entry.path), vacated)
         return None
 
     def _has_left(self, entry: IndexEntry) -> bool:
@@ -209,10 +245,10 @@ class Publisher:
             return isinstance(error, FileNotFoundError | NotADirectoryError)
         return entry.presence is not Presence.HERE and entry.kind != DIRECTORY and inode != entry.stamp.inode
 
-    def _vacated(self, path: bytes) -> Iterator[str]:
-        """Yield the pool paths of the directories above `path` that have left the disk, innermost first."""
+    def _vacated(self, path: bytes) -> Iterator[bytes]:
+        """Yield the directories above `path` that have left the disk, innermost first."""
         while (path := split_local(path)[0]) and not self._exists(path):
-            yield self.saved.pool_path(self.folder, path)
+            yield path
 
     def _exists(self, path: bytes) -> bool:
         try:
@@ -222,8 +258,8 @@ class Publisher:
         return True
 
     def _assign_top_names(self, files: list[LocalFile], names: ReadTransaction) -> list[LocalFile]:
-        """Choose the pool name of each new top-level directory. It gets another name if another machine has a folder of
-        its name, unless the two have a file in common.
+        """Choose the pool name of each new top-level directory. It gets another name if another machine or directory fills
+        a folder of its name, unless the two have a file in common.
         """
         new: dict[str, list[LocalFile]] = {}
         for each in () if self.folder.to else files:
@@ -231,17 +267,17 @@ class Publisher:
             if slash and each.now.kind == FILE and escape_name(top) not in self.saved.top_names:
                 new.setdefault(escape_name(top), []).append(each)
         me, has_renamed = self.node.engine.me, False
+        filled = set(self.target_in(names).top_names.values())
         for name, inner in new.items():
             shared = (has_content(names.table.shown_at(each.file.path), each.file.content, b"") for each in inner)
-            is_taken = names.table.exists(name) and is_other_machine(names.origin(name), me) and not any(shared)
+            is_foreign = name in filled or is_other_machine(names.origin(name), me)
+            is_taken = names.table.exists(name) and is_foreign and not any(shared)
             self.saved.top_names[name] = with_remark(name, f"from {me.name}") if is_taken else name
             has_renamed |= is_taken
         if not has_renamed:
             return files
-        return [
-            each._replace(file=replace(each.file, path=self.saved.pool_path(self.folder, each.now.path)))
-            for each in files
-        ]
+        target = self.target_in(names)
+        return [each._replace(file=replace(each.file, path=target.pool_path(each.now.path))) for each in files]
 
     async def _expand_folders(self, files: list[LocalFile], failures: list[LeftOut]) -> list[LocalFile]:
         """Expand into rows the parent folders that the pool holds as a single DAG, and return the files that can then
@@ -270,6 +306,21 @@ def live_paths(roots: Iterable[Root], names: ReadTransaction) -> dict[Root, str]
     """Return those of the contents that a file of the pool has now, each with the path of such a file."""
     rows = (live_row_with_content(names.table, root) for root in roots)
     return {row.content.root: names.table.shown_path(row) for row in rows if row is not None}
+
+
+def _after_moves(local: LocalFile, target: Target, table: Table) -> LocalFile:
+    """Return a file with the paths and versions that it has under a target that has moved."""
+    file = replace(local.file, path=target.pool_path(local.now.path))
+    before = local.before and target.with_present_version(table, local.before)
+    if local.move is None:
+        return local._replace(file=file, before=before)
+    entry = target.with_present_version(table, local.move.entry)
+    vacated, directory = [], entry.path
+    for _ in local.move.vacated:
+        directory = split_local(directory)[0]
+        vacated.append(target.pool_path(directory))
+    move = replace(local.move, entry=entry, pool_path=target.pool_path(entry.path), vacated=vacated)
+    return local._replace(file=file, before=before, move=move)
 
 
 def _displaced(local: LocalFile) -> Iterator[IndexEntry]:

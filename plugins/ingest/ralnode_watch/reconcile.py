@@ -21,7 +21,7 @@ from ralnode.namespace.write.add_rules import NewFile, put_all_if_unused
 from ralnode.namespace.write.add_wins import note_added
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.keep_both import free_path, has_content, move_aside
-from ralnode.util.filenames import escape_target
+from ralnode_watch.target import has_digest, place_of_version
 
 
 @dataclass(frozen=True, slots=True)
@@ -190,10 +190,10 @@ class Reconciler:
         row = self._table.by_id(entry.version) if entry.version != NO_VERSION else None
         if row is not None and row.ended == NEVER:
             return self._table.shown_path(row), row
-        for place in dict.fromkeys((row.path if row else path, path)):
+        for place in dict.fromkeys((place_of_version(row, path), path)):
             existing = self._table.shown_at(place)
             # A new date or a rename to its own name makes a new row in the instant that the old one ends.
-            if existing is not None and _has_digest(existing, entry) and (row is None or existing.born <= row.ended):
+            if existing is not None and has_digest(existing, entry) and (row is None or existing.born <= row.ended):
                 return place, existing
         return None
 
@@ -285,9 +285,3 @@ class Reconciler:
         new = move_aside(self._batch, path)
         self._notes[new] = f"there is a new {path}; the earlier file is now called {new}"
         return new
-
-
-def _has_digest(row: Row, entry: IndexEntry) -> bool:
-    if row.content.kind is Kind.LINK:
-        return decode_facts(row.facts).target == escape_target(entry.digest)
-    return row.content.kind is Kind.FILE and row.content.root == entry.digest

@@ -8,18 +8,19 @@ from __future__ import annotations
 import asyncio
 import os
 import secrets
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from ralnode.api import LocalError, NotFoundError, RefusedError, UsageError
+from ralnode.api import LocalError, NotFoundError, RalnodeError, RefusedError, UsageError
 from ralnode.files.tree.access import check_not_hidden
 from ralnode.internal.extension import NodeAccess
 from ralnode.internal.system.folder_list import WatchedFolder, read_folders, write_folders
 from ralnode.localfs.excludes import check_syntax
 from ralnode.namespace.model.rows import Kind, folders_above
+from ralnode.namespace.renames.bookmarks import write_bookmark
 from ralnode.upgrade.format1.seeds import load_seeds
 from ralnode_watch.files import DirectFiles
 from ralnode_watch.folder_checks import check_apart, parse_target, real_path
@@ -32,11 +33,13 @@ if TYPE_CHECKING:
 
 _FLAG_PREFIX: Final = "sources-"
 """The prefix of the ID of a folder that came from a repeated `--sources`. `--no-sources` forgets such folders."""
+_FOLLOW_PAUSE_SECONDS: Final = 0.2
+"""The pause between two readings of the targets, which bounds their cost in a busy pool."""
 
 
 class FolderRegistry:
     """The owner of a node's watchers. Call `start` on an open node, and `close` before the node closes. Every change is
-    durable on return.
+    durable on return. It is a `Watcher` of the namespace while it has folders, so that the list follows their targets.
     """
 
     def __init__(self, node: NodeAccess) -> None:
@@ -48,6 +51,8 @@ class FolderRegistry:
         """
         self._tasks: dict[FolderWatcher, asyncio.Task[None]] = {}
         self._lock = asyncio.Lock()
+        self._names_changed = asyncio.Event()
+        self._follower: asyncio.Task[None] | None = None
         is_flag = node.config.provenance.get("node.sources_dir", "").startswith("flag ")
         self._configured = None if is_flag else node.config.node.sources_dir
 
@@ -66,6 +71,9 @@ class FolderRegistry:
             await asyncio.to_thread(data.declare_sources, "" if forgets_flags else str(flags[0]))
         if top := (flags[0] if len(flags) == 1 else self._configured or data.sources()):
             await self._add_sources(top, is_inherited=saved is None and not data.is_first_start and top == earlier)
+        for watcher in self._node.watchers:
+            await _add_bookmark(watcher, is_from_last_run=True)
+        await self._refresh_targets()
         if list(self._saved.values()) != saved:
             try:
                 await self._save(self._saved)
@@ -76,6 +84,10 @@ class FolderRegistry:
 
     async def close(self) -> None:
         async with self._lock:
+            if self._follower is not None:
+                self._node.namespace_db.watchers.discard(self)
+                self._follower.cancel()
+                await asyncio.wait([self._follower])
             for watcher in list(self._node.watchers):
                 await self._stop(watcher)
 
@@ -96,6 +108,7 @@ class FolderRegistry:
             if params.moved_from and _is_sources(folder):
                 await asyncio.to_thread(self._node.data.declare_sources, str(folder.path))
             await self._save(self._saved | {folder.id: folder})
+            await _add_bookmark(watcher)
             if old:
                 await self._stop(old)
                 watcher.keep_alarms(old.left_out())
@@ -120,6 +133,32 @@ class FolderRegistry:
                 await asyncio.to_thread(self._node.data.declare_sources, "")
             await self._forget(folder, watcher)
             return watcher
+
+    def note_changing(self) -> None:
+        """Do nothing, since `note_changed` follows."""
+
+    def note_changed(self, paths: Set[str] | None) -> None:
+        self._names_changed.set()
+
+    async def _follow_targets(self) -> None:
+        """Save the list whenever a target has moved. The bookmarks have the targets meanwhile, so a failure can wait."""
+        while True:
+            await self._names_changed.wait()
+            self._names_changed.clear()
+            async with self._lock:
+                if await self._refresh_targets():
+                    with suppress(LocalError):  # the next start saves the list
+                        await self._save(self._saved)
+            await asyncio.sleep(_FOLLOW_PAUSE_SECONDS)
+
+    async def _refresh_targets(self) -> bool:
+        """Give the watchers and the list their present targets. Return whether the list has changed."""
+        before = dict(self._saved)
+        for watcher in self._node.watchers:
+            with suppress(RalnodeError):  # the watcher reports a fault of the table
+                await watcher.refresh_target()
+            self._saved[watcher.folder.id] = watcher.folder
+        return self._saved != before
 
     def _watcher_for(self, folder: WatchedFolder, *, is_new: bool = False, restores: bool = False) -> FolderWatcher:
         from ralnode_watch.folder import FolderWatcher  # a node without folders never needs the watcher's code
@@ -175,8 +214,8 @@ class FolderRegistry:
         )
         if params.to is not None and parse_target(params.to) != folder.to:
             raise RefusedError(
-                f"{folder.path} already goes to /{folder.to}. Nothing was changed. To change that: ralnode watch "
-                "remove, then ralnode mv, then add it again"
+                f"{folder.path} already goes to /{folder.to}. Nothing was changed. To change that, rename its folder "
+                "in the pool with ralnode mv, or run ralnode watch remove and add it again"
             )
         if params.moved_from:
             self._check_not_configured(folder)
@@ -233,9 +272,14 @@ class FolderRegistry:
             await self._stop(watcher)
         await asyncio.to_thread(self._node.file_index.forget, folder.index_key)
         await asyncio.to_thread(self._node.file_index.forget, accepted_key(folder))
+        with suppress(RalnodeError):  # a bookmark that stays does no harm, since no ID is used again
+            await self._node.namespace_db.change(lambda batch: write_bookmark(batch.table, folder.index_key, None))
 
     def _run_watchers(self) -> None:
-        """Start a task for each watcher that has none."""
+        """Start a task for each watcher that has none, and the task that follows their targets."""
+        if self._node.watchers and self._follower is None:
+            self._node.namespace_db.watchers.add(self)
+            self._follower = asyncio.create_task(self._follow_targets())
         self._tasks |= {
             each: asyncio.create_task(each.run()) for each in self._node.watchers if each not in self._tasks
         }
@@ -246,6 +290,11 @@ class FolderRegistry:
             await asyncio.wait([task])
         watcher.close()
         self._node.watchers.remove(watcher)
+
+
+async def _add_bookmark(watcher: FolderWatcher, *, is_from_last_run: bool = False) -> None:
+    with suppress(RalnodeError):  # the watcher tries again, and reports it
+        await watcher.add_bookmark(is_from_last_run=is_from_last_run)
 
 
 async def _check_not_needed(watcher: FolderWatcher) -> None:

@@ -123,18 +123,20 @@ class RemovalDetector:
             return True
         affected = await self._paths_affected_by(in_pool)
         paths = sorted(in_index | lapsed | affected)
-        comparison = Comparison(self._publisher.folder, self._publisher.saved)
+        comparison = Comparison(self._publisher.target_in)
         for start in range(0, len(paths), _PAGE_ENTRIES):
             await self._compare_paths(comparison, paths[start : start + _PAGE_ENTRIES])
         return bool(paths)
 
     async def _paths_affected_by(self, changed: set[str]) -> set[bytes]:
         """Return the local paths that a change at these paths of the pool may affect, and forget the clues that led to them."""
-        folder, saved = self._publisher.folder, self._publisher.saved
+        if not changed:
+            return set()
+        target = await self._publisher.node.namespace.read(self._publisher.target_in)
         places = changed.union(*map(folders_above, changed))  # a folder may exist only through the files in it
-        paths = {path for place in places for path in saved.local_paths(folder, place)}
+        paths = {path for place in places for path in target.local_paths(place)}
         clues: list[Clue] = list(places)
-        if changed and self._absent:
+        if self._absent:
             clues += await self._publisher.node.namespace.read(partial(_digests_at, changed))
         for clue in clues:
             paths.update(self._dependents.pop(clue, ()))
@@ -142,7 +144,7 @@ class RemovalDetector:
 
     async def _compare_everything(self) -> None:
         publisher, index = self._publisher, self._publisher.node.file_index
-        comparison = Comparison(publisher.folder, publisher.saved)
+        comparison = Comparison(publisher.target_in)
         absent: list[IndexEntry] = []
         after = b""
         self._dependents = {}
@@ -197,15 +199,17 @@ class RemovalDetector:
 
     async def originals_of(self, pool_paths: set[str]) -> list[IndexEntry]:
         """Return the files and links that would count as removed once these paths of the pool are deleted."""
-        node, folder, saved = self._publisher.node, self._publisher.folder, self._publisher.saved
-        comparison, found = Comparison(folder, saved), dict[bytes, IndexEntry]()
+        node, folder = self._publisher.node, self._publisher.folder
+        comparison = Comparison(self._publisher.target_in)
+        found: dict[bytes, IndexEntry] = {}
+        target = await node.namespace.read(self._publisher.target_in)
         files = await node.namespace.read(
             lambda names: [(path, digest_of_row(row)) for top in pool_paths for path, row in names.below(top)]
         )
         # The index is not read in the watcher's own thread, which may hang on its disk.
         for start in range(0, len(files), _PAGE_ENTRIES):
             page = files[start : start + _PAGE_ENTRIES]
-            paths = [path for place, _ in page for path in saved.local_paths(folder, place)]
+            paths = [path for place, _ in page for path in target.local_paths(place)]
             in_place = await asyncio.to_thread(node.file_index.with_paths, folder.index_key, paths)
             digests = {digest for _, digest in page if digest}
             moved = await asyncio.to_thread(node.file_index.with_digests, folder.index_key, digests)

@@ -28,6 +28,7 @@ from ralnode_watch.events import InotifyMonitor
 from ralnode_watch.files import FolderFiles
 from ralnode_watch.model import TOP, Candidate, LeftOut, Reason, SavedState
 from ralnode_watch.privacy import WithheldError
+from ralnode_watch.target import Target
 
 _CARD_TYPES: Final = ("vfat", "msdos", "exfat", "fuseblk")
 """The file system types of memory cards."""
@@ -309,7 +310,8 @@ class Scanner:
         """Return the candidate for an entry. Raise WithheldError if the pool cannot take its name or its type."""
         parts = path.split(b"/")
         try:
-            if check_path(self.saved.pool_path(self.folder, path)).startswith(HIDDEN):
+            pool_path = Target(self.folder.to, self.saved.top_names).pool_path(path)
+            if check_path(pool_path).startswith(HIDDEN):
                 raise ValueError(f"names that begin with {HIDDEN} belong to ralnode")
             if len(parts) >= DEPTH_MAX:
                 raise ValueError(f"folders are more than {DEPTH_MAX} deep")

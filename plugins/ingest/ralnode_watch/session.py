@@ -14,11 +14,13 @@ from typing import Final
 from ralnode.api import LocalError
 from ralnode.files.ingest.file_index import split_local
 from ralnode.localfs.excludes import IGNORE_FILE, Excludes
+from ralnode.namespace.model.rows import entry_of
 from ralnode.util.filenames import escape_path
 from ralnode.util.ticks import seconds_to_tick
 from ralnode_watch.backlog import BATCH_FILES, Backlog
 from ralnode_watch.events import InotifyMonitor
 from ralnode_watch.files import DiskIdentity
+from ralnode_watch.following import follow_moves
 from ralnode_watch.model import TOP, FolderState, LeftOut, Reason
 from ralnode_watch.pruning import IndexPruner
 from ralnode_watch.publisher import Publisher
@@ -89,6 +91,8 @@ class WatchSession:
         self._pruner = IndexPruner(publisher, clock.seconds())
         self._schedule = Schedule(clock.seconds())
         self._gone: set[bytes] = set()
+        self._followed_change_count = -1
+        """The namespace's count of changes when the session last looked for moves of its target."""
         self._counted = FolderState()
         self._count()
 
@@ -106,7 +110,7 @@ class WatchSession:
 
     @property
     def top_names(self) -> Collection[str]:
-        return self._saved.top_names.values()
+        return set(map(entry_of, self._saved.top_names.values()))
 
     def _has_reported_changes(self) -> bool:
         """Tell whether the monitor has a change that the counts lack. A busy file that is excluded must not count."""
@@ -126,6 +130,7 @@ class WatchSession:
 
     async def step(self) -> float:
         """Scan a little and publish one batch. Return the seconds until more is due."""
+        await self._follow_moves()
         self._queue_timed_scans()
         if self.monitor.dirty or self.monitor.reported or self._scanner.queue:
             self.scanning_since = self._clock.seconds()
@@ -144,6 +149,16 @@ class WatchSession:
             return 0
         longest = GATHER_SECONDS if self.monitor.dirty or self.monitor.vanished else seconds_to_tick(MOUNT_SECONDS)
         return min(longest, self.backlog.next_due() - self._clock.seconds())
+
+    async def _follow_moves(self) -> None:
+        change_count = self._publisher.node.namespace_db.change_count
+        if change_count == self._followed_change_count:
+            return
+        self._followed_change_count = change_count
+        if await follow_moves(self._publisher):
+            self._scanner.folder = self._publisher.folder
+            self.removals.note_changed(None)  # the paths that it has noted may be former names
+            self._has_pending_changes = True
 
     async def record_gone(self) -> None:
         """Mark in the index the paths that the inotify monitor has seen disappear."""
