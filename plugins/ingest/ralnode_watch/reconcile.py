@@ -98,10 +98,7 @@ class Reconciler:
                 results += map(self._attempt, group)
             else:
                 results += dots
-        for folder in sorted(self._vacated, reverse=True):
-            is_folder = self._table.kind_at(folder) in (None, Kind.FOLDER) and self._table.exists(folder)
-            if is_folder and not folders.has_content(self._table, folder):
-                self._batch.unlink(folder)
+        self._end_vacated_folders()
         for top in filter(self._table.exists, new_tops if "/" not in self._to else ()):
             self._batch.settings.set_origin(top, self._origin if self._to else f"{self._origin}/{top}")
         if self._reused:  # these rows must outlive an earlier removal of which this machine has not heard
@@ -110,6 +107,14 @@ class Reconciler:
             more = f"; likewise for {len(self._notes) - 1:,} more" if len(self._notes) > 1 else ""
             self._batch.touched.notes.append(next(iter(self._notes.values())) + more)
         return results
+
+    def _end_vacated_folders(self) -> None:
+        if self._vacated:  # a folder that ends together with its files looks like one command that removed them
+            self._batch.rows.clock += 1
+        for folder in sorted(self._vacated, reverse=True):
+            is_folder = self._table.kind_at(folder) in (None, Kind.FOLDER) and self._table.exists(folder)
+            if is_folder and not folders.has_content(self._table, folder):
+                self._batch.unlink(folder)
 
     def _is_new_file(self, local: LocalFile) -> bool:
         """Tell whether a file or link is new to the index and was not moved. In an adoption, its path must have no rows."""

@@ -10,7 +10,7 @@ from pools.watch_lab import Lab
 from waits import until, wait_for
 
 from ralnode.internal.system.folder_list import read_folders
-from ralnode.namespace.model.rows import Kind
+from ralnode.namespace.model.rows import NEVER, Kind
 from ralnode.namespace.renames.bookmarks import read_bookmark, write_bookmark
 from ralnode_watch.messages import UnwatchParams, WatchParams
 from ralnode_watch.model import Reason
@@ -240,6 +240,16 @@ async def test_the_list_shows_and_saves_the_new_target_even_while_the_disk_is_mi
         assert await node.namespace_db.read(lambda names: read_bookmark(names.table, key)) is None
     finally:
         await registry.close()
+
+
+async def test_a_vacated_folder_ends_later_than_its_files(lab):
+    """A folder that ends in the same instant as its files would look as if one command had removed them all."""
+    await lab.store({"a/f": b"f"})
+    (lab.path / "a").rename(lab.path / "b")
+    await lab.settle()
+    (file,), folders = await lab.node.namespace_db.read(lambda names: list(map(names.table.ever_at, ("a/f", "a"))))
+    assert folders
+    assert all(file.ended < each.ended < NEVER for each in folders)
 
 
 def test_real_machines_follow_a_rename_that_was_made_while_the_watching_one_was_off(spawn_pool):
