@@ -9,7 +9,6 @@ from typing import Final
 from ralnode.api.access import User
 from ralnode.namespace.model.shared_links import SharedLink
 from ralnode.namespace.renames.rights import Grantee, Level, MoveEffect
-from ralnode.util.folders import is_within
 from ralnode.util.phrases import join_words
 
 _PATHS_SHOWN: Final = 3
@@ -48,13 +47,6 @@ def describe_moves(
         if not user or link.owner_id == user.id:
             notes.append(f"The link {link.id} to {link.path} ends.")
     return tuple(notes)
-
-
-def describe_watched_folder(effects: Sequence[MoveEffect], machine: str, local_path: str, target: str) -> list[str]:
-    """Return a sentence if a move takes away the folder into which a watched folder is stored."""
-    if not any(is_within(target, each.old) for each in effects):
-        return []
-    return [f"The watched folder {local_path} on {machine} goes on storing new files in {target}."]
 
 
 def _describe_rights(effect: MoveEffect, *, is_discreet: bool) -> Iterator[str]:

@@ -36,7 +36,7 @@ class RenamedPath:
 
 @dataclass(frozen=True, slots=True)
 class MovePreview:
-    """What some moves would mean for users, keys, shares, links and watched folders."""
+    """What some moves would mean for users, keys, shares and links."""
 
     notes: tuple[str, ...] = ()
     changes_access: bool = False

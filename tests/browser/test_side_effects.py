@@ -33,7 +33,7 @@ def test_an_admin_renames_a_shared_folder_moves_a_file_out_and_deletes_watched_p
     page.click("summary:text('Rename')")
     page.fill("#new", household)
     page.click("button:text('Rename')")
-    confirm("goes on storing new files", "rename")
+    confirm("will have the same access", "rename")
     page.screenshot(path=tmp_path / "renamed.png")
     assert [household] in [user["write"] for user in command("user_list")["users"]]
 

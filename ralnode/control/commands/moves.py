@@ -5,19 +5,16 @@ namespace/renames/rights.py has the rule. A move applies it again in its own tra
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Final
 
-from ralnode.access.move_notes import describe_moves, describe_watched_folder
-from ralnode.api import BadNameError, NodeInfo, RalnodeError
+from ralnode.access.move_notes import describe_moves
+from ralnode.api import BadNameError
 from ralnode.api.tree_answers import MovedAnswer
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.links import links_of
-from ralnode.dag import cid
 from ralnode.files.tree.node_tree import check_rename
 from ralnode.namespace.model.rows import check_path
 from ralnode.namespace.model.shared_links import SharedLink
@@ -28,9 +25,6 @@ from ralnode.namespace.renames.rights import Followers, MoveEffect, effect_of, g
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.protocol.moves import MovePreview, PreviewMoveParams, RenamedPath, RenamedPathParams
 from ralnode.protocol.parameters import MoveParams
-
-_ANSWER_SECONDS: Final = 2.0
-"""The longest wait for a machine's list of watched folders. A hung machine must not hold up a rename."""
 
 
 @command("mv", from_page=True, needs_names=True)
@@ -73,9 +67,6 @@ async def preview_move(node: ControlAccess, params: PreviewMoveParams) -> MovePr
     effects = await node.namespace.read(read)
     find_ending = partial(_ending_links, effects=effects, links=await _open_links(node), is_erased=params.erase_history)
     notes = describe_moves(effects, await node.namespace.read(find_ending), user, is_erased=params.erase_history)
-    if user is None and (folders := [each for each in effects if await node.tree.is_folder(each.old)]):
-        answers = await asyncio.gather(*(_describe_watched(node, each, folders) for each in node.engine.nodes()))
-        notes += tuple(note for answer in answers for note in answer)
     exposed = tuple(path for path, effect in zip(params.old, effects, strict=True) if effect.history_readers)
     return MovePreview(notes, any(each.changes for each in effects), exposed)
 
@@ -108,14 +99,3 @@ def _ending_links(
 
 def _machine_names(node: ControlAccess) -> dict[str, str]:
     return {each.id.hex(): each.name for each in node.engine.nodes()}
-
-
-async def _describe_watched(node: ControlAccess, machine: NodeInfo, effects: Sequence[MoveEffect]) -> list[str]:
-    """Name the watched folders of one machine that the moves concern, if that machine answers."""
-    try:
-        async with asyncio.timeout(_ANSWER_SECONDS):
-            answer = await node.api.command("left_out", {"limit": 1}, cid.peer_id(machine.id))
-        folders = [(str(each["path"]), str(each["to"])) for each in answer["folders"]]
-    except RalnodeError, TimeoutError, KeyError, TypeError:
-        return []
-    return [note for folder in folders for note in describe_watched_folder(effects, machine.name, *folder)]
