@@ -182,3 +182,13 @@ def test_a_server_side_copy_moves_few_bytes_and_respects_the_quota(lab, folder):
     node.ask("set", path=folder, settings={"quota_bytes": 30 * MIB})
     assert "NT_STATUS_DISK_FULL" in copy_to("second").stdout
     assert node.ask("unstored")["files"] == []
+
+
+def test_an_open_file_follows_a_folder_that_is_renamed_elsewhere(lab, client, folder):
+    node = lab.mount.node
+    client.put(f"{folder}/letter", b"first")
+    with client.opened(f"{folder}/letter", smb.READ_WRITE) as handle:
+        node.ask("mv", old=folder, new=f"{folder} renamed")
+        client.write(handle, b"second")
+    assert node.read(f"{folder} renamed") == {"letter": b"second"}
+    assert folder not in client.names("")
