@@ -36,6 +36,7 @@ from ralnode.localfs.measurement import MEASURED_BLOCKS_MAX, Measurement
 from ralnode.localfs.model import DIRECTORY
 from ralnode.localfs.walk import brief_reason
 from ralnode.localfs.xattrs import XATTR_BYTES_MAX, xattr_bytes
+from ralnode.namespace.renames.heard_moves import mark_now
 from ralnode.namespace.write.add_rules import AddOutcome, origin_prefix
 from ralnode.protocol.adds import AddedAnswer, AddProgress, RenamedFile, SkippedFile
 from ralnode.protocol.jsonable import to_jsonable
@@ -90,6 +91,8 @@ class AddQuery:
     new_bytes: int | None = None
     changed_bytes: int = 0
     """This field and `new_bytes` are the `Measurement` of a client that has hashed its source."""
+    mark: int | None = None
+    """The mark from `renamed_path` at which the client's command began. By default the add begins with this request."""
 
     def __post_init__(self) -> None:
         if self.keep_both and (self.replace or self.mirror):
@@ -236,8 +239,11 @@ class Uploads:
 
 
 async def resolve_options(node: NodeAccess, params: AddQuery) -> AddOptions:
-    """Convert a query to ingest options, with the destination path as the namespace resolves it."""
-    options = params.options(origin_prefix(node.engine.me))
+    """Convert a query to ingest options, with the destination path as the namespace resolves it. The add follows moves."""
+    mark = params.mark
+    if mark is None:
+        mark = await node.namespace.read(lambda names: mark_now(names.table))
+    options = replace(params.options(origin_prefix(node.engine.me)), mark=mark)
     return options.at(await node.namespace.reader.resolve_new(options.target.path, replaces=params.replace))
 
 
@@ -304,6 +310,7 @@ def _answer_of(node: NodeAccess, added: Added, outcome: AddOutcome) -> AddedAnsw
         ),
         moved_aside=tuple(RenamedFile(*each) for each in outcome.moved_aside.items()),
         stored_as=tuple(RenamedFile(*each) for each in outcome.stored_as.items()),
+        moved_folders=tuple(RenamedFile(*each) for each in sorted(outcome.moved_folders.items())),
     )
 
 

@@ -67,6 +67,8 @@ class AddedAnswer:
     """The files that were stored, but that `--move` did not remove."""
     is_away: bool = False
     """Whether the node is a laptop that reaches no storing machine."""
+    moved_folders: tuple[RenamedFile, ...] = ()
+    """The inner folders that were moved during the add, and took their files along. `path` is relative to what was added."""
 
 
 @dataclass(frozen=True, slots=True)

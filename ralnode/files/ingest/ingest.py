@@ -55,6 +55,7 @@ from ralnode.localfs.hashing import Hasher, changed_error
 from ralnode.localfs.measurement import Measurement
 from ralnode.localfs.model import FILE, IngestedFile, Item, Stamp
 from ralnode.localfs.walk import ENTRY_BYTES, LEAF_BYTES, Totals, measure, pool_name, resolve, scan, stamp_of
+from ralnode.namespace.model.add_target import AddTarget
 from ralnode.namespace.model.rows import Content
 
 T = TypeVar("T")
@@ -240,13 +241,12 @@ class Ingest:
         items = [_item_of_upload(file) for file in files]
         add_began_at = time.monotonic() - age_seconds
         contents = await previous_adds.contents(items)
-        top = options.target.path
+        target = await self._writes.destinations.follow(options.target, is_folder=any(item.path for item in items))
         stored = []
         for item, content in zip(items, contents, strict=True):
             if content is not None:
-                path = f"{top}/{item.pool_path}" if item.path else top
-                stored.append((path, content))
-        sound_roots = await self._with_sound_copies(stored, options, add_began_at, copies_max)
+                stored.append((target.path_of(item.pool_path), content))
+        sound_roots = await self._with_sound_copies(stored, target, add_began_at, copies_max)
         # The check may take long, so `release` makes sure that the files are still in the pool.
         are_still_stored = await previous_adds.release(items)
         roots: list[Root | None] = []
@@ -258,11 +258,11 @@ class Ingest:
         return roots
 
     async def _with_sound_copies(
-        self, files: Sequence[tuple[str, Content]], options: AddOptions, since: float, copies_max: int
+        self, files: Sequence[tuple[str, Content]], target: AddTarget, since: float, copies_max: int
     ) -> set[Root]:
         """Return the contents of these added files that have as many sound copies as their paths want."""
         writes, wanted = self._writes, dict[Root, int]()
-        destination = await writes.destinations.resolve(options.target)
+        destination = await writes.destinations.resolve(target)
         for content, copies in (await writes.destinations.copies_of(destination, files, only_sync=False)).items():
             source = writes.engine.content_set.get(content.root)
             # A file that got another name may want fewer copies than its path does.
@@ -302,6 +302,7 @@ class Ingest:
         # An add by reference must restore any links that are missing.
         if options.rereads or options.link or not options.is_explicit:
             return None
+        options = replace(options, mark=None)
         last, now = self._last_previous_adds, time.monotonic()
         if last is None or last[0] != options or now > last[1] + _PREVIOUS_ADDS_SECONDS:
             last = self._last_previous_adds = options, now, self.previous_adds(options)

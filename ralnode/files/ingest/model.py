@@ -68,6 +68,8 @@ class AddOptions:
     """Whether to read every file, ignoring the file index and the checkpoints."""
     is_watched: bool = False
     """Whether the files lie in a watched folder. Their originals stay, so the add waits for no second copy."""
+    mark: int | None = None
+    """The mark from which the add follows moves of folders, or None if it follows none."""
 
     def at(self, path: str) -> AddOptions:
         """Return these options for another spelling of their path."""
@@ -90,6 +92,7 @@ class AddOptions:
             self.keeps_both,
             self.requested_policy,
             self.is_explicit,
+            mark=self.mark,
         )
 
 

@@ -381,7 +381,7 @@ def _entries_of(files: Sequence[IngestedFile], target: AddTarget, outcome: AddOu
         if item.kind == DIRECTORY:
             continue
         entry = IndexEntry(_index_path(item), item.kind, item.stamp, item.lineage, _root_of(file))
-        is_renamed = bool(outcome.stored_as) and f"{outcome.path}/{item.pool_path}" in outcome.stored_as
+        is_renamed = bool(outcome.stored_as) and outcome.path_of(item.pool_path) in outcome.stored_as
         if is_top_renamed or is_renamed:
             entry = entry.with_ended_lineage()
         yield entry

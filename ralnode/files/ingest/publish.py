@@ -22,20 +22,24 @@ from ralnode.dag.node import FsNode
 from ralnode.dag.walk import Dag
 from ralnode.files.ingest.model import Added, AddOptions
 from ralnode.files.ingest.spooled_files import SpooledFiles, SpooledPart
-from ralnode.files.write.commit import content_of
+from ralnode.files.write.commit import Dags, content_of
 from ralnode.files.write.transaction import WriteTransaction
 from ralnode.files.write.write_path import WritePath
 from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, IngestedFile, Item, Stamp
 from ralnode.localfs.xattrs import XATTR_BYTES_MAX, xattr_bytes
 from ralnode.namespace.model.attributes import XATTR, Write, facts_after, with_folder_mode
 from ralnode.namespace.model.rows import LARGE, Content, Kind, encode_facts, encode_mtime_facts
-from ralnode.namespace.write.add_rules import AddOutcome, AddTarget, NewFile, add
+from ralnode.namespace.model.table import Table
+from ralnode.namespace.renames.running_adds import follow_target
+from ralnode.namespace.write.add_rules import AddOutcome, AddTarget, NewFile, add, is_single_file
 from ralnode.namespace.write.added_folders import set_folder_facts
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.large_add import LargeAdd
 
 _RECORDED_PAGES: Final = 16
 """The pages that are written to the file index at a time, which is about 5 MiB of entries."""
+
+type _ContentsAt = Callable[[Sequence[AddTarget]], Iterable[tuple[str, Content]]]
 
 
 class _PlannedAdd(NamedTuple):
@@ -130,12 +134,53 @@ async def publish(
             plans = [await asyncio.to_thread(_plan, added) for added in adds]
     if spooled is not None:
         return [await spooled.publish()]
-    contents = chain.from_iterable(_contents_below(plan.target.path, plan.files) for plan in plans)
-    outcomes = await transaction.commit(_dags_of(adds), contents, partial(_write_rows, plans))
+
+    def contents_at(targets: Sequence[AddTarget]) -> Iterator[tuple[str, Content]]:
+        for target, plan in zip(targets, plans, strict=True):
+            yield from _contents_at(target, plan.files)
+
+    async with transaction.committing():
+        commit = _FollowingCommit(
+            writes, transaction, [(plan.target, not is_single_file(plan.files)) for plan in plans]
+        )
+        outcomes = await commit.run(_dags_of(adds), contents_at, partial(_write_rows, plans))
     for added, outcome in zip(adds, outcomes, strict=True):
         if added.previous_adds is not None:
             await asyncio.to_thread(added.previous_adds.record, [(added.files, outcome)], added.target)
     return outcomes
+
+
+class _FollowingCommit:
+    """The commits of a transaction, under the policy of the place that their files reach. `targets` has the target of
+    each add, and whether that add is of a folder.
+    """
+
+    def __init__(
+        self, writes: WritePath, transaction: WriteTransaction, targets: Sequence[tuple[AddTarget, bool]]
+    ) -> None:
+        self._namespace_db = writes.namespace_db
+        self._transaction = transaction
+        self._targets = targets
+
+    async def run[T](self, dags: Dags, contents_at: _ContentsAt, change: Callable[[WriteBatch], T]) -> T:
+        """Commit one part. `contents_at` yields its files with the paths that they have under the given targets."""
+        transaction = self._transaction
+        expected = [target for target, _ in self._targets]
+        if expected[0].mark is not None:
+            expected = await self._namespace_db.read(lambda names: self._follow(names.table))
+            if expected[0].path != transaction.destination.path or expected[0].moved_folders:
+                await transaction.move_to(expected[0])
+
+        def work(batch: WriteBatch) -> tuple[list[AddTarget], T]:
+            return self._follow(batch.table), change(batch)
+
+        reached, result = await transaction.commit_part(dags, contents_at(expected), work)
+        if reached != expected:
+            await transaction.confirm_at(reached[0], contents_at(reached))
+        return result
+
+    def _follow(self, table: Table) -> list[AddTarget]:
+        return [follow_target(table, target, is_folder=is_folder) for target, is_folder in self._targets]
 
 
 def _plan(added: Added) -> _PlannedAdd:
@@ -152,10 +197,10 @@ def _dags_of(adds: Sequence[Added]) -> list[tuple[Root, Dag]]:
     return [(file.built.cid, file.dag) for file in files if file.built and file.dag]
 
 
-def _contents_below(top: str, files: Iterable[NewFile]) -> Iterator[tuple[str, Content]]:
-    """Yield the full path and the content of each file of an add to `top`."""
+def _contents_at(target: AddTarget, files: Iterable[NewFile]) -> Iterator[tuple[str, Content]]:
+    """Yield the full path and the content of each file of an add."""
     for file in files:
-        yield f"{top}/{file.path}".rstrip("/"), file.content
+        yield target.path_of(file.path), file.content
 
 
 def _write_rows(plans: Sequence[_PlannedAdd], batch: WriteBatch) -> list[AddOutcome]:
@@ -164,7 +209,7 @@ def _write_rows(plans: Sequence[_PlannedAdd], batch: WriteBatch) -> list[AddOutc
         files = _inherit_attributes(batch, plan.added, plan.files)
         outcomes.append(add(batch, files, plan.target))
     for plan, outcome in zip(plans, outcomes, strict=True):
-        _set_folder_facts(batch, outcome.path, plan.added.files)
+        _set_folder_facts(batch, outcome, plan.added.files)
     return outcomes
 
 
@@ -176,6 +221,7 @@ class _SpooledPublisher:
         self._added = added
         self._files = files
         self._transaction = transaction
+        self._commit = _FollowingCommit(writes, transaction, [(added.target, True)])
         self._large_add = LargeAdd(added.target, has_files=files.sums.file_count > 0)
         self._published_count = 0
 
@@ -214,17 +260,16 @@ class _SpooledPublisher:
     async def _write(self, part: SpooledPart) -> None:
         """Publish a part in one change. Apart from their DAGs, one of its pages is in memory at a time."""
         dags = await asyncio.to_thread(list, chain.from_iterable(map(self._files.dags_of, part.pages)))
-        contents = self._contents_of(part)
-        written = await self._transaction.commit_part(dags, contents, partial(self._write_pages, part))
+        written = await self._commit.run(dags, partial(self._contents_of, part), partial(self._write_pages, part))
         outcomes = []
         for outcome, file_count in written:
             outcomes.append(outcome)
             self._published_count += file_count
         await self._record(part, outcomes)
 
-    def _contents_of(self, part: SpooledPart) -> Iterator[tuple[str, Content]]:
+    def _contents_of(self, part: SpooledPart, targets: Sequence[AddTarget]) -> Iterator[tuple[str, Content]]:
         for page in part.pages:
-            yield from _contents_below(self._added.target.path, new_files(self._files.contents_of(page)))
+            yield from _contents_at(targets[0], new_files(self._files.contents_of(page)))
 
     def _write_pages(self, part: SpooledPart, batch: WriteBatch) -> list[tuple[AddOutcome, int]]:
         """Write the rows of a part. Return the outcome and the number of files for each page."""
@@ -233,7 +278,7 @@ class _SpooledPublisher:
             outcome = self._large_add.write(
                 batch, new_files(ingested), previous_adds.newcomers(ingested) if previous_adds else {}
             )
-            _set_folder_facts(batch, outcome.path, ingested)
+            _set_folder_facts(batch, outcome, ingested)
             written.append((outcome, sum(each.item.kind != DIRECTORY for each in ingested)))
         return written
 
@@ -261,12 +306,12 @@ def _inherit_attributes(batch: WriteBatch, added: Added, files: list[NewFile]) -
     if len(added.files) != 1 or (item := added.files[0].item).kind != FILE or item.mode is not None:
         return files
     batch.checks.check_name(added.target.path)
-    before = batch.table.shown_at(added.target.path)
+    before = batch.table.shown_at(follow_target(batch.table, added.target, is_folder=False).path)
     if before is None or before.content.kind is not Kind.FILE:
         return files
     return [replace(file, facts=facts_after(Write.OVERWRITE, file.facts, file.content.kind, before)) for file in files]
 
 
-def _set_folder_facts(batch: WriteBatch, top: str, files: Sequence[IngestedFile]) -> None:
+def _set_folder_facts(batch: WriteBatch, outcome: AddOutcome, files: Sequence[IngestedFile]) -> None:
     for item in (file.item for file in files if file.item.kind == DIRECTORY and file.item.mode is not None):
-        set_folder_facts(batch, f"{top}/{item.pool_path}".rstrip("/"), _with_xattrs(item))
+        set_folder_facts(batch, outcome.path_of(item.pool_path), _with_xattrs(item))

@@ -15,8 +15,10 @@ from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.query import by_path
 from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.renames.running_adds import follow_target
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.add_rules import AddTarget
+from ralnode.util.folders import is_within
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +29,7 @@ class Destination:
     policy: Policy = field(default_factory=Policy)
     requested_policy: PolicyChange = field(default_factory=dict)
     has_sync: bool = False
-    """Whether `sync` is in force at the path or anywhere below it."""
+    """Whether `sync` is in force at the path or anywhere below it. The target's moved folders count as below it."""
     quota_folders: tuple[str, ...] = ()
     """The paths whose quotas can refuse the write: those above the path, the path itself, and those below it."""
     has_copies_below: bool = False
@@ -48,6 +50,7 @@ class Destinations:
 
     async def resolve(self, target: AddTarget) -> Destination:
         """Return the destination of a write. Raise UsageError or RefusedError for settings that cannot be honoured."""
+        target = await self.follow(target)
         path, requested = target.path, target.requested_policy
         await self._prepare(path, requested)
 
@@ -66,9 +69,19 @@ class Destinations:
             nearby = {**policies.along(path), **below}
             quota_folders = [folder for folder, settings in nearby.items() if settings.get("quota_bytes")]
             has_copies_below = any("copies" in settings for folder, settings in below.items() if folder != path)
+            for folder in target.moved_folders.values():
+                inner = policies.within(folder).values()
+                has_sync |= policies.at(folder, policy.copies).sync or any(each.get("sync") for each in inner)
+                has_copies_below = True
             return Destination(path, policy, requested, has_sync, tuple(quota_folders), has_copies_below)
 
         return await self._namespace_db.read(read)
+
+    async def follow(self, target: AddTarget, *, is_folder: bool = True) -> AddTarget:
+        """Return a target after the moves that it follows."""
+        if target.mark is None:
+            return target
+        return await self._namespace_db.read(lambda txn: follow_target(txn.table, target, is_folder=is_folder))
 
     async def policies_of(self, paths: Sequence[str]) -> list[Policy]:
         """Return the policy that a file written to each of these paths would get."""
@@ -117,7 +130,7 @@ class Destinations:
             for path, content in files:
                 policy = policies.at(path, destination.policy.copies)
                 if content.root and (policy.sync or not only_sync):
-                    is_own = len(policy.set_at.get("copies", "")) > len(destination.path)
+                    is_own = not is_within(destination.path, policy.set_at.get("copies", ""))
                     copies = policy.copies if is_own else destination.policy.copies
                     found[content] = max(copies, destination.requested_policy.get("copies") or 0, found.get(content, 0))
             return found

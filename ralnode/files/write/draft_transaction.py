@@ -54,8 +54,7 @@ class DraftTransaction(WriteTransaction):
         """Read the policy again, for a file that may have been renamed while it is open. Raise the errors of
         `WritePath.resolve`.
         """
-        self.destination = self._request.destination = await self._writes.resolve(AddTarget(path))
-        self._claim.policy = self.destination.policy
+        await self.move_to(AddTarget(path))
 
     async def reserve(self, size_bytes: int, ahead_bytes: int, *, may_wait: bool) -> int | None:
         """Hold room for bytes that will be put later, as `ReservedRoom.reserve` describes."""

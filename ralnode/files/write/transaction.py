@@ -46,6 +46,7 @@ from ralnode.files.write.space_request import SpaceRequest
 from ralnode.files.write.spill import leaves_among
 from ralnode.files.write.spool import Record, Spool
 from ralnode.files.write.unfinished import UploadPart
+from ralnode.namespace.model.add_target import AddTarget
 from ralnode.namespace.model.rows import Content
 from ralnode.namespace.write.batch import WriteBatch
 
@@ -382,6 +383,23 @@ class WriteTransaction:
         self._writes.space.interrupted[self.destination.path] = interrupted
 
     # --- commit and abort ---------------------------------------------------------------------------------------------
+
+    async def move_to(self, target: AddTarget) -> None:
+        """Take the policy of another place, because the write's path has moved. Raise the errors of `WritePath.resolve`."""
+        self._set_destination(await self._writes.resolve(target))
+
+    def _set_destination(self, destination: Destination) -> None:
+        self.destination = self._request.destination = destination
+        self._claim.policy = destination.policy
+
+    async def confirm_at(self, target: AddTarget, files: Iterable[tuple[str, Content]]) -> None:
+        """Wait for the copies that `sync` demands of committed files, whose folder was moved during their commit."""
+        destinations = self._writes.destinations
+        self._set_destination(await destinations.resolve(target))
+        if self.destination.has_sync:
+            listed = await asyncio.to_thread(lambda: [*files])
+            synced = await destinations.copies_of(self.destination, listed, only_sync=True)
+            await self._writes.sync.confirm(target.path, synced, self.began_at)
 
     async def commit(self, dags: Dags, files: Iterable[tuple[str, Content]], change: Callable[[WriteBatch], T]) -> T:
         """Turn the blocks of `dags` into replicas and apply `change`, which writes the rows of `files`. The result is

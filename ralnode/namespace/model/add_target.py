@@ -49,6 +49,18 @@ class AddTarget:
     """Whether equal content that has arrived after `since_ms` may come from an earlier attempt of this upload."""
     needed_folder: str = ""
     """A folder that must still exist when the add is committed."""
+    user_id: str = ""
+    """The user who must have the right to write at the path when the add is committed."""
+    mark: int | None = None
+    """The mark at which `path` was meant, if the add follows later moves; see renames/running_adds.py."""
+    former_path: str = ""
+    """The path that was asked for, once the target has been followed. A move leaves the origin of a name behind."""
+    moved_folders: Mapping[str, str] = field(default_factory=dict)
+    """The present path of each inner folder that has been moved during the add, by its relative path."""
+
+    def path_of(self, relative: str) -> str:
+        """Return the path in the pool of an entry of the source. The source itself is ""."""
+        return _path_of(relative, self.path, self.moved_folders)
 
     def leaves_out(self, path: str) -> bool:
         """Tell whether a relative path is at or below one of `left_out`."""
@@ -72,3 +84,17 @@ class AddOutcome:
     """The new path of each older file that gave up its name, by its old path."""
     stored_as: Mapping[str, str] = field(default_factory=dict)
     """The path that each added file got because its own was taken, by the requested path."""
+    moved_folders: Mapping[str, str] = field(default_factory=dict)
+
+    def path_of(self, relative: str) -> str:
+        """Return the path in the pool of an entry of the source, apart from `stored_as`."""
+        return _path_of(relative, self.path, self.moved_folders)
+
+
+def _path_of(relative: str, top: str, moved_folders: Mapping[str, str]) -> str:
+    folder = relative if moved_folders else ""
+    while folder and folder not in moved_folders:
+        folder = folder.rpartition("/")[0]
+    if folder:
+        return moved_folders[folder] + relative.removeprefix(folder)
+    return f"{top}/{relative}" if relative else top

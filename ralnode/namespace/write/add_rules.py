@@ -15,6 +15,7 @@ from itertools import takewhile
 from typing import Final
 
 from ralnode.api import BadNameError, ChangedError, NodeInfo, OccupiedError, RefusedError, numbered_paths
+from ralnode.api.access import Grant
 from ralnode.namespace.model import folders
 from ralnode.namespace.model.add_target import AddOutcome as AddOutcome
 from ralnode.namespace.model.add_target import AddTarget as AddTarget
@@ -23,12 +24,14 @@ from ralnode.namespace.model.attributes import Write, facts_after
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import NEVER, Content, Dot, Kind, Row, decode_facts, entry_of, folders_above, split
 from ralnode.namespace.model.table import Table
+from ralnode.namespace.model.users import owner_allows, users_in
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.query.timeline import newest_steps, steps_after
+from ralnode.namespace.renames.running_adds import follow_folder, follow_target, has_gone
 from ralnode.namespace.write.add_wins import note_added
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.keep_both import free_path, has_content, move_aside
-from ralnode.util.folders import is_below, is_within, joined
+from ralnode.util.folders import is_below, is_within
 
 _NODE_ID_END: Final = " "
 
@@ -43,6 +46,12 @@ def origin_prefix(node: NodeInfo) -> str:
 def is_same_origin(one: str, other: str) -> bool:
     """Tell whether two origins are one path on one machine."""
     return bool(one) and _without_machine_name(one) == _without_machine_name(other)
+
+
+def is_added_again(names: ReadTransaction, target: AddTarget) -> bool:
+    """Tell whether an add goes to a top-level name that came from the same source."""
+    path = target.former_path or target.path
+    return "/" not in path and is_same_origin(names.origin(path), target.origin)
 
 
 def is_other_machine(origin: str, node: NodeInfo) -> bool:
@@ -74,10 +83,11 @@ def add(batch: WriteBatch, files: Sequence[NewFile], target: AddTarget) -> AddOu
     """Write the rows for these files at a target. Raises RefusedError if other files are in the way, and UsageError for
     invalid names.
     """
+    asked = target
+    target = follow_target(batch.table, asked, is_folder=not is_single_file(files))
+    if target.is_upload:
+        _check_upload(batch.table, target, asked.mark)
     batch.checks.check_name(target.path)
-    needed = target.needed_folder
-    if needed and not batch.table.exists(needed):
-        raise ChangedError(f"the folder {needed} has gone during the upload. Nothing was stored")
     if target.since_ms is not None:
         (file,) = files
         path = _path_of_earlier_attempt(batch.table, target.path, file.content, target.since_ms)
@@ -86,6 +96,22 @@ def add(batch: WriteBatch, files: Sequence[NewFile], target: AddTarget) -> AddOu
         if any(steps_after(batch.table, target.path, target.since_ms)):
             target = replace(target, keeps_both=True)
     return _Add(batch, files, target).run()
+
+
+def is_single_file(files: Sequence[NewFile]) -> bool:
+    """Tell whether an add puts one file at the target itself, instead of a folder."""
+    return len(files) == 1 and not files[0].path and files[0].content.kind is not Kind.FOLDER
+
+
+def _check_upload(table: Table, target: AddTarget, mark: int | None) -> None:
+    """Raise RefusedError if the uploader may not write at the present path, and ChangedError if its folder has gone."""
+    folder, needed = split(target.path)[0], target.needed_folder
+    if target.user_id and not owner_allows(users_in(table), target.user_id, Grant(write=(folder,))):
+        raise RefusedError("you may no longer write in this folder. Nothing was stored")
+    if mark is not None:
+        needed = folder if has_gone(table, folder, mark) else follow_folder(table, needed, mark)
+    if needed and not table.exists(needed):
+        raise ChangedError(f"the folder {needed} was moved, renamed or deleted during the upload. Nothing was stored")
 
 
 def _path_of_earlier_attempt(table: Table, path: str, content: Content, since_ms: int) -> str:
@@ -114,7 +140,7 @@ class _Add:
         self._target = target
         self._is_single = self._is_single_file()
         self._path = self._choose_path()
-        self._named = [(self._full_path(file), file) for file in files]
+        self._named = self._name_files()
         self._rows = self._read_existing_rows()
         self._before = {name: row for name, row in self._rows.items() if not folders.is_implied(row)}
         """The existing rows by shown path, minus those that an added file has been matched with."""
@@ -127,23 +153,30 @@ class _Add:
             self._stored_as[target.path] = self._path
 
     def _is_single_file(self) -> bool:
-        """Tell whether the add puts one file at the target itself, instead of a folder."""
-        files = self._files
-        return len(files) == 1 and not files[0].path and files[0].content.kind is not Kind.FOLDER
+        return is_single_file(self._files)
 
     def _choose_path(self) -> str:
         """Return the path at which the add is stored."""
         return self._free_path() if self._target.keeps_both else self._target.path
 
-    def _full_path(self, file: NewFile) -> str:
-        return joined(self._path, file.path) if file.path else self._path
+    def _name_files(self) -> _Named:
+        """Give each file its full path. Raise ChangedError if a moved folder has led two files to one path."""
+        target = replace(self._target, path=self._path)
+        named = [(target.path_of(file.path), file) for file in self._files]
+        if target.moved_folders and len(dict(named)) < len(named):
+            raise ChangedError(
+                f"a folder in {self._path} was given the name of another that you add. Nothing was changed. Add it again"
+            )
+        return named
 
     def _read_existing_rows(self) -> dict[str, Row]:
-        """Return the rows at and below the add's path, by shown path."""
-        rows = dict(self._batch.shown_below(self._path))
-        top = self._table.shown_at(self._path)
-        if top is not None:
-            rows[self._path] = top
+        """Return the rows at and below the add's path and its moved folders, by shown path."""
+        rows: dict[str, Row] = {}
+        for path in (self._path, *self._target.moved_folders.values()):
+            rows.update(self._batch.shown_below(path))
+            top = self._table.shown_at(path)
+            if top is not None:
+                rows[path] = top
         return rows
 
     def run(self) -> AddOutcome:
@@ -154,7 +187,7 @@ class _Add:
         self._clear_other_kind()
         old_origin = ReadTransaction(self._table).origin(path)
         keeps_origin = bool(self._before and old_origin) and not target.replaces
-        if self._table.exists(path):
+        if self._table.exists(path) or target.moved_folders:
             self._update()
         elif self._files:
             self._create()
@@ -167,7 +200,7 @@ class _Add:
             folder_rows = {self._rows[name].id for name in self._wanted_folders() & self._rows.keys()}
             note_added(batch, path, self._unchanged | folder_rows)
         numbers = counts["new"], counts["changed"], counts["same"], counts["missing"], counts["removed"]
-        return AddOutcome(path, *numbers, self._moved_aside, self._stored_as)
+        return AddOutcome(path, *numbers, self._moved_aside, self._stored_as, target.moved_folders)
 
     def _free_path(self) -> str:
         """Return the first numbered path that can take the add.
@@ -309,6 +342,8 @@ class _Add:
         """Count the files that the source does not have. Delete them if it is mirrored."""
         start = len(self._path) + 1
         spared = {name for name in self._rows if self._target.leaves_out(name[start:])}
+        if self._target.moved_folders:
+            spared.update(name for name in self._rows if not is_within(name, self._path))
         left = [
             name for name, row in self._before.items() if row.content.kind is not Kind.FOLDER and name not in spared
         ]
@@ -362,6 +397,8 @@ def _check_known(batch: WriteBatch, named: _Named) -> None:
 
 def _check(batch: WriteBatch, target: AddTarget, before: dict[str, bytes], named: _Named) -> None:
     """Raise RefusedError if the add would replace other files. `before` has the existing roots by path."""
+    if is_added_again(ReadTransaction(batch.table), target):
+        return
     if "/" in target.path:  # within a folder, each file must be new or unchanged
         other = next((name for name, file in named if before.get(name, file.content.root) != file.content.root), "")
         if other:
@@ -371,7 +408,7 @@ def _check(batch: WriteBatch, target: AddTarget, before: dict[str, bytes], named
         return
     origin = ReadTransaction(batch.table).origin(target.path)
     is_same = len(named) == len(before) and all(before.get(name) == file.content.root for name, file in named)
-    if is_same or is_same_origin(origin, target.origin):
+    if is_same:
         return
     whence = f"was added from {origin.partition(_NODE_ID_END)[2]}" if origin else "is there already"
     raise OccupiedError(

@@ -3,7 +3,7 @@ handles the files that the source lacks.
 
 Each part follows the rules of `add_rules.add`, but reads only the rows of its own files. Missing files are removed only
 after all parts are written, so an interrupted add loses nothing, and repeating it completes it. One change may write
-several parts.
+several parts. The target may be moved between two changes, so each change follows it anew.
 """
 
 from __future__ import annotations
@@ -23,16 +23,19 @@ from ralnode.namespace.model.add_target import AddOutcome, AddTarget
 from ralnode.namespace.model.rows import Kind, Row, entry_of, folders_above, split
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
+from ralnode.namespace.renames.heard_moves import mark_now
+from ralnode.namespace.renames.running_adds import follow_target
 from ralnode.namespace.write.add_rules import (
     NewFile,
     _Add,
     _check,
     _check_known,
     _empty_mirror_error,
-    is_same_origin,
+    is_added_again,
 )
 from ralnode.namespace.write.add_wins import note_added
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.util.folders import joined
 
 _PAGE_ENTRIES: Final = 2000
 _ANY_BETWEEN: Final = (
@@ -51,14 +54,19 @@ class LargeAdd:
     def __init__(self, target: AddTarget, *, has_files: bool) -> None:
         self.part_count = 0
         """The number of parts written so far."""
-        self._target, self._requested_path, self._has_files = target, target.path, has_files
+        self._asked = target
+        self._target = target
+        """The target as the latest change has found it."""
+        self._has_files = has_files
         self._was_there = False
         self._unchecked_count = 0
         self._counts = Counter[str]()
         self._moved_aside: dict[str, str] = {}
         self._stored_as: dict[str, str] = {}
         self._wanted = array("q")
-        """The hashes of the added paths. A collision merely keeps a file that could have been removed."""
+        """The hashes of the added paths. A collision merely keeps a file that could have been removed. The paths
+        here and in the fields below are relative to the target.
+        """
         self._kept: set[str] = set()
         """The new paths of files that were moved aside, which must not count as missing."""
         self._spared_folders: set[str] = set()
@@ -71,13 +79,14 @@ class LargeAdd:
     def outcome(self) -> AddOutcome:
         counts = self._counts
         numbers = counts["new"], counts["changed"], counts["same"], counts["missing"], counts["removed"]
-        return AddOutcome(self._target.path, *numbers, self._moved_aside, self._stored_as)
+        target = self._target
+        return AddOutcome(target.path, *numbers, self._moved_aside, self._stored_as, target.moved_folders)
 
     def needs_check(self, names: ReadTransaction) -> bool:
         """Tell whether existing files could cause a part to be refused. Raises RefusedError if an empty source would be
         mirrored.
         """
-        target = self._target
+        target = self._target = follow_target(names.table, self._asked)
         if not _has_rows(names.table, target.path):
             return False
         if target.mirrors and not self._has_files:
@@ -89,7 +98,7 @@ class LargeAdd:
 
     def check(self, batch: WriteBatch, files: Sequence[NewFile], *, is_last: bool) -> None:
         """Raise RefusedError if a part would replace what it must not. Changes nothing."""
-        self._restore_on_rollback(batch)
+        self._enter(batch)
         self._unchecked_count -= len(files)
         part = _Part(batch, files, self._target)
         if self._may_be_refused(ReadTransaction(batch.table)):
@@ -101,7 +110,7 @@ class LargeAdd:
         """Write the rows of the next part, and return that part's outcome. Raises the same errors as
         `add_rules.add`.
         """
-        self._restore_on_rollback(batch)
+        self._enter(batch)
         is_first, names = not self.part_count, ReadTransaction(batch.table)
         if is_first:
             self._begin(batch)
@@ -113,13 +122,15 @@ class LargeAdd:
         sets_origin = is_first and "/" not in target.path
         if sets_origin and not (self._was_there and names.origin(target.path)):
             batch.settings.set_origin(target.path, target.origin)
-        self._note(part, outcome)
+        self._note(files, part, outcome)
         return outcome
 
     def settle(self, batch: WriteBatch) -> bool:
         """Count or delete the next batch of existing files that the source lacks. Return whether all are done."""
-        self._restore_on_rollback(batch)
+        self._enter(batch)
         target, left_count = self._target, _PAGE_ENTRIES
+        for moved in map(self._relative, target.moved_folders.values()):
+            self._spared_folders.update((*folders_above(moved), moved))
         while self._to_visit and left_count > 0:
             left_count -= 1 + self._visit(batch, *self._to_visit.pop())
         if not self._to_visit and target.replaces and "/" not in target.path:
@@ -129,63 +140,76 @@ class LargeAdd:
     def end_parts(self) -> None:
         """Sort the hashes of the added paths for `settle`. This blocks the calling thread."""
         np.frombuffer(self._wanted, np.int64).sort()
-        self._to_visit = [(self._target.path, "")] if self._was_there else []
+        self._to_visit = [("", "")] if self._was_there else []
 
-    def _restore_on_rollback(self, batch: WriteBatch) -> None:
-        """Have a rollback restore the present progress, so that the change can run again.
+    def _enter(self, batch: WriteBatch) -> None:
+        """Follow the target, and have a rollback restore the present progress, so that the change can run again.
 
         The collections of paths stay as they are. They may be large, and a second run adds the same paths.
         """
-        progress = (self.part_count, self._unchecked_count, self._target, self._counts.copy(), self._to_visit.copy())
+        progress = (self.part_count, self._unchecked_count, self._asked, self._counts.copy(), self._to_visit.copy())
 
         def restore() -> None:
-            self.part_count, self._unchecked_count, self._target, self._counts, self._to_visit = progress
+            self.part_count, self._unchecked_count, self._asked, self._counts, self._to_visit = progress
 
         batch.table.undo_log.add(restore)
+        self._target = follow_target(batch.table, self._asked)
+
+    def _relative(self, path: str) -> str:
+        return path.removeprefix(f"{self._target.path}/")
 
     def _may_be_refused(self, names: ReadTransaction) -> bool:
         target = self._target
-        is_again = "/" not in target.path and is_same_origin(names.origin(target.path), target.origin)
-        return not (target.replaces or target.keeps_both or is_again)
+        return not (target.replaces or target.keeps_both or is_added_again(names, target))
 
     def _begin(self, batch: WriteBatch) -> None:
         target, table = self._target, batch.table
         batch.checks.check_name(target.path)
         if target.keeps_both:
             path = next(each for each in numbered_paths(target.path) if table.kind_at(each) in (None, Kind.FOLDER))
-            target = self._target = replace(target, path=path)
-            self._stored_as = {} if path == self._requested_path else {self._requested_path: path}
+            self._stored_as = {} if path == target.path else {target.path: path}
+            if self._stored_as:
+                mark = None if self._asked.mark is None else mark_now(table)
+                self._asked = replace(self._asked, path=path, mark=mark)
+                target = self._target = follow_target(table, self._asked)
         if not ("/" in target.path or target.requested_policy or batch.policies.along(target.path)):
             batch.checks.claim(entry_of(target.path), target.copies, target.priority)
         if not table.exists(target.path):
             batch.checks.check_free(target.path, Kind.FOLDER, None)
         self._was_there = _has_rows(table, target.path)
 
-    def _note(self, part: _Part, outcome: AddOutcome) -> None:
+    def _note(self, files: Sequence[NewFile], part: _Part, outcome: AddOutcome) -> None:
         self.part_count += 1
         self._counts.update(part.counts)
         self._moved_aside.update(outcome.moved_aside)
         self._stored_as.update(outcome.stored_as)
         if self._was_there:
-            self._wanted.extend(map(hash, (*part.paths, *outcome.stored_as.values())))
-            self._kept.update(outcome.moved_aside.values())
+            paths = {file.path for file in files}
+            parents = {split(path)[0] for path in paths}
+            paths.update(parents, *map(folders_above, parents), map(self._relative, outcome.stored_as.values()))
+            self._wanted.extend(map(hash, paths))
+            self._kept.update(map(self._relative, outcome.moved_aside.values()))
 
     def _visit(self, batch: WriteBatch, folder: str, after: str | None) -> int:
         """Settle the next page of a folder, or the folder itself. Return the number of entries."""
         target = self._target
+        path = joined(target.path, folder) if folder else target.path
         if after is None:
-            if target.mirrors and folder not in self._spared_folders and batch.table.exists(folder):
-                batch.delete(folder)
+            if target.mirrors and folder not in self._spared_folders and batch.table.exists(path):
+                batch.delete(path)
             return 0
-        page = ReadTransaction(batch.table).page(folder, after, _PAGE_ENTRIES)
+        page = ReadTransaction(batch.table).page(path, after, _PAGE_ENTRIES)
         if len(page) == _PAGE_ENTRIES:
             self._to_visit.append((folder, _position(page[-1])))
-        for entry in (each for each in page if _position(each) != after and each.path not in self._kept):
-            is_wanted = self._is_wanted(entry.path)
-            if target.leaves_out(entry.path[len(target.path) + 1 :]):
-                self._spared_folders.update(folders_above(entry.path))
+        for entry in page:
+            relative = self._relative(entry.path)
+            if _position(entry) == after or relative in self._kept:
+                continue
+            is_wanted = self._is_wanted(relative)
+            if target.leaves_out(relative):
+                self._spared_folders.update(folders_above(relative))
             elif entry.row is None or entry.row.content.kind is Kind.FOLDER:
-                self._to_visit += [(entry.path, "")] if is_wanted else [(entry.path, None), (entry.path, "")]
+                self._to_visit += [(relative, "")] if is_wanted else [(relative, None), (relative, "")]
             elif not is_wanted:
                 self._counts.update(missing=1, removed=int(target.mirrors))
                 if target.mirrors:
@@ -202,8 +226,6 @@ class _Part(_Add):
 
     _UNRELATED_FILES_MIN = 1  # the others may be in other parts; in doubt both are kept
 
-    paths: set[str]
-    """The paths of the part's files and folders."""
     _folders: set[str]
     _unused: set[str]
     """The paths of files that certainly have no row yet, and so need no query of their own."""
@@ -221,13 +243,13 @@ class _Part(_Add):
     def _read_existing_rows(self) -> dict[str, Row]:
         """Return only the rows at the part's own paths.
 
-        The constructor calls this method, which also sets `paths`, `_folders` and `_unused`.
+        The constructor calls this method, which also sets `_folders` and `_unused`.
         """
         self._folders = self._wanted_folders()
-        self.paths = self._folders.union(name for name, _ in self._named)
-        self._unused = _unused_among(self._table, self.paths - self._folders)
+        paths = self._folders.union(name for name, _ in self._named)
+        self._unused = _unused_among(self._table, paths - self._folders)
         rows = {}
-        for path in self.paths - self._unused:
+        for path in paths - self._unused:
             row = self._table.shown_at(path)
             if row is not None:
                 rows[path] = row
@@ -263,7 +285,10 @@ class _Part(_Add):
         if self._target.is_explicit and self._unchanged:
             folder_rows = {self._rows[name].id for name in self._folders & self._rows.keys()}
             note_added(self._batch, f"{self._path}\0{number}", self._unchanged | folder_rows)
-        return AddOutcome(self._path, moved_aside=self._moved_aside, stored_as=self._stored_as)
+        moved_folders = self._target.moved_folders
+        return AddOutcome(
+            self._path, moved_aside=self._moved_aside, stored_as=self._stored_as, moved_folders=moved_folders
+        )
 
     def _is_new(self, name: str) -> bool:
         return name in self._unused or (name not in self._rows and not self._table.has_below(name))
