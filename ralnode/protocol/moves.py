@@ -25,13 +25,20 @@ class PreviewMoveParams:
 @dataclass(frozen=True, slots=True)
 class RenamedPathParams:
     path: str
-    begun_ms: int = 0
-    """The time at which the caller saw the path, or 0. A later rename counts even if the name is in use again."""
+    mark: int | None = None
+    """The mark of an earlier answer, at which the caller meant the path. Without it, nothing is followed."""
+    base: str = ""
+    """A second path, which is followed at the same moment."""
 
 
 @dataclass(frozen=True, slots=True)
 class RenamedPath:
     path: str
+    base: str
+    mark: int
+    """The mark at which these are the paths. It means something only to the machine that answers."""
+    has_gone: bool = False
+    """Whether a write at `path` would create a folder again that has gone since the caller's mark."""
 
 
 @dataclass(frozen=True, slots=True)

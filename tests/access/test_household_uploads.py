@@ -1,7 +1,6 @@
 """Several people upload to a real node at once, with the requests that the page's script sends and repeats."""
 
 import asyncio
-import re
 from contextlib import AsyncExitStack
 
 import pytest
@@ -134,17 +133,6 @@ async def test_an_upload_learns_nothing_about_a_folder_that_it_may_not_read(hous
             assert ((await upload.ask()).status, (await upload.send()).status) == (403, 403)
 
 
-async def test_an_upload_is_told_the_new_name_of_its_folder(house, ann):
-    admin = await house.add_user("parent", admin=True)
-    async with Upload(ann).stalled() as finish, Upload(admin).stalled() as finish_as_admin:
-        await house.run("mv", old="family", new="home", with_rights=True)
-        assert "201 Created" not in await finish() + await finish_as_admin()
-    for client in (ann, admin):
-        assert (await Upload(client).ask()).json["renamed_to"] == "home"
-    assert not await house.tree.is_folder("family")
-    assert (await Upload(await house.add_user("bob", write=["own"])).ask()).status == 403
-
-
 async def test_a_stored_file_that_cannot_be_read_is_asked_for_again(house, ann, monkeypatch):
     async def fail(_node, _reference):
         raise UnavailableError("its only machine is off")
@@ -153,16 +141,3 @@ async def test_a_stored_file_that_cannot_be_read_is_asked_for_again(house, ann, 
     assert (await upload.ask()).json["is_there"]
     monkeypatch.setattr(type(house.node.api), "open", fail)
     assert not (await upload.ask()).json["is_there"]
-
-
-async def test_only_a_page_from_before_a_rename_follows_it_once_the_old_name_is_in_use_again(house):
-    async def upload_from_a_new_page():
-        return Upload(admin, shown_ms=re.search(r'data-shown-ms="(\d+)"', (await admin.get("/files/family")).text)[1])
-
-    admin = await house.add_user("parent", admin=True)
-    await house.put("family/first.txt")
-    earlier = await upload_from_a_new_page()
-    await house.run("mv", old="family", new="home", with_rights=True)
-    await house.put("family/straggler.txt")
-    assert (await earlier.ask()).json["renamed_to"] == "home"
-    assert "renamed_to" not in (await (await upload_from_a_new_page()).ask()).json

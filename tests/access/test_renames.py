@@ -232,12 +232,16 @@ async def test_a_user_is_told_who_can_read_the_history_but_cannot_erase_it(famil
     assert (await confirm(other, question)).status == 303
 
 
-async def test_a_path_is_traced_through_renames_until_its_name_is_used_again(family):
+async def test_a_path_is_traced_through_the_renames_since_a_mark(family):
+    async def traced(node, path, mark):
+        return (await node.command("renamed_path", {"path": path, "mark": mark}))["path"]
+
+    mark = (await family.run("renamed_path", path=""))["mark"]
     for old, new in (("family", "home"), ("home/kids", "home/teens"), ("home", "Household")):
         await family.run("mv", old=old, new=new, with_rights=True)
-    assert await family.run("renamed_path", path="family/kids/new") == {"path": "Household/teens/new"}
-    kid = ConfinedNode(family.node.api, family.node.users.named("kid").grant, "kid", "", lambda: False)
-    for path, found in (("family/kids/new", "Household/teens/new"), ("family/new", "family/new")):
-        assert await kid.command("renamed_path", {"path": path}) == {"path": found}
     await family.put("family/private")
-    assert await family.run("renamed_path", path="family/kids/new") == {"path": "family/kids/new"}
+    assert await traced(family.node.api, "family/kids/new", mark) == "Household/teens/new"
+    assert await traced(family.node.api, "family/kids/new", None) == "family/kids/new"
+    kid = ConfinedNode(family.node.api, family.node.users.named("kid").grant, "kid", "", lambda: False)
+    assert await traced(kid, "family/kids/new", mark) == "Household/teens/new"
+    assert await traced(kid, "family/new", mark) == "family/new"

@@ -1,6 +1,7 @@
 """Uploads in Chromium finish although connections stall, answers are lost and machines go silent."""
 
 import random
+import re
 import select
 import socket
 import socketserver
@@ -157,6 +158,41 @@ def test_uploads_follow_an_admins_rename_of_their_folder(person, cluster, tmp_pa
     page.click(".uploads a:text('Our #1 home')")
     wait_for_entries(page, 40)
     assert "family" not in [entry["name"] for entry in cluster.status()["entries"]]
+
+
+def drop_folder_and_interrupt(page, tmp_path, action):
+    """Upload a folder of 20 files, and run an action once some of them have arrived."""
+    photos(tmp_path / "trip", 20, 1000)
+    puts = []
+
+    def act_before_the_tenth_file(route):
+        if route.request.method == "PUT":
+            puts.append(route.request.url)
+            if len(puts) == 10:
+                action()
+        route.continue_()
+
+    page.route(lambda url: "/actions/upload" in url, act_before_the_tenth_file)
+    page.set_input_files("#add-folder", tmp_path / "trip")
+
+
+def test_a_dropped_folder_that_is_renamed_stays_whole(person, cluster, tmp_path):
+    page, move = person("ann"), {"old": "ann/trip", "new": "ann/Rome"}
+    drop_folder_and_interrupt(page, tmp_path, lambda: cluster.first.client.command("mv", move))
+    page.locator(".uploads .done", has_text="20 added").wait_for()
+    page.get_by_text("The folder ann/trip was renamed").wait_for()
+    wait_for_entries(page, 1)
+    page.click(".uploads a:text('ann/Rome')")
+    wait_for_entries(page, 20)
+
+
+@pytest.mark.parametrize("now", [False, True])
+def test_a_dropped_folder_that_is_deleted_stops_its_upload(person, cluster, tmp_path, now):
+    page, removal = person("ann"), {"path": "ann/trip", "now": now}
+    drop_folder_and_interrupt(page, tmp_path, lambda: cluster.first.client.command("rm", removal))
+    page.get_by_text(re.compile(r"\d+ added, 1\d failed")).wait_for()
+    assert "The folder ann/trip was moved, renamed or deleted" in page.inner_text(".uploads")
+    assert not cluster.first.client.command("list", {"path": "ann"})["entries"]
 
 
 def test_five_people_upload_200_photos_each(person, tmp_path):

@@ -69,7 +69,9 @@ class ConfinedNode:
             return await self._preview_moves(params)
         if name == "renamed_path" and node is None:
             found = await self._node.command(name, params)
-            return found if self._grant.may_read(found["path"]) else {"path": params["path"]}
+            if all(self._grant.may_read(path) for path in (found["path"], found["base"]) if path):
+                return found
+            return {"path": params["path"], "base": params.get("base", ""), "mark": found["mark"], "has_gone": False}
         if name == "watched_originals" and node is None:
             paths = [await self.tree.check_writable(path) for path in params["paths"]]
             found = await self._node.command(name, {**params, "paths": paths})

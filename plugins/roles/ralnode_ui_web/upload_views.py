@@ -8,10 +8,8 @@ The script repeats an upload until it gets an answer, perhaps from another machi
     id          a random name for the file's upload; see `upload_attempts.py`. Its bytes resume only under the same id
     since_ms    the value from the first answer of the GET; see `NodeApi.add`. The script leaves it out of a GET as long
                 as no attempt can have been stored
-    base        the folder that the page shows, which an upload never creates again once it is gone
-    shown_ms    the time at which `base` had that name
 
-If an admin has renamed `base`, the GET answers only `renamed_to` and a new `shown_ms`, and the script continues there.
+`upload_folders.py` describes further parameters. If the upload's folder has been moved, an answer names it as `moved_to`.
 
 Each answer names the node's process in the header `Ralnode-Instance`. A new value means a restart or a change of
 machine. The script then repeats the GET for its latest uploads, and adds their receipts from the answers to the PUTs:
@@ -35,7 +33,6 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from ralnode.api import (
-    ChangedError,
     Content,
     Item,
     NodeApi,
@@ -52,7 +49,6 @@ from ralnode.internal.entrances.repeated_uploads import ReadsLatestVersions
 from ralnode.serving.http_refusals import log_refusal
 from ralnode.util.filenames import FORBIDDEN_IN_NAMES, escape_typed, is_equivalent
 from ralnode.util.quantities import format_size
-from ralnode.util.wall_clock import wall_ms
 from ralnode_ui_web.bounds import DRAIN_BYTES_MAX, DRAIN_SECONDS_MAX, UPLOAD_QUEUE_SECONDS, UPLOAD_STALL_SECONDS
 from ralnode_ui_web.hashing import digest
 from ralnode_ui_web.multipart import MultipartReader, boundary_of
@@ -69,6 +65,7 @@ from ralnode_ui_web.replies import (
     wants_json,
 )
 from ralnode_ui_web.upload_attempts import Attempt, Attempts
+from ralnode_ui_web.upload_folders import UploadFolder, locate, needed_folder
 from ralnode_ui_web.upload_receipts import Receipt, Receipts, is_needed_again
 from ralnode_ui_web.upload_slots import UploadSlots
 from ralnode_ui_web.visitors import Visitor
@@ -78,7 +75,6 @@ _REFUSAL_SECONDS: Final = 120.0
 """A browser whose upload was cut off asks for the reason within this time."""
 _BOTH: Final = "Another file is called {}, so this one is kept as {}."
 _CHANGED: Final = "{} was changed or moved during the upload, so this one is kept as {}."
-_GONE: Final = "the folder {} was moved, renamed or deleted. Nothing was stored"
 _BUSY: Final = ErrorReply(
     503, "other uploads are running; try again", {"Retry-After": "1"}, "UnavailableError", UnavailableError.exit_code
 )
@@ -142,18 +138,19 @@ class UploadViews(Views):
         if query.get("watch") == "yes":
             return as_json({"state": self._attempts.state_of(person, upload_id)})
         async with self._attempts.begin(person, upload_id):
-            if (base := _base(request)) and (renamed := await _renamed_path(request, base)) != base:
-                return as_json({"renamed_to": renamed, "shown_ms": wall_ms()})
-            content = _content(query, person)
+            asked = _content(query, person)
+            folder = await _locate(request, asked)
+            content = asked._replace(folder=folder.path)
             if _since_ms(request) is None:
                 self._receipts.note_unstored(content.origin)
             receipt = self._receipts.get(content.origin) or await _presented_receipt(request, content)
             if receipt is not None and not await is_needed_again(self._node, receipt):
                 return as_json({"offset": content.size_bytes, "refusal": "", "is_there": True, **asdict(receipt)})
-            await _needed_folder(request)
+            await needed_folder(request, folder)
             since_ms = await _last_change_ms(request, content)
             progress = await self._progress(request, content) if content.size_bytes >= _CHECKED_BYTES_MIN else {}
-            return as_json({**progress, "since_ms": since_ms})
+            place = {"base": folder.base, "begun_ms": folder.mark, **_moved_to(asked.folder, folder.path)}
+            return as_json({**progress, "since_ms": since_ms, **place})
 
     async def _progress(self, request: Request, content: Content) -> Mapping[str, Any]:
         offset = await node_of(request).resume_offset(content)
@@ -262,15 +259,17 @@ class UploadViews(Views):
             return None
 
     async def _add(
-        self, request: Request, attempt: Attempt, content: Content, pieces: AsyncIterator[bytes]
+        self, request: Request, attempt: Attempt, asked: Content, pieces: AsyncIterator[bytes]
     ) -> Mapping[str, Any]:
         ticket = self._slots.enter(attempt.person)
         try:
             await _await_slot(attempt, ticket.admitted)
+            folder = await _locate(request, asked)
+            content = asked._replace(folder=folder.path)
             _check_allowed(request.state.who, content, await self._stat_or_none(request, _path(content)))
             if request.state.who.only_adds:  # another file may take the name during the upload
                 content = content._replace(keeps_both=True)
-            conditions = await _conditions(request)
+            conditions = await _conditions(request, folder)
             if "since_ms" in conditions:
                 conditions["may_be_repeat"] = self._receipts.may_be_stored(content.origin)
             added = await node_of(request).add(content, pieces, **conditions)
@@ -281,6 +280,7 @@ class UploadViews(Views):
         )
         name = _base_name(added["name"])
         note = _BOTH if content.keeps_both else _CHANGED
+        added = {**added, **_moved_to(asked.folder, added["name"].rpartition("/")[0])}
         return {**added, "note": "" if is_equivalent(name, content.name) else note.format(content.name, name)}
 
 
@@ -299,16 +299,14 @@ async def _await_slot(attempt: Attempt, admitted: asyncio.Event) -> None:
     attempt.state = "running"
 
 
-def _base(request: Request) -> str:
-    base = escape_typed(request.query_params.get("base", "").strip("/"))
-    if base and request.state.who.only_adds:
-        raise ForbiddenError("a key that only adds cannot use base. Nothing was stored")
-    return base
+async def _locate(request: Request, content: Content) -> UploadFolder:
+    query = request.query_params
+    shown_ms, begun_ms = (_number(query, name, None) if query.get(name) else None for name in ("shown_ms", "begun_ms"))
+    return await locate(request, content.folder, escape_typed(query.get("base", "").strip("/")), shown_ms, begun_ms)
 
 
-async def _renamed_path(request: Request, path: str) -> str:
-    params = {"path": path, "begun_ms": _number(request.query_params, "shown_ms", 0)}
-    return str((await node_of(request).command("renamed_path", params))["path"])
+def _moved_to(asked: str, present: str) -> dict[str, str]:
+    return {} if is_equivalent(asked, present) else {"moved_to": present}
 
 
 def _since_ms(request: Request) -> int | None:
@@ -319,27 +317,16 @@ def _since_ms(request: Request) -> int | None:
     return _number(request.query_params, "since_ms", None)
 
 
-async def _conditions(request: Request) -> dict[str, Any]:
+async def _conditions(request: Request, folder: UploadFolder) -> dict[str, Any]:
     """Return the keywords of `FollowsUploads.add` that the request asks for."""
-    conditions = {"since_ms": _since_ms(request), "needed_folder": await _needed_folder(request)}
+    user = request.state.who.user
+    conditions = {
+        "since_ms": _since_ms(request),
+        "needed_folder": await needed_folder(request, folder),
+        "mark": folder.mark,
+        "user_id": user.id if user else None,
+    }
     return {name: value for name, value in conditions.items() if value is not None}
-
-
-async def _needed_folder(request: Request) -> str | None:
-    """Return the stored path of the folder that the page shows, if the upload depends on it. Raises RefusedError if
-    that folder is gone.
-    """
-    base, tree = _base(request), node_of(request).tree
-    if not base:
-        return None
-    if not request.state.who.grant.may_read(base):
-        raise ForbiddenError(f"you no longer have access to the folder {base}. Nothing was stored")
-    with suppress(NotFoundError):
-        return (await tree.stat(await tree.resolve(base))).path
-    # A user's own folder is shown as empty after an admin has deleted it, and the next upload creates it.
-    if base in request.state.who.grant.write and await _renamed_path(request, base) == base:
-        return None
-    raise ChangedError(_GONE.format(base))
 
 
 async def _last_change_ms(request: Request, content: Content) -> int:

@@ -19,9 +19,10 @@ from ralnode.files.tree.node_tree import check_rename
 from ralnode.namespace.model.rows import check_path
 from ralnode.namespace.model.shared_links import SharedLink
 from ralnode.namespace.query.queries import ReadTransaction
-from ralnode.namespace.renames.heard_moves import follow
+from ralnode.namespace.renames.heard_moves import mark_now
 from ralnode.namespace.renames.links import ending_links, move_with_links
 from ralnode.namespace.renames.rights import Followers, MoveEffect, effect_of, grantees_in
+from ralnode.namespace.renames.running_adds import follow_folder, has_gone
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.protocol.moves import MovePreview, PreviewMoveParams, RenamedPath, RenamedPathParams
 from ralnode.protocol.parameters import MoveParams
@@ -73,12 +74,20 @@ async def preview_move(node: ControlAccess, params: PreviewMoveParams) -> MovePr
 
 @command("renamed_path", from_page=True, needs_names=True)
 async def renamed_path(node: ControlAccess, params: RenamedPathParams) -> RenamedPath:
-    """Return what a path is called after the moves of folders since a time."""
+    """Return what a path is called after the moves of folders since a mark; see renames/running_adds.py."""
     try:
-        path = params.path and check_path(params.path)
+        path, base = (each and check_path(each) for each in (params.path, params.base))
     except ValueError as error:
         raise BadNameError(f"{params.path[:200]!r} cannot be a name: {error}") from None
-    return RenamedPath(await node.namespace.read(lambda txn: follow(txn.table, path, params.begun_ms)))
+
+    def read(txn: ReadTransaction) -> RenamedPath:
+        table, now = txn.table, mark_now(txn.table)
+        if params.mark is None:
+            return RenamedPath(path, base, now)
+        present = follow_folder(table, path, params.mark)
+        return RenamedPath(present, follow_folder(table, base, params.mark), now, has_gone(table, present, params.mark))
+
+    return await node.namespace.read(read)
 
 
 async def _resolve(node: ControlAccess, old: str, new: str, *, into_folder: bool) -> tuple[str, str]:

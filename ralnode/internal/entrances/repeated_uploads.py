@@ -9,7 +9,7 @@ from ralnode.api import Content, FileVersion, Root
 
 
 class FollowsUploads(Protocol):
-    """What a node offers to the page beyond `NodeApi`. No method checks a grant."""
+    """What a node offers to the page beyond `NodeApi`. Only `add` checks a right."""
 
     async def add(
         self,
@@ -19,11 +19,16 @@ class FollowsUploads(Protocol):
         since_ms: int | None = None,
         needed_folder: str = "",
         may_be_repeat: bool = True,
+        mark: int | None = None,
+        user_id: str = "",
     ) -> Mapping[str, Any]:
         """Add a streamed file, as `NodeApi.add` does.
 
         Set `may_be_repeat` to False if no earlier attempt can have been stored. Equal content that has arrived after
         `since_ms` is then somebody else's save, and this upload still gets a version of its own.
+
+        With a `mark` from the command `renamed_path`, the upload follows the later moves of its folders, and raises
+        ChangedError if one of them has gone. The user with `user_id` must have the right to write where it lands.
         """
         ...
 

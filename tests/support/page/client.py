@@ -205,10 +205,12 @@ class RecordingNode(ScriptedNode):
     @property
     def changing_calls(self) -> list[Call]:
         calls = (t for t in self.calls if t.params not in ({}, {"action": "progress"}))
-        return [t for t in calls if t.name not in ("preview", "preview_mv", "renamed_path", "plan", "plan_why", "list")]
+        return [t for t in calls if t.name not in ("preview", "preview_mv", "plan", "plan_why", "list")]
 
     async def command(self, name: str, params: Mapping[str, Any], node: str | None = None) -> Mapping[str, Any]:
         if name in ("metrics", "usage_history", "planners", "holdings", "space", "latest_files", "jobs.list"):
+            return await super().command(name, params, node)
+        if name == "renamed_path":
             return await super().command(name, params, node)
         if name in ("left_out", "watched_originals"):
             raise NotFoundError(f"there is no command {name!r}")  # as a node of 636bb0d answers
@@ -238,8 +240,6 @@ class RecordingNode(ScriptedNode):
                 if not params["into_folder"]:
                     await self.tree.move(params["old"], params["new"], Condition(is_absent=True))
                 return {**params, "warning": "", "notes": []}
-            case "renamed_path":
-                return params
             case "rm":
                 return {"path": params["path"], "keep_seconds": [0 if params.get("now") else 86_400]}
             case "token":
@@ -289,7 +289,7 @@ class RecordingNode(ScriptedNode):
         assert self.now is not None
         self.now = replace(self.now, events=(*self.now.events[-999:], EventLine(1, level, text)))
 
-    async def add(self, content: Content, pieces: AsyncIterator[bytes]) -> Mapping[str, Any]:
+    async def add(self, content: Content, pieces: AsyncIterator[bytes], **_conditions: Any) -> Mapping[str, Any]:
         if content.size_bytes > self.room_bytes:
             raise StorageFullError(f"cannot add {content.name}: it does not fit. Nothing was stored")
         data = b"".join([piece async for piece in pieces])

@@ -170,6 +170,8 @@ class ScriptedNode:
             return self.holdings(node)
         if name == "space":
             return self.space()
+        if name == "renamed_path":
+            return {"base": "", **params, "mark": 1}
         if name in UNSCRIPTED_QUESTIONS:
             raise NotFoundError(f"there is no command {name!r}")
         raise AssertionError(name)

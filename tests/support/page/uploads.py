@@ -14,6 +14,11 @@ class Upload:
         self.client, self.data = client, data
         self.query = {"id": name, "name": name, "size": len(data), "mtime_ms": 5, "folder": base, "base": base, **more}
 
+    def sibling(self, name, **more):
+        """Return another upload of the same drop."""
+        place = {key: self.query[key] for key in ("folder", "base", "begun_ms")}
+        return Upload(self.client, name, **place | more)
+
     @property
     def url(self):
         return f"/actions/upload?{urlencode(self.query)}"
@@ -22,6 +27,9 @@ class Upload:
         answer = await self.client.get(self.url, Accept=JSON)
         if "since_ms" in answer.json:
             self.query.setdefault("since_ms", answer.json["since_ms"])
+        if answer.json.get("begun_ms") is not None and "begun_ms" not in self.query:
+            folder = answer.json.get("moved_to", self.query["folder"])
+            self.query |= {"folder": folder, "base": answer.json["base"], "begun_ms": answer.json["begun_ms"]}
         return answer
 
     async def send(self):

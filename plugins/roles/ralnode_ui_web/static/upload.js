@@ -20,8 +20,9 @@
   const total = { round: 0, files: 0, done: 0, renamed: 0, bytes: 0, sent: 0, lost: 0, startedAt: 0 }; // `round` grows at each reset
   const measured = new Set(); // the uploads that are part of `total.bytes`; `total.lost` has what they sent in vain
   let busy = 0;
-  // The folder that is shown, or null if it takes no uploads. Each upload keeps the place at which it was chosen.
-  // `here` is the path that was shown. `base` is its present path, which an admin may change, as of the node's time `shownMs`.
+  // The folder that is shown, or null if it takes no uploads. The uploads of one choice share a copy of it as their `place`.
+  // `here` is the path that was shown, and `base` is its name at the node's `mark`; see upload_folders.py.
+  // `filled` has the folders in which the choice has stored a file, and `notes` the lines about its moved folders.
   let shownPlace = null;
   let instance = ""; // identifies the node's process that answered last
 
@@ -101,7 +102,8 @@
     upload.state = make("span", checks.has(upload) ? "checking" : size(upload.file.size));
     upload.bar = bar(upload.file.size, "progress of " + upload.file.name);
     const name = make("span", pathOf(upload), "name");
-    name.append(make("small", `to ${upload.place.base || "All files"}`));
+    upload.label = make("small", `to ${upload.place.base || "All files"}`);
+    name.append(upload.label);
     upload.line.append(name, upload.state, upload.bar);
     summary.after(upload.line);
   };
@@ -196,13 +198,20 @@
     return { request, answer };
   };
 
+  const sentPath = ({ here, base }, path) => base + path.slice(here.length);
+
+  // Lists the folders that an upload needs below the one that was shown, the deepest first.
+  const foldersOf = ({ folder, place }) => folder.split("/").map((_, at, names) => names.slice(0, at + 1).join("/"))
+    .filter((each) => each.length > place.here.length).reverse();
+
   // Sends a request without a time limit, since a slot or a disk may take long. A machine that was switched off never closes the
   // connection, so the request is abandoned once the machine at this address no longer confirms it.
   const ask = async (upload, method, offset = 0) => {
-    const { id, file, replace, since } = upload;
-    const folder = upload.base + upload.folder.slice(upload.place.here.length);
+    const { id, file, replace, since, place } = upload;
+    const folder = sentPath(place, upload.folder);
+    const base = sentPath(place, foldersOf(upload).find((each) => place.filled.has(each)) ?? place.here);
     const mtime_ms = Math.max(0, file.lastModified);
-    const query = { id, name: file.name, size: file.size, mtime_ms, folder, base: upload.base, shown_ms: upload.shownMs, replace, offset };
+    const query = { id, name: file.name, size: file.size, mtime_ms, folder, base, ...place.mark, replace, offset };
     if (method === "PUT" || upload.mayBeStored) query.since_ms = since;
     if (method === "GET") Object.assign(query, upload.receipt);
     const body = method === "PUT" ? file.slice(offset) : null;
@@ -229,26 +238,32 @@
     return { ...await answer, wasQueued, isPartial, wasAbandoned: misses >= missesMax };
   };
 
-  const followRename = (place, { renamed_to: path, shown_ms }) => {
-    Object.assign(place, { base: path, shownMs: shown_ms });
-    const href = tray.dataset.filesUrl + path.split("/").map(encodeURIComponent).join("/");
-    const text = make("span", `The folder ${place.here} was renamed. Your files go to `);
-    text.append(Object.assign(make("a", path), { href }), ".");
-    place.renameNote ??= make("li", "");
-    place.renameNote.replaceChildren(text);
-    list.append(place.renameNote);
-    if (place === shownPlace) document.getElementById("list")?.classList.add("renamed-away");
+  // Says where the files of a moved folder go. That folder is what remains of both paths without their common end.
+  const showMove = ({ place, folder, label }, { moved_to: movedTo }) => {
+    if (!movedTo) return;
+    label.textContent = `to ${movedTo}`;
+    const [before, after] = [folder.split("/"), movedTo.split("/")];
+    while (before.length > 1 && after.length > 1 && before.at(-1) === after.at(-1)) {
+      before.pop();
+      after.pop();
+    }
+    const old = before.join("/");
+    const href = tray.dataset.filesUrl + after.map(encodeURIComponent).join("/");
+    const text = make("span", `The folder ${old} was renamed. Your files go to `);
+    text.append(Object.assign(make("a", after.join("/")), { href }), ".");
+    if (!place.notes.has(old)) place.notes.set(old, list.appendChild(make("li", "")));
+    place.notes.get(old).replaceChildren(text);
+    if (`${shownPlace?.here}/`.startsWith(`${old}/`)) document.getElementById("list")?.classList.add("renamed-away");
   };
 
   // Asks where to continue, and sends the rest.
   const attempt = async (upload) => {
-    Object.assign(upload, { base: upload.place.base, shownMs: upload.place.shownMs });
+    const { place } = upload;
     const found = await ask(upload, "GET");
     if (!found.isOk) return { ...found, isUnreachable: !found.error && [0, 502, 503, 504].includes(found.status) };
-    if (found.renamed_to) {
-      followRename(upload.place, found);
-      return attempt(upload);
-    }
+    const isFirst = "begun_ms" in found && !("begun_ms" in place.mark);
+    if (isFirst) Object.assign(place, { base: found.base, mark: { begun_ms: found.begun_ms } });
+    showMove(upload, found);
     upload.since ??= found.since_ms ?? 0;
     if (found.is_there) return found;
     countAsUnfinished(upload);
@@ -258,6 +273,8 @@
     const answer = await ask(upload, "PUT", offset);
     upload.distrustsCheckpoint = offset > 0 && Boolean(answer.error) && !answer.mayRetry && [400, 500].includes(answer.status);
     upload.mayBeStored ||= answer.isOk || !answer.isPartial;
+    if (answer.isOk) for (const each of foldersOf(upload)) place.filled.add(each);
+    showMove(upload, answer);
     return answer;
   };
 
@@ -287,7 +304,7 @@
         showPause(upload, NO_CONNECTION);
       } else if (!(answer.wasQueued && [0, 503].includes(status))) {
         const isTemporary = answer.mayRetry || upload.distrustsCheckpoint || [0, 408, 429, 500, 502, 503, 504].includes(status);
-        const mayBeRename = (status === 403 || answer.class === "ChangedError") && !refusals++; // the next attempt will tell
+        const mayBeRename = status === 403 && !refusals++; // the rights may have moved just now
         if (!(isTemporary || mayBeRename) || ++upload.setbacks === SETBACKS_MAX) return { problem: reasonOf(answer) };
         showPause(upload, `${sentence(reasonOf(answer))} Trying again.`);
       }
@@ -423,14 +440,17 @@
     }
     if (!busy) {
       Object.assign(total, { round: total.round + 1, files: failures.size, done: 0, renamed: 0 });
-      list.replaceChildren(...[choice.place.renameNote].filter(Boolean), ...[...failures].map((upload) => upload.line));
+      list.replaceChildren(...[...failures].map((upload) => upload.line));
     }
     append(found, choice);
   };
 
   // --- choosing files ---
 
-  const currentChoice = () => ({ place: shownPlace, replace: document.querySelector("#add [name=replace]:checked") ? "yes" : "" });
+  const currentChoice = () => ({
+    place: { ...shownPlace, filled: new Set(), notes: new Map() },
+    replace: document.querySelector("#add [name=replace]:checked") ? "yes" : "",
+  });
   const within = (path) => [shownPlace.here, ...path.split("/").slice(0, -1)].filter(Boolean).join("/");
   const chosen = (files) => add([...files].map((file) => ({ file, folder: within(file.webkitRelativePath || "") })), currentChoice());
 
@@ -469,7 +489,7 @@
   const adoptForm = () => {
     const form = document.getElementById("add");
     const here = form?.elements.folder.value;
-    shownPlace = form && { here, base: here, shownMs: form.dataset.shownMs };
+    shownPlace = form && { here, base: here, mark: { shown_ms: form.dataset.shownMs } };
     if (!form) return;
     const input = Object.assign(form.querySelector("input[type=file]"), { multiple: true, required: false });
     const folders = Object.assign(input.cloneNode(), { id: "add-folder", webkitdirectory: true });
