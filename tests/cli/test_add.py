@@ -4,6 +4,7 @@ import json
 import mmap
 import os
 import shutil
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -15,6 +16,7 @@ from ralnode.cli.client import NodeClient
 from ralnode.cli.commands import add as add_command
 from ralnode.cli.fd_passing import FdSender
 from ralnode.cli.main import main
+from ralnode.cli.upload import Sender
 from ralnode.localfs import file_identity
 from ralnode.protocol.frames import Tag, TransferEntry
 
@@ -139,8 +141,9 @@ def test_move_from_a_card_keeps_a_file_that_has_changed_under_the_same_stamp(lab
     await_copies = add_command.await_copies
 
     def disturbed(*arguments):
-        await_copies(*arguments)
+        path = await_copies(*arguments)
         write_unnoticed(card / "edited", "two")
+        return path
 
     monkeypatch.setattr(add_command, "await_copies", disturbed)
     answer = lab.run("add", card, "--copies", "1", "--move", code=74)
@@ -365,9 +368,10 @@ def test_move_removes_only_what_is_stored_and_unchanged(lab, node, monkeypatch):
     await_copies = add_command.await_copies
 
     def disturbed(*arguments):
-        await_copies(*arguments)
+        path = await_copies(*arguments)
         lab.write({"edited": "E", "late": "l"})
         node.cli.ok("rm", f"{lab.folder.name}/removed")
+        return path
 
     monkeypatch.setattr(add_command, "await_copies", disturbed)
     assert lab.add("--move", "--exclude", "*.o", code=74)["originals_removed_count"] == 4
@@ -417,8 +421,9 @@ def test_move_keeps_an_original_whose_extended_attributes_are_not_stored(lab, mo
     await_copies = add_command.await_copies
 
     def disturbed(*arguments):
-        await_copies(*arguments)
+        path = await_copies(*arguments)
         os.setxattr(lab.folder / "tagged later", "user.note", b"x")
+        return path
 
     monkeypatch.setattr(add_command, "await_copies", disturbed)
     answer = lab.add("--move", code=74)
@@ -478,3 +483,34 @@ def test_editing_every_file_in_place_or_saving_the_only_one_makes_versions(lab):
     (lab.folder / "new").replace(lab.folder / "alone/3")
     assert lab.add()["changed_count"] == 3
     assert lab.stored() == {"1": "d", "2": "e", "alone/3": "f"}
+
+
+def rename_before(monkeypatch, owner, name, old, new, is_due=lambda *_arguments: True):
+    """Rename a folder of the pool just before the first call of a method for which `is_due` holds."""
+    method, moves = getattr(owner, name), [{"old": old, "new": new}]
+    client = NodeClient([Path(os.environ["RALNODE_SOCKET"])])
+
+    def rename_first(*arguments, **options):
+        if moves and is_due(*arguments):
+            client.command("mv", moves.pop())
+        return method(*arguments, **options)
+
+    monkeypatch.setattr(owner, name, rename_first)
+
+
+@pytest.mark.parametrize("step", ["second path", "copies", "removal"])
+def test_a_move_of_several_paths_follows_a_rename_of_their_folder(lab, monkeypatch, step):
+    top = lab.folder.name
+    lab.write({"a": "a", "b": "b"})
+    owner, name, is_due = {
+        "second path": (Sender, "__init__", lambda _self, _ctx, path, _params: path.name == "b"),
+        "copies": (NodeClient, "ask", lambda _self, _kind, name, *_more: name == "copies"),
+        "removal": (Sender, "stored_roots", lambda *_arguments: True),
+    }[step]
+    rename_before(monkeypatch, owner, name, f"{top}/old", f"{top}/new", is_due)
+    monkeypatch.setattr(add_command, "show_added", lambda _ctx, answer, _format: paths.append(answer.path))
+    paths = []
+    lab.run("add", lab.folder / "a", lab.folder / "b", "--to", f"{top}/old", "--copies", "1", "--move")
+    assert lab.stored() == {"new/a": "a", "new/b": "b"}
+    assert paths[-1] == f"{top}/new/b"
+    assert not list(lab.folder.iterdir())

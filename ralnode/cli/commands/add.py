@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import time
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any, Final
@@ -122,7 +123,14 @@ def command(
         return
     paths = select_paths(exclude or (), paths)
     excludes = Excludes.of(exclude or (), obeys_files=not no_ralignore)
+    given |= _mark_params(client)  # every path follows the moves from now on
     _LocalAdd(ctx, given, excludes, hidden=hidden, link=link, wait=wait, move=move).run(paths)
+
+
+def _mark_params(client: NodeClient) -> dict[str, int]:
+    """Return the parameter with which later requests follow the moves of folders from now on, if the node offers it."""
+    answer = client.command("renamed_path", {"path": ""})
+    return {"mark": answer["mark"]} if "mark" in answer else {}
 
 
 def _refuse_together(these: dict[str, object], those: dict[str, object]) -> None:
@@ -190,7 +198,7 @@ class _LocalAdd:
     def _remove_originals(self, sender: Sender, answer: AddedAnswer) -> AddedAnswer:
         """Wait for all copies, then remove the local files of `--move` and note the outcome in the answer."""
         try:
-            await_copies(self.ctx, node_client(self.ctx), answer, self.params.get("copies"), self.move)
+            path = await_copies(self.ctx, node_client(self.ctx), answer, self.params.get("copies"), self.move)
         except UnavailableError as error:
             raise UnavailableError(f"no original of {answer.path} was removed: {error}") from error
         movable = sender.stored
@@ -205,7 +213,7 @@ class _LocalAdd:
         for each in originals.kept:
             typer.echo(clean(f"not removed: {each.path or answer.path} ({each.reason})"), err=True)
         return dataclasses.replace(
-            answer, originals_removed_count=originals.removed_count, originals_kept=tuple(originals.kept)
+            answer, path=path, originals_removed_count=originals.removed_count, originals_kept=tuple(originals.kept)
         )
 
     def _check_complete(self, answers: Sequence[AddedAnswer]) -> None:
@@ -241,25 +249,32 @@ def await_copies(
     added: AddedAnswer,
     requested_copies: int | None = None,
     is_move: bool = False,
-) -> None:
+) -> str:
     """Wait until the nodes confirm the copies that were asked for, and the copies that each file's policy requires.
-    Raise UnavailableError if there are too few machines or too little space for all of them.
+    Raise UnavailableError if there are too few machines or too little space for all of them. Return the path, which may
+    have been moved meanwhile.
 
     A move that asks for no number of copies is content with one copy in a pool that has one storing member.
     """
     total_bytes = left_bytes = stuck = 0
+    path, mark_params = added.path, _mark_params(client)
     with Meter(ctx, f"copying {added.path}", None) as meter:
         while True:
-            try:
-                found = client.ask(CopiesAnswer, "copies", {"path": added.path})
-            except NotFoundError:
-                raise NotFoundError(f"{added.path} was removed while it was copied") from None
+            found = None
+            with suppress(NotFoundError):
+                found = client.ask(CopiesAnswer, "copies", {"path": path})
+            present = client.command("renamed_path", {"path": added.path, **mark_params})["path"]
+            if present != path:  # the answer may be about another folder
+                path = present
+                continue
+            if found is None:
+                raise NotFoundError(f"{path} was removed while it was copied")
             if is_move and requested_copies is None and found.has_only_copy:
-                return
+                return path
             least = requested_copies or 0
             if found.is_complete and found.copies >= least:
-                return
-            status, top = client.ask(api.ClusterStatus, "status"), added.path.partition("/")[0]
+                return path
+            status, top = client.ask(api.ClusterStatus, "status"), path.partition("/")[0]
             health = next((entry.health for entry in status.entries if entry.name == top), None)
             wanted = max(least, found.wanted_copies)
             is_lost = health is api.Health.UNAVAILABLE and not found.copies
@@ -274,10 +289,10 @@ def await_copies(
                 from ralnode.status.text import full_text  # most adds never load the status's classes
 
                 raise UnavailableError(
-                    f"{added.path} was added, but not all of its {wanted} copies can be made now. {full_text(status)}"
+                    f"{path} was added, but not all of its {wanted} copies can be made now. {full_text(status)}"
                 )
             total_bytes = max(total_bytes, status.deficit_bytes)
-            what = f"copying {added.path}" if status.deficit_bytes else status.sentence
+            what = f"copying {path}" if status.deficit_bytes else status.sentence
             meter.at(total_bytes - status.deficit_bytes, total_bytes, what)
             time.sleep(_POLL_SECONDS)
 
@@ -326,6 +341,8 @@ def _changes(answer: AddedAnswer) -> Iterator[str]:
             yield "kept both: " + text.format(clean(each.path), clean(each.new_path))
         if len(renamed) > _EXAMPLES_MAX:
             yield f"and {len(renamed) - _EXAMPLES_MAX:,} more like these"
+    for each in answer.moved_folders:
+        yield f"{clean(each.path)} was moved meanwhile, and is now {clean(each.new_path)}"
     if answer.originals_removed_count:
         yield f"{count(answer.originals_removed_count, 'original')} removed"
     if answer.changed_count or (answer.new_count and answer.same_count):

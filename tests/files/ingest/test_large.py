@@ -9,15 +9,22 @@ from pathlib import Path
 
 import pytest
 from pools.home_nodes import Home, whole
+from waits import until
 
-from ralnode.api import Held, LocalError, OccupiedError, RefusedError, StorageFullError
+from ralnode.api import ChangedError, Held, LocalError, OccupiedError, RefusedError, StorageFullError
 from ralnode.cli.client import NodeClient
 from ralnode.cli.upload_frames import count_upload, pack
 from ralnode.control.app import control_app
 from ralnode.control.server import serve_control
+from ralnode.control.uploads import AddQuery, resolve_options
 from ralnode.core.process.logs import logger
 from ralnode.dag.build import make_leaf
 from ralnode.dag.profile import Profile
+from ralnode.files.ingest import AddOptions, UploadFile
+from ralnode.files.ingest.previous_adds import PreviousAdds
+from ralnode.files.write.sound_copies import SoundCopies
+from ralnode.files.write.sync import SyncCommitter
+from ralnode.files.write.transaction import WriteTransaction
 from ralnode.internal.posix_facts import attributes_of
 from ralnode.localfs.excludes import Excludes
 from ralnode.localfs.walk import Selection
@@ -61,8 +68,8 @@ class Lab:
             query |= {"entry_count": found.entry_count if in_parts else 0, **params}
             return list(self._client.upload("/v1/add", query, body))[-1]["result"]
 
-        answer = await asyncio.to_thread(send)
-        return [answer[what] for what in COUNTS]
+        self.answer = await asyncio.to_thread(send)
+        return [self.answer[what] for what in COUNTS]
 
     async def rows(self, name):
         rows = await self.node.writes.namespace_db.read(lambda names: list(names.everything(name)))
@@ -311,3 +318,159 @@ async def test_an_add_whose_names_exceed_a_quota_says_how_many_files_stay_and_wh
     assert f" {format_size(used.used_bytes)} of 8.0 kB are used" in str(raised.value)
     assert str(raised.value).endswith(f". {len(await lab.texts('inner/x'))} of 25 files were added before that")
     assert "Nothing was" not in str(raised.value)
+
+
+def move_before(monkeypatch, lab, owner, name, number, *moves):
+    """Make some moves just before a call of a method. The first call has the number 0."""
+    method, calls = getattr(owner, name), []
+
+    async def move_first(*arguments):
+        calls.append(None)
+        for old, new in moves if len(calls) == number + 1 else ():
+            await lab.node.api.tree.rename(old, new)
+        return await method(*arguments)
+
+    monkeypatch.setattr(owner, name, move_first)
+
+
+def moved(files, old, new):
+    return {new + path.removeprefix(old) if path.startswith(f"{old}/") else path: text for path, text in files.items()}
+
+
+@pytest.mark.parametrize(("in_parts", "number"), [(False, 0), (True, 0), (True, 2)])
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("up", "down"),
+        ("up/top", "up/new"),
+        ("up/top/b/c", "up/top/z/c"),
+        ("up/top/b", "up/top/z"),
+        ("up/top/b", "up/b"),
+    ],
+)
+async def test_a_mirror_follows_a_move_and_removes_only_what_the_source_lacks(
+    lab, monkeypatch, in_parts, number, old, new
+):
+    lab.write({"a/gone": "gone"})
+    await lab.add("top", to="up")
+    (lab.top / "a/gone").unlink()
+    changes = {"a/0": "edited", "b/c/d/4": "edited too", "b/c/new": "new"}
+    lab.write(changes)
+    move_before(monkeypatch, lab, WriteTransaction, "commit_part", number, (old, new))
+    assert (await lab.add("top", to="up", in_parts=in_parts, mirror=True, replace=True))[:6] == [16, 1, 2, 13, 1, 1]
+    wanted = moved({f"up/top/{path}": text for path, text in (FILES | changes).items()}, old, new)
+    found = {f"{top}/{path}": text for top in ("up", "down") for path, text in (await lab.texts(top)).items()}
+    assert found == wanted
+    inner = [{"path": old.removeprefix("up/top/"), "new_path": new}] if old.startswith("up/top/") else []
+    assert (lab.answer["path"], lab.answer["moved_folders"]) == (
+        {"up": "down/top", "up/top": new}.get(old, "up/top"),
+        inner,
+    )
+
+
+@pytest.mark.parametrize("old", ["top", "top/b"])
+async def test_a_mirror_removes_nothing_that_is_moved_after_its_last_part(lab, monkeypatch, old):
+    await lab.add("top")
+    change, database = type(lab.node.writes.namespace_db).change, lab.node.writes.namespace_db
+    moves = [(old, f"{old}2")]
+
+    async def move_before_settling(self, work, *arguments, **options):
+        if getattr(work, "__name__", "") == "settle" and moves:
+            await lab.node.api.tree.rename(*moves.pop())
+        return await change(self, work, *arguments, **options)
+
+    monkeypatch.setattr(type(database), "change", move_before_settling)
+    assert (await lab.add("top", mirror=True))[4:6] == [0, 0]
+    assert not moves and len(await lab.texts(lab.answer["path"])) == len(FILES)
+
+
+async def test_a_new_folder_that_is_renamed_twice_while_it_fills_stays_whole(lab, monkeypatch):
+    move_before(monkeypatch, lab, WriteTransaction, "commit_part", 1, ("top", "new"), ("new/a", "new/z"))
+    await lab.add("top")
+    assert (await lab.texts("new"), await lab.texts("top")) == (moved(FILES, "a", "z"), {})
+
+
+@pytest.mark.parametrize("new", ["new", "in/new"])
+@pytest.mark.parametrize(("in_parts", "number"), [(False, 0), (True, 1)])
+async def test_an_add_from_the_same_source_updates_its_moved_folder(lab, monkeypatch, in_parts, number, new):
+    await lab.add("top")
+    lab.write({"b/c/d/4": "edited"})
+    move_before(monkeypatch, lab, WriteTransaction, "commit_part", number, ("top", new))
+    await lab.add("top", in_parts=in_parts)
+    assert (await lab.texts(new))["b/c/d/4"] == "edited"
+
+
+async def test_an_add_is_refused_if_a_move_leads_two_files_to_one_path(lab, monkeypatch):
+    await lab.add("top")
+    lab.write({"z/0": "another file"})
+    move_before(monkeypatch, lab, WriteTransaction, "commit_part", 0, ("top/a", "top/z"))
+    with pytest.raises(ChangedError, match="was given the name of another"):
+        await lab.add("top", in_parts=False)
+
+
+@pytest.mark.parametrize("old", ["top", "top/a"])
+async def test_an_add_obeys_the_quota_of_the_new_place(lab, monkeypatch, old):
+    await lab.add("top")
+    await lab.node.api.tree.make_folder("small")
+    await lab.node.api.tree.set_policy("small", {"quota_bytes": 50_000})
+    lab.write({"a/large": "".join(map(str, range(20_000)))})
+    move_before(monkeypatch, lab, WriteTransaction, "commit_part", 0, (old, "small/moved"))
+    with pytest.raises(StorageFullError, match="quota of small"):
+        await lab.add("top", in_parts=False, chunk_size=65536, replace=True)
+
+
+@pytest.mark.parametrize("old", ["top", "top/a"])
+@pytest.mark.parametrize(("step", "proof"), [("finish_storing", "is_sound_here"), ("commit_part", "confirm")])
+async def test_an_add_waits_for_the_copies_that_the_new_place_demands(lab, monkeypatch, old, step, proof):
+    await lab.add("top", copies=1)
+    await lab.node.api.tree.make_folder("safe")
+    await lab.node.api.tree.set_policy("safe", {"sync": True, "copies": 1})
+    lab.write({"a/new": "new"})
+    method, sizes = getattr(SyncCommitter, proof), set()
+
+    async def note(self, first, wanted, *arguments, **options):
+        sizes.update(content.size_bytes for content in wanted)
+        return await method(self, first, wanted, *arguments, **options)
+
+    monkeypatch.setattr(SyncCommitter, proof, note)
+    move_before(monkeypatch, lab, WriteTransaction, step, 0, (old, "safe/moved"))
+    await lab.add("top", in_parts=False)
+    assert len("new") in sizes
+
+
+@pytest.mark.parametrize("old", ["top", "top/a"])
+async def test_an_original_needs_the_copies_of_the_place_that_its_file_has_reached(lab, monkeypatch, old):
+    async def note(_self, wanted, _since):
+        asked.extend(wanted.values())
+        return set()
+
+    async def contents(_self, items):
+        return [(await lab.rows("safe"))[f"moved{'/a' if old == 'top' else ''}/0"][0]] * len(items)
+
+    tree, asked = lab.node.api.tree, []
+    for folder, copies in (("up", 1), ("safe", 3)):
+        await tree.make_folder(folder)
+        await tree.set_policy(folder, {"copies": copies})
+    mark = (await lab.node.api.command("renamed_path", {"path": ""}))["mark"]
+    await lab.add("top", to="up")
+    await tree.rename(f"up/{old}", "safe/moved")
+    monkeypatch.setattr(SoundCopies, "await_sound", note)
+    monkeypatch.setattr(PreviousAdds, "contents", contents)
+    options = AddOptions("top", to="up", origin=str(lab.top), is_explicit=True, mark=mark)
+    assert await lab.node.ingest.release([UploadFile("", 80, 0, "a/0")], options) == [None]
+    assert asked == [3]
+
+
+async def test_an_add_follows_a_rename_on_another_machine(start_pool, tmp_path):
+    async def has(node, path):
+        return await node.api.tree.is_folder(path)
+
+    nas, desk = await start_pool("nas", "desk")
+    (tmp_path / "new").write_text("new")
+    await nas.api.tree.make_folder("up")
+    await until(lambda: has(desk, "up"))
+    options = await resolve_options(nas, AddQuery(name="new", to="up"))
+    added = await nas.ingest.add_path(tmp_path / "new", options)
+    await desk.api.tree.rename("up", "down")
+    await until(lambda: has(nas, "down"))
+    assert (await nas.publish(added)).path == "down/new"
