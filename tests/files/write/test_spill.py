@@ -4,10 +4,11 @@ import asyncio
 import os
 
 import pytest
-from pools.home_nodes import Home, know_each_other
+from pools.home_nodes import Home, know_each_other, whole
 from waits import until
 
 from ralnode.api.limits import MIB
+from ralnode.control.uploads import AddQuery, resolve_options
 from ralnode.dag.build import make_leaf
 from ralnode.dag.profile import V1_2025
 from ralnode.namespace.write.add_rules import AddTarget
@@ -78,3 +79,15 @@ async def test_groups_that_reserve_at_once_leave_room_to_publish_their_part(smal
     async with asyncio.timeout(180), await small_node.writes.begin(AddTarget("film")) as transaction:
         await transaction.put(random_blocks(20))
     assert small_node.engine.content_set.parts()
+
+
+async def test_an_add_that_has_spilled_follows_a_rename(small_node, tmp_path):
+    data = os.urandom(24 * MIB)
+    (tmp_path / "film").write_bytes(data)
+    await small_node.api.tree.make_folder("old")
+    options = await resolve_options(small_node, AddQuery(name="film", to="old"))
+    added = await small_node.ingest.add_path(tmp_path / "film", options)
+    assert added.transaction.is_spilling
+    await small_node.api.tree.rename("old", "new")
+    assert (await small_node.publish(added)).path == "new/film"
+    assert await whole(small_node, "new/film") == data
