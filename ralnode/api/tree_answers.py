@@ -158,7 +158,7 @@ class RemovedAnswer:
     removed_unix_ms: int = 0
     """The pool's time of a removal. The path as it was a millisecond earlier is exactly what was removed."""
     snapshot_notes: tuple[str, ...] = ()
-    """The sentences of `remains` that are about snapshots. A later erase does not outdate them."""
+    """The sentences of `remains` that are about snapshots and other files. A later erase does not outdate them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -223,6 +223,8 @@ class VersionLine:
     """Whether it stays beyond its expiry until a later version has its copies."""
     is_mode_change: bool = False
     """Whether it differs from the previous version in its permissions and not in its content."""
+    present_path: str = ""
+    """The path that also opens this version because its folder has been renamed since; otherwise empty."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -232,7 +234,7 @@ class LogAnswer:
     path: str
     """The file or folder that was asked about, without `@TIME`."""
     versions: tuple[VersionLine, ...]
-    """The changes at or below the path, newest first. A deletion has a line of its own."""
+    """The changes at or below the path and under its earlier names, newest first. A deletion has a line of its own."""
     until_unix_ms: int = 0
     """The time given as `PATH@TIME`, after which changes are left out; 0 if none was given."""
 

@@ -35,7 +35,7 @@ from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.model.attributes import mode_of
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import Kind, Row, decode_facts, decode_mtime, folders_above, split
-from ralnode.namespace.query.moments import Past
+from ralnode.namespace.query.moments import read_state
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.service.path_resolver import dag_path, resolve_in_dag, resolve_path
@@ -90,7 +90,7 @@ class Reader:
 
     async def open(self, reference: str, *, is_admin: bool = False) -> Reading:
         """Open `NAME`, `NAME/path`, `NAME@TIME`, `CID` or `CID/path`. An existing path of that exact spelling takes
-        precedence. Only an admin gets by its CID what only snapshots hold.
+        precedence. Only an admin gets by its CID what only snapshots hold, or by its present name what a file had under another.
 
         Raise NotFoundError if nothing matches, UsageError for a malformed time, and UnavailableError if a block on the
         way cannot be fetched.
@@ -98,7 +98,7 @@ class Reader:
         path = reference.strip("/") if reference != "/" else ""
         found = await self._named(await self.resolve(path))
         if found is None and "@" in path:
-            found = await self._past(path)
+            found = await self._past(path, is_admin=is_admin)
         return found or await self._by_cid(reference, is_admin=is_admin)
 
     async def resolve(self, path: str, *, with_trash: bool = False) -> str:
@@ -137,7 +137,7 @@ class Reader:
         time_ms = parse_time(when, self._clock().unix_ms)
         return await self.resolve(path.rstrip("/"), with_trash=True), time_ms
 
-    async def _past(self, reference: str) -> Reading:
+    async def _past(self, reference: str, *, is_admin: bool) -> Reading:
         """Open a reference with a time, such as `photos@yesterday` or `photos/a.jpg@2026-12-01`."""
         path, time_ms = await self.split_time(reference)
         if path.startswith(HIDDEN):
@@ -145,7 +145,8 @@ class Reader:
         now_ms = self._clock().unix_ms
 
         def read(txn: ReadTransaction) -> tuple[Sequence[Row], PastState]:
-            return txn.at(path, time_ms), Past(txn.table, path, now_ms).describe(time_ms, limit=None)
+            source = txn.earlier_path(path, time_ms) if is_admin else ""
+            return read_state(txn, path, time_ms, now_ms, source)
 
         return await self.open_past(*await self._namespace_db.read(read))
 

@@ -132,7 +132,7 @@ def test_a_moved_link_is_renamed_and_not_deleted(pool: Tables) -> None:
         node.change(lambda batch, name=name, facts=facts: batch.put(f"d/{name}", Content(Kind.LINK), facts))
     node.move("d", "e")
     assert looks.deleted("", 10) == [] and looks.deleted_last("d") == []
-    assert [(each.what, each.other) for each in looks.history("e/kept", 10)] == [("renamed", "d/kept")]
+    assert [(each.what, each.other) for each in looks.history("e/kept", 10)] == [("renamed", "d/kept"), ("added", "")]
     assert [(each.what, each.other) for each in looks.history("d/kept", 10)] == [("renamed", "e/kept"), ("added", "")]
     node.delete("e/removed")
     assert [each.path for each in looks.deleted("", 10)] == ["e/removed"]

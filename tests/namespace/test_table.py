@@ -75,7 +75,7 @@ class Machine:
 
     def kept(self, path: str) -> list[str]:
         """All versions, the newest first."""
-        rows = sorted(self.names.txn.versions_below(path), key=lambda row: row.born, reverse=True)
+        rows = sorted(self.names.txn.versions_at(path), key=lambda row: row.born, reverse=True)
         return [text_of(row.content.root) for row in rows]
 
     def add(self, place: AddTarget, **files: str) -> AddOutcome:

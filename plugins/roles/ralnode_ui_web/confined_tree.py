@@ -212,11 +212,12 @@ class ConfinedTree:
     @_redacting
     async def history(self, path: str, limit: int = 1000) -> LogAnswer:
         found = await self._tree.history(await self.check_reference(path), limit)
-        versions = (
-            replace(each, other=each.other if self._may_read(each.other) else "")  # it was moved in or out
-            for each in found.versions
-            if self._may_read(each.path)
-        )
+        versions = []
+        for line in found.versions:
+            path = next(filter(self._may_read, (line.path, line.present_path or line.path)), None)
+            if path is not None:
+                other = line.other if self._may_read(line.other) else ""  # it was moved in or out
+                versions.append(replace(line, path=path, other=other, present_path=""))
         return replace(found, versions=tuple(versions))
 
     @_redacting
@@ -286,11 +287,16 @@ class ConfinedTree:
         return await self._tree.remove(await self.check_writable(path))
 
     @_redacting
-    async def restore(self, path: str, *, trash_later: bool = False, partial: bool = False) -> BroughtBackAnswer:
+    async def restore(
+        self, path: str, *, trash_later: bool = False, partial: bool = False, source: str = "", deleted_ms: int = 0
+    ) -> BroughtBackAnswer:
         path = self.grant.respell(path.strip("/"))
         folder, _, time = path.rpartition("@")
         if not self.grant.may_write_in(path) and self.grant.respell(folder) in self.grant.write:
             path = f"{folder}/@{time}"  # see `check_reference`
         checked = await self.check_readable(path) if path in self.grant.write else await self.check_writable(path)
         checked = await self._check_spelling_in_trash(checked)
-        return await self._tree.restore(checked, trash_later=trash_later, partial=partial)
+        source = source and await self.check_readable(source)
+        return await self._tree.restore(
+            checked, trash_later=trash_later, partial=partial, source=source, deleted_ms=deleted_ms
+        )

@@ -6,7 +6,7 @@ The handlers get their listings from `listings.py` and render templates. `select
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any
@@ -16,7 +16,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from ralnode.api import ClusterStatus, NodeApi, NotFoundError, RalnodeError, UnavailableError, UsageError
-from ralnode.api.tree_answers import FileAnswer
+from ralnode.api.tree_answers import FileAnswer, VersionLine
 from ralnode.serving.http_refusals import log_refusal
 from ralnode.text.policy_text import setting_lines
 from ralnode.util.folders import is_below
@@ -122,7 +122,7 @@ class Files(Views):
             with suppress(UnavailableError):  # the rest of the page is of use without it
                 text = await read_text(await node.open(path))
         return self._tab(
-            request, "file.html", query, file=found, versions=(await node.tree.history(path)).versions, text=text,
+            request, "file.html", query, file=found, earlier=_earlier_versions((await node.tree.history(path)).versions), text=text,
             neighbours=neighbours, type=type_of(path), target=row.target if row else "",
             changed_ms=row.changed_unix_ms if row else found.changed_unix_ms,
             **(_placement(node.status(), found) if request.state.who.sees_pool else {}),
@@ -160,3 +160,14 @@ def _placement(status: ClusterStatus, file: FileAnswer) -> dict[str, Any]:
         "map": blockmap.rows(file.holders),
         "silent": listed([node.name for node in status.storing_nodes if node.id not in answered]),
     }
+
+
+def _earlier_versions(lines: Sequence[VersionLine]) -> list[VersionLine]:
+    """Return each earlier version of a file once, newest first. A version that was only renamed counts under its later name."""
+    saves = [line for line in lines if line.machine]  # a removal has a second line
+    arrivals = {(line.root, line.born_unix_ms) for line in saves if line.what == "renamed"}
+    found = {}
+    for line in saves:
+        if line.ended_unix_ms and line.size_bytes and (line.root, line.ended_unix_ms) not in arrivals:
+            found[line.path, line.born_unix_ms] = line
+    return list(found.values())

@@ -19,7 +19,7 @@ from ralnode_ui_web.sessions import Deletion
 from ralnode_ui_web.text_format import version
 from ralnode_ui_web.visitors import Visitor
 
-_WAYS_OUT: Final = "Rename it, or look in “Deleted files”"
+_WAYS_OUT: Final = "Rename it, and undo again"
 
 
 def offer_undo(who: Visitor, removals: Iterable[RemovedAnswer]) -> str:

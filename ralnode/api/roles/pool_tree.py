@@ -104,7 +104,10 @@ class PoolTree(VersionedTree, Protocol):
         ...
 
     async def history(self, path: str, limit: int = 1000) -> LogAnswer:
-        """List the versions of a file, or the changes in a folder, newest first; with `PATH@TIME`, those until then."""
+        """List the versions of a file, or the changes in a folder, newest first; with `PATH@TIME`, those until then.
+
+        They include the versions under earlier names. Show a version only to those who may read its `path` or `present_path`.
+        """
         ...
 
     async def trash(self, folder: str = "", limit: int = 1000, words: str = "") -> TrashAnswer:
@@ -114,11 +117,14 @@ class PoolTree(VersionedTree, Protocol):
         """
         ...
 
-    async def restore(self, path: str, *, trash_later: bool = False, partial: bool = False) -> BroughtBackAnswer:
+    async def restore(
+        self, path: str, *, trash_later: bool = False, partial: bool = False, source: str = "", deleted_ms: int = 0
+    ) -> BroughtBackAnswer:
         """Bring back what was last deleted at a path, or with `PATH@TIME` what was there then.
 
         `trash_later` needs a time, and moves what came after it to the trash, unless that may be all that is left of a file.
         Without `partial`, a folder is not restored if it would then mix two moments: `past.MixedRestoreError` says why.
+        `source` is the path that a file had at that time, if it has been renamed. `deleted_ms` chooses an item of `trash`.
         """
         ...
 

@@ -21,6 +21,7 @@ from ralnode.cli.table import grid
 from ralnode.cli.text import argument, clean, count, format_time
 from ralnode.protocol.listings import MISSING, ListingAnswer
 from ralnode.text.past_text import NOT_KEPT, describe_past
+from ralnode.util.folders import is_below
 from ralnode.util.quantities import format_duration, format_size
 
 _SHADES: Final = " ▁▂▃▄▅▅▆▇█"
@@ -144,8 +145,6 @@ def log(answer: LogAnswer) -> RenderableType:
         hint = with_sudo(f"That moment may have more changes. To see all files: ralnode ls -R {name}\n{hint}")
     if any(line.is_held for line in shown):
         hint += "\nA held version stays, however old, until a later one has its copies."
-    if former := next((line.other for line in answer.versions if line.other and line.machine), ""):
-        hint += with_sudo(f"\nVersions from before a renaming are under the old name: ralnode log {argument(former)}")
     return Group(rows, Text(), Text(hint, style="dim"))
 
 
@@ -161,7 +160,7 @@ def _time_to_restore(answer: LogAnswer) -> str:
     if answer.until_unix_ms:
         return format_time(answer.until_unix_ms, "milliseconds")
     ended_ms = max(line.ended_unix_ms for line in answer.versions)
-    if ended_ms and any(line.path != answer.path for line in answer.versions):
+    if ended_ms and any(is_below(line.path, answer.path) for line in answer.versions):
         return format_time(ended_ms - 1, "milliseconds")  # any earlier time would undo changes to its other files too
     older = next((line for line in answer.versions if line.ended_unix_ms), answer.versions[0])
     is_brief = older.born_unix_ms // 1000 == older.ended_unix_ms // 1000  # NAME@SECOND means the end of that second

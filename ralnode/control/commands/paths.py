@@ -132,7 +132,8 @@ async def empty_trash(tree: NodeTree, params: parameters.EmptyTrashParams) -> tr
 async def undelete(node: ControlAccess, params: parameters.UndeleteParams) -> tree_answers.BroughtBackAnswer:
     if in_snapshot := await find_in_snapshot(node.namespace, params.path):
         return await in_snapshot.restore(partial=params.partial, may_discard=params.discard)
-    return await node.tree.restore(params.path.strip("/"), trash_later=params.trash_later, partial=params.partial)
+    path = params.path.strip("/")
+    return await node.tree.restore(path, trash_later=params.trash_later, partial=params.partial, is_admin=True)
 
 
 @command("log", from_page=True, needs_names=True)

@@ -16,15 +16,19 @@ from ralnode.api import NotFoundError, OccupiedError, RefusedError, UsageError
 from ralnode.api.paths import path_argument
 from ralnode.api.tree_answers import BroughtBackAnswer, DeletedLine, LogAnswer, RemovedAnswer, TrashAnswer, VersionLine
 from ralnode.dag import cid
-from ralnode.files.tree.access import NamespaceAccess, check_given
+from ralnode.files.tree.access import NamespaceAccess, check_given, check_not_hidden
 from ralnode.files.tree.replacement_guard import refuse_unreadable
 from ralnode.files.tree.snapshot_notes import describe_erasure, describe_kept
 from ralnode.namespace.integrity.checksums import digest_of
 from ralnode.namespace.model import folder_quotas
 from ralnode.namespace.model.policy import Policies
-from ralnode.namespace.model.rows import DAY_MS, NEVER, Kind
+from ralnode.namespace.model.rows import DAY_MS, NEVER, Kind, Row
+from ralnode.namespace.model.table import Table
 from ralnode.namespace.query import totals, trash_summary
+from ralnode.namespace.query.moments import rows_at
 from ralnode.namespace.query.queries import ReadTransaction, Version
+from ralnode.namespace.renames.followed_rows import stored_path_at
+from ralnode.namespace.renames.records import moves_in
 from ralnode.namespace.snapshots.catalogue import all_snapshots, snapshots_holding
 from ralnode.namespace.snapshots.erasure import Erasure, erase_everywhere, erase_in_snapshots
 from ralnode.namespace.write.batch import WriteBatch
@@ -33,7 +37,7 @@ from ralnode.namespace.write.former_names import former_bytes
 from ralnode.namespace.write.restore import Restored, restore_as_of, restore_deleted
 from ralnode.text.past_text import describe_beyond_keep
 from ralnode.util.folders import is_below
-from ralnode.util.phrases import counted
+from ralnode.util.phrases import counted, listed
 
 FinishErase: TypeAlias = Callable[[str], Awaitable[tuple[str, ...]]]
 """Ends an erase at a path, and says what remains; see `Coordinator.finish_erase` in blocks/expiry/."""
@@ -55,7 +59,7 @@ class History:
     async def history(self, path: str, limit: int = 1000) -> LogAnswer:
         def read(txn: ReadTransaction, name: str, until_ms: int | None = None) -> tuple[VersionLine, ...]:
             policies = Policies(txn.table)
-            return tuple(_version(each, policies) for each in txn.history(name, limit, until_ms))
+            return tuple(_version(txn.table, each, policies) for each in txn.history(name, limit, until_ms))
 
         whole = await self._namespace.reader.resolve(path, with_trash=True)
         versions = await self._namespace.read(partial(read, name=whole))
@@ -91,6 +95,7 @@ class History:
                 return TrashAnswer(folder, tuple(lines), 0)
             size_bytes = txn.trash_bytes()
             folder_bytes = folder_quotas.usage(txn.table, folder).trash_bytes if folder else size_bytes
+            folder_bytes += trash_summary.followed_trash_bytes(txn.table, folder)
             return TrashAnswer(folder, tuple(lines), size_bytes, folder_bytes)
 
         return await self._namespace.read(read)
@@ -109,16 +114,16 @@ class History:
                 lambda txn: (totals.shown_totals(txn.table, path), totals.keep_times(txn.table, path))
             )
 
-        def work(batch: WriteBatch) -> tuple[int, Erasure]:
+        def work(batch: WriteBatch) -> tuple[int, Erasure, Sequence[str]]:
             if for_good:
-                return batch.clock, erase_everywhere(batch, path)
+                return batch.clock, erase_everywhere(batch, path), batch.sharing_files
             batch.delete(path)
-            return batch.clock, Erasure()
+            return batch.clock, Erasure(), ()
 
-        removed_ms, erasure = await self._namespace.remove(work)
+        removed_ms, erasure, sharing_files = await self._namespace.remove(work)
         found = found if found[0] else (erasure.file_count, erasure.size_bytes)
         freed = await self._namespace.former_names.free(path, removed_ms) if for_good else (0, 0)
-        notes = describe_erasure(erasure)
+        notes = (*_describe_spared(sharing_files), *describe_erasure(erasure))
         remains = (*notes, *await self._finish_erase(path)) if for_good else ()
         return RemovedAnswer(path, *found, for_good, kept, *freed, remains, removed_ms, notes)
 
@@ -157,25 +162,43 @@ class History:
             path, erased.file_count, erased.size_bytes, True, (0,), *freed, remains, snapshot_notes=notes
         )
 
-    async def restore(self, path: str, *, trash_later: bool = False, partial: bool = False) -> BroughtBackAnswer:
+    async def restore(
+        self,
+        path: str,
+        *,
+        trash_later: bool = False,
+        partial: bool = False,
+        source: str = "",
+        deleted_ms: int = 0,
+        is_admin: bool = False,
+    ) -> BroughtBackAnswer:
+        """Restore as `PoolTree.restore` does. An admin needs no `source`, since an admin may read a file's every name."""
         path, time_ms = await self._split_time(path)
         check_given(path)
+        check_not_hidden(source)
         if time_ms is None and trash_later:
             raise UsageError(
                 "to move later files to the trash, give a time, as in photos@yesterday. Nothing was changed"
             )
-        if not await self._namespace.read(
-            lambda txn: any(txn.deletions(path, with_displaced=True) if time_ms is None else txn.at(path, time_ms))
-        ):
-            raise await self._nothing_to_restore(path, time_ms)
+        if time_ms is not None and is_admin and not source:
+            source = await self._namespace.read(lambda txn: txn.earlier_path(path, time_ms))
+
+        def earlier_rows(txn: ReadTransaction) -> Sequence[Row]:
+            if time_ms is not None:
+                return rows_at(txn, path, time_ms, source)
+            rows = next(txn.deletions(path, deleted_ms or NEVER), [])
+            return rows if not deleted_ms or any(row.ended == deleted_ms for row in rows) else []
+
+        if not await self._namespace.read(lambda txn: bool(earlier_rows(txn))):
+            raise await self._nothing_to_restore(path, time_ms, is_admin=is_admin)
         await self._namespace.prepare(path)
-        unreadable = [] if time_ms is None else await self._namespace.replacements.unreadable_in_restore(path, time_ms)
+        unreadable = [] if time_ms is None else await self._namespace.replacements.unreadable_among(earlier_rows)
 
         def work(batch: WriteBatch) -> Restored:
             if time_ms is None:
-                return restore_deleted(batch, path)
+                return restore_deleted(batch, path, deleted_ms or NEVER)
             return restore_as_of(
-                batch, path, time_ms, trash_later=trash_later, partial=partial, skipped=set(unreadable)
+                batch, path, time_ms, trash_later=trash_later, partial=partial, skipped=set(unreadable), source=source
             )
 
         done = await self._namespace.change(work)
@@ -186,7 +209,7 @@ class History:
             raise OccupiedError(f"{_counted(done.taken, 'name', _TAKEN)}. Nothing was changed. {advice}")
         if not done.rows:
             refuse_unreadable(unreadable)
-            raise await self._nothing_to_restore(path, time_ms)
+            raise await self._nothing_to_restore(path, time_ms, is_admin=is_admin)
         await self._namespace.copies.confirm([row.content.root for row in done.rows if row.content.root])
         return restore_answer(path, done, unreadable, advice, trash_later=trash_later)
 
@@ -199,7 +222,7 @@ class History:
             return path, None
         return await self._namespace.reader.split_time(path)
 
-    async def _nothing_to_restore(self, path: str, time_ms: int | None) -> RefusedError:
+    async def _nothing_to_restore(self, path: str, time_ms: int | None, *, is_admin: bool) -> RefusedError:
         name = path_argument(path)
         if time_ms is not None:
             return RefusedError(
@@ -210,7 +233,9 @@ class History:
         if await self._namespace.read(partial(ReadTransaction.stat, path=path)):
             return RefusedError(f"nothing was deleted in {path!r}. {advice}")
         if await self._namespace.read(lambda txn: totals.version_totals(txn.table, path)[0]):
-            return RefusedError(f"{path!r} was renamed, not deleted. {advice}")
+            present = await self._namespace.read(lambda txn: moves_in(txn.table).carry(path, 0))
+            followed = f" Its deleted files are now under {present!r}." if present != path and is_admin else ""
+            return RefusedError(f"{path!r} was renamed, not deleted.{followed} {advice}")
         return RefusedError(f"nothing that was called {path!r} is in the trash. What is there: ralnode ls --deleted")
 
     async def empty_trash(self, path: str) -> RemovedAnswer:
@@ -237,6 +262,15 @@ class History:
         return replace(answer, name_count=name_count, name_bytes=name_bytes, remains=remains)
 
 
+def _describe_spared(sharing_files: Sequence[str]) -> list[str]:
+    if not sharing_files:
+        return []
+    return [
+        f"Some earlier versions stay, since they also belong to {listed(sharing_files)}. "
+        f"See them with `ralnode log {path_argument(sharing_files[0])}`, and erase them with `ralnode rm --trash` and their name."
+    ]
+
+
 def restore_answer(
     path: str, done: Restored, unreadable: Sequence[str], advice: str, *, trash_later: bool
 ) -> BroughtBackAnswer:
@@ -244,6 +278,7 @@ def restore_answer(
     files = [row for row in done.rows if row.content.kind is not Kind.FOLDER]
     reason = ", as possibly all that is left of older ones" if trash_later else ""
     groups = (
+        (done.numbered, "{} {} came back beside what has the name now"),
         (done.trashed, "{} later {} moved to the trash"),
         (done.later, "{} later {} left in place" + reason),
         (done.lost, "{} {} not restored, since the version of that time is no longer kept"),
@@ -284,8 +319,10 @@ def _kept_until(policies: Policies, path: str, ended_ms: int, until_ms: int) -> 
     return min(until_ms, ended_ms + keep_ms) if keep_ms < DAY_MS else until_ms
 
 
-def _version(version: Version, policies: Policies) -> VersionLine:
+def _version(table: Table, version: Version, policies: Policies) -> VersionLine:
     row = version.row
+    present = moves_in(table).carry(row.path, row.ended)
+    has_followed = present != row.path and stored_path_at(table, present, row.born) == row.path
     return VersionLine(
         path=row.path,
         born_unix_ms=row.born,
@@ -298,4 +335,5 @@ def _version(version: Version, policies: Policies) -> VersionLine:
         other=version.other,
         is_held=row.is_held,
         is_mode_change=version.is_mode_change,
+        present_path=present if has_followed else "",
     )

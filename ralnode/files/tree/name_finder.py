@@ -22,7 +22,7 @@ from ralnode.files.tree.access import NamespaceAccess
 from ralnode.namespace.model import folder_quotas
 from ralnode.namespace.model.rows import NEVER, Kind, decode_facts
 from ralnode.namespace.query import paged_walk, totals
-from ralnode.namespace.query.moments import Past
+from ralnode.namespace.query.moments import FollowedPast
 from ralnode.namespace.query.paged_walk import Totals, Walk
 from ralnode.namespace.query.patterns import Pattern
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
@@ -44,7 +44,7 @@ class NameFinder:
         time_ms, position = parse_cursor(top.path, time_ms, start)
         walk = Walk(top.path, position, search.depth)
         page = await self._namespace.read(
-            lambda txn: find_page(view_of(txn, time_ms), top, time_ms, walk, search, limit)
+            lambda txn: find_page(view_of(txn, time_ms, top.path), top, time_ms, walk, search, limit)
         )
         if time_ms is None or start:
             return page
@@ -58,7 +58,7 @@ class NameFinder:
             found: Totals = {}
             following = ""
             if top.row is None or top.row.content.kind is Kind.FOLDER:
-                view, walk = view_of(txn, time_ms), Walk(top.path, position)
+                view, walk = view_of(txn, time_ms, top.path), Walk(top.path, position)
                 following, _ = paged_walk.count_step(view, walk, found, depth, paged_walk.STEP_NAMES_MAX)
             else:
                 found[top.path] = (1, top.row.content.size_bytes)
@@ -76,10 +76,10 @@ class NameFinder:
         waiting = [Walk(path) for path in set(paths)]
 
         def step(txn: ReadTransaction) -> None:
-            view, work_left = view_of(txn, time_ms), paged_walk.STEP_NAMES_MAX
+            work_left = paged_walk.STEP_NAMES_MAX
             while waiting and work_left > 0:
                 walk = waiting.pop()
-                position, work = paged_walk.count_step(view, walk, found, 0, work_left)
+                position, work = paged_walk.count_step(view_of(txn, time_ms, walk.top), walk, found, 0, work_left)
                 waiting.extend([replace(walk, start=position)] if position else [])
                 work_left -= work
 
@@ -93,12 +93,12 @@ class NameFinder:
     async def past_state(self, path: str, time_ms: int, limit: int = EXAMPLE_PATHS_MAX) -> PastState:
         refuse_hidden_path(path)
         now_ms = self._now().unix_ms
-        return await self._namespace.read(lambda txn: Past(txn.table, path, now_ms).describe(time_ms, limit))
+        return await self._namespace.read(lambda txn: FollowedPast(txn.table, path, now_ms).describe(time_ms, limit))
 
     async def moments(self, path: str) -> Sequence[Moment]:
         refuse_hidden_path(path)
         now_ms = self._now().unix_ms
-        return await self._namespace.read(lambda txn: Past(txn.table, path, now_ms).moments())
+        return await self._namespace.read(lambda txn: FollowedPast(txn.table, path, now_ms).moments())
 
     async def locate(self, reference: str) -> tuple[DirEntry, int | None]:
         """Return the entry that `PATH` or `PATH@TIME` names, and the time if there is one. An existing path of that
@@ -113,7 +113,7 @@ class NameFinder:
         if "@" not in typed:
             raise await self._missing(path)
         path, time_ms = await reader.split_time(typed)
-        if dir_entry := await self._namespace.read(lambda txn: view_of(txn, time_ms).stat(path)):
+        if dir_entry := await self._namespace.read(lambda txn: view_of(txn, time_ms, path).stat(path)):
             return dir_entry, time_ms
         past = await self.past_state(path, time_ms)
         if set(past.missing_paths) - {path}:  # All files of this folder are missing.

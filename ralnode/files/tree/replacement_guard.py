@@ -50,10 +50,6 @@ class ReplacementGuard:
             suspects = await self._suspects_to_read(suspects)
         refuse_unreadable(await self._unreadable(suspects))
 
-    async def unreadable_in_restore(self, path: str, time_ms: int) -> list[str]:
-        """Return the files at and below a path whose version of that time differs from today's and cannot be read."""
-        return await self.unreadable_among(lambda txn: txn.at(path, time_ms))
-
     async def unreadable_among(self, earlier_rows: Callable[[ReadTransaction], Iterable[Row]]) -> list[str]:
         """Return the paths of the earlier versions that differ from today's and cannot be read."""
         suspects = await self._replacements(lambda txn: ((row.path, row) for row in earlier_rows(txn)))

@@ -23,7 +23,7 @@ from ralnode.namespace.model.rows import Kind, decode_mtime
 from ralnode.namespace.query.paged_walk import Walk, find_step
 from ralnode.namespace.query.patterns import Pattern
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
-from ralnode.namespace.query.views import BulkView, NameRange, PastView
+from ralnode.namespace.query.views import BulkView, NameRange, view_of
 from ralnode.util.folders import joined
 
 _CACHED_ENTRIES_MAX: Final = 300_000
@@ -123,7 +123,7 @@ class SortedListings:
 def _read_step(txn: ReadTransaction, request: _Request, position: str) -> tuple[Sequence[ListingLine], str]:
     """Return the next entries, and the position of those that follow or "" at the end."""
     folder, _, words, time_ms = request
-    view = BulkView(txn) if time_ms is None else PastView(txn, time_ms)
+    view = BulkView(txn) if time_ms is None else view_of(txn, time_ms, folder)
     pattern, cut, lines = Pattern(words), len(folder) + bool(folder), list[ListingLine]()
 
     def add_files(name_range: NameRange) -> None:

@@ -9,8 +9,10 @@ The methods that take SQL are for this package alone. Other code calls a named q
 from __future__ import annotations
 
 import sqlite3
+import weakref
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -60,7 +62,8 @@ SUBTREE: Final = f"r.parent >= :path AND r.parent < :path || '0' AND {BELOW}"
 """`BELOW` as a single index range, so that rows come in index order."""
 _SCRATCH: Final = (
     "changed(writer INTEGER, number INTEGER, PRIMARY KEY(writer, number)) WITHOUT ROWID",
-    "chosen(writer INTEGER, number INTEGER, root BLOB, born INTEGER, step INTEGER, PRIMARY KEY(writer, number)) WITHOUT ROWID",
+    "chosen(writer INTEGER, number INTEGER, root BLOB, born INTEGER, ended INTEGER, step INTEGER, "
+    "PRIMARY KEY(writer, number)) WITHOUT ROWID",
     "dropped(writer INTEGER, number INTEGER, PRIMARY KEY(writer, number)) WITHOUT ROWID",
     "moving(place INTEGER PRIMARY KEY, writer INTEGER, number INTEGER, shown TEXT)",
     "sizes(root BLOB PRIMARY KEY, size INTEGER) WITHOUT ROWID",
@@ -110,6 +113,12 @@ def _from_hex(text: str) -> bytes | None:
         return None
 
 
+def _present_path(table: Table, parent: str, name: str, ended_ms: int) -> str:
+    """Carry a row's path through the cached records of moves, for SQL; see renames/followed_rows.py."""
+    path = joined(parent, name)
+    return table.move_cache.moves.carry(path, ended_ms) if table.move_cache else path
+
+
 class Table:
     """One connection to `names.db`, used by one thread at a time. Other connections may read while one writes."""
 
@@ -131,7 +140,7 @@ class Table:
         A reader should be given the `vectors` of the writing connection. Otherwise it reads all writers for each vector.
         """
         self.vectors = vectors or VectorCache()
-        self._is_reader = is_reader
+        self.is_reader = is_reader
         self.is_checked = True
         """Whether no deferred `check_all` is outstanding. While one is, the node must send no delta and free no
         block.
@@ -151,6 +160,7 @@ class Table:
         try:
             checksums.add_functions(self.db)
             self.db.create_function("from_hex", 1, _from_hex, deterministic=True)
+            self.db.create_function("present_path", 3, partial(_present_path, weakref.proxy(self)))
             if not is_reader:
                 self._prepare(Path(path), report, defers_check=defers_check)
             has_index = state_index.stored_statement(self.db) is not None
@@ -292,7 +302,7 @@ class Table:
 
     def version_vector(self) -> VersionVector:
         """Return, for each writer, the number up to which this table has seen all changes."""
-        if self._is_reader:
+        if self.is_reader:
             return self.lookups.get(self.vectors.for_reading_connection, self.db)
         return self.lookups.get(self.vectors.for_writing_connection, self.db)
 
@@ -340,6 +350,13 @@ class Table:
         """Return the row with this dot, or None."""
         where = "r.writer = (SELECT id FROM writers WHERE writer = :writer) AND r.number = :number"
         return next(self.rows(where, writer=row.writer, number=row.number), None)
+
+    def by_key(self, key: tuple[int, int]) -> Row:
+        """Return the row with this local id of a writer and this number, which a query of this transaction has found."""
+        rows = list(self.rows("r.writer = :writer AND r.number = :number", writer=key[0], number=key[1]))
+        if not rows:
+            raise DamagedError("an index names a row that is not there")
+        return rows[0]
 
     def by_numbers(self, writer: Writer, numbers: Sequence[int]) -> Iterator[Row]:
         """Return the existing rows of a writer among these numbers. Pass at most 500 numbers. Registers the writer if

@@ -11,19 +11,22 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from functools import cached_property
+from functools import cache, cached_property, partial
 from itertools import groupby
 from operator import itemgetter
 from typing import Final
 
 from ralnode.api.past import EXAMPLE_PATHS_MAX, Moment, PastState
 from ralnode.namespace.model.encodings import HIDDEN_ROW, INTERMEDIATE_HELD, REWRITTEN
-from ralnode.namespace.model.rows import DAY_MS, HOUR_MS, NEVER, Kind, split
+from ralnode.namespace.model.rows import DAY_MS, HOUR_MS, NEVER, Kind, Row, split
 from ralnode.namespace.model.state_index import ENDED, PLAIN, WITH_CONTENT, in_states
 from ralnode.namespace.model.table import SUBTREE, Table
 from ralnode.namespace.query.horizons import Horizons
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.renames.followed_rows import stored_path_at
+from ralnode.namespace.renames.records import moves_in
 from ralnode.namespace.retention.path_versions import ended_versions
-from ralnode.util.folders import joined
+from ralnode.util.folders import joined, moved_path
 
 _SUSPECT: Final = in_states(ENDED - (PLAIN & WITH_CONTENT))
 """Selects the rows that are blank or rewritten. A path without such a row has never lost a version."""
@@ -101,10 +104,11 @@ class Past:
 
     def _first_existing(self, times: Iterable[int]) -> int:
         """Return the first of these times at which anything was at or below the path, or 0."""
-        for time_ms in times:
-            if any(self._has_row(place, time_ms) for place in self._places()):
-                return time_ms
-        return 0
+        return next(filter(self.has_anything, times), 0)
+
+    def has_anything(self, time_ms: int) -> bool:
+        """Tell whether any row was at or below the path at a time."""
+        return any(self._has_row(place, time_ms) for place in self._places())
 
     def _has_row(self, where: str, time_ms: int) -> bool:
         query = f"SELECT 1 FROM rows r WHERE {where} AND r.born <= :time AND r.ended > :time LIMIT 1"
@@ -179,6 +183,52 @@ class Past:
         hour_ms = _round_up(max(time_ms, self._now_ms - DAY_MS), HOUR_MS)
         instant_ms = min(hour_ms, _round_up(time_ms, DAY_MS))
         return instant_ms if instant_ms <= self._now_ms else _round_up(time_ms, 1000)
+
+
+class FollowedPast(Past):
+    """The earlier states of a path, including those from before its folder was renamed; see `stored_path_at`."""
+
+    def __init__(self, table: Table, path: str, now_ms: int) -> None:
+        super().__init__(table, path, now_ms)
+        self._stored = cache(partial(Past, table, now_ms=now_ms))
+
+    def _name_at(self, time_ms: int) -> str:
+        return stored_path_at(self._table, self._path, time_ms)
+
+    def missing(self, time_ms: int) -> list[str]:
+        name = self._name_at(time_ms)
+        return [moved_path(path, name, self._path) for path in self._stored(name).missing(time_ms)]
+
+    def is_beyond_keep(self, time_ms: int) -> bool:
+        return self._stored(self._name_at(time_ms)).is_beyond_keep(time_ms)
+
+    def moments(self) -> list[Moment]:
+        names = set(moves_in(self._table).names_of(self._path))
+        found = [
+            each for name in names for each in self._stored(name).moments() if self._name_at(each.time_unix_ms) == name
+        ]
+        return sorted(found, key=lambda each: each.time_unix_ms)
+
+    def has_anything(self, time_ms: int) -> bool:
+        return self._stored(self._name_at(time_ms)).has_anything(time_ms)
+
+
+def read_state(
+    txn: ReadTransaction, path: str, time_ms: int, now_ms: int, source: str = ""
+) -> tuple[Sequence[Row], PastState]:
+    """Return the result of `rows_at`, and all that this state lacks."""
+    rows = rows_at(txn, path, time_ms, source)
+    if source not in ("", path):
+        return rows, PastState(path, time_ms)
+    return rows, FollowedPast(txn.table, path, now_ms).describe(time_ms, limit=None)
+
+
+def rows_at(txn: ReadTransaction, path: str, time_ms: int, source: str = "") -> Sequence[Row]:
+    """Return the rows of `PATH@TIME`. With another `source`, that is the single file which was there, under the name `path`."""
+    if source in ("", path):
+        return txn.at(path, time_ms)
+    files = (row for row in txn.at(source, time_ms) if row.path == source and row.content.kind is not Kind.FOLDER)
+    return [replace(row, path=path) for row in files]
 
 
 def _gaps_among(lives: Sequence[_Life]) -> Iterator[tuple[int, int, bool]]:

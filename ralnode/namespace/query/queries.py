@@ -10,19 +10,22 @@ from __future__ import annotations
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
-from functools import cached_property, lru_cache
+from functools import cached_property
 from heapq import merge
-from itertools import islice, zip_longest
+from itertools import islice
 from operator import itemgetter
 from typing import TypeVar
 
 from ralnode.namespace.model.encodings import HIDDEN, HIDDEN_ROW
 from ralnode.namespace.model.folders import IMPLIED, is_implied
 from ralnode.namespace.model.rows import NEVER, Kind, Row, decode_facts, entry_of, folders_above, shown, split
-from ralnode.namespace.model.table import BELOW, COLUMNS, EVERYWHERE, Table, within
+from ralnode.namespace.model.table import BELOW, COLUMNS, EVERYWHERE, Table
 from ralnode.namespace.model.trash import TRASH_ONLY
-from ralnode.namespace.query.trash_summary import SAME_DELETION_MS, Deleted, list_deleted
-from ralnode.util.folders import is_within, joined
+from ralnode.namespace.query.deleted_files import deleted_files, group_deletions
+from ralnode.namespace.query.trash_summary import Deleted, list_deleted
+from ralnode.namespace.renames.followed_rows import stored_path_at, with_followed
+from ralnode.namespace.renames.versions import Lineages
+from ralnode.util.folders import is_within, joined, moved_path
 
 T = TypeVar("T")
 
@@ -172,7 +175,14 @@ class ReadTransaction:
     def at(self, path: str, time_ms: int) -> Sequence[Row]:
         """List the rows that were live at and below a path at a time, sorted by path. Conflict copies have the path
         under which they were shown. Listing the whole pool omits hidden rows.
+
+        If a folder had another name at that time, the rows have its present one; see `stored_path_at`.
         """
+        stored = stored_path_at(self.table, path, time_ms)
+        rows = self._stored_at(stored, time_ms)
+        return rows if stored == path else [replace(row, path=moved_path(row.path, stored, path)) for row in rows]
+
+    def _stored_at(self, path: str, time_ms: int) -> Sequence[Row]:
         parent, name = split(path)
         below = BELOW if path else f"NOT {HIDDEN_ROW}"
         where = f"r.born <= :time AND r.ended > :time AND ((r.parent = :parent AND r.name = :name) OR {below})"
@@ -220,48 +230,41 @@ class ReadTransaction:
         return [replace(twins[0], path=joined(parent, name)) for name, twins in names.items()]
 
     def deleted_last(self, path: str) -> list[Row]:
-        """Return the rows of the latest deletion at and below a path, for files that do not exist now. File managers
-        delete a folder file by file, so removals within a minute of each other count as one deletion.
-        """
+        """Return the rows of the latest deletion at and below a path, as `deletions` does."""
         return next(self.deletions(path), [])
 
-    def deletions(self, path: str, *, with_displaced: bool = False) -> Iterator[list[Row]]:
-        """Yield the rows of each deletion as `deleted_last` does, newest first. `with_displaced` includes files whose
-        name a folder has taken.
+    def deletions(self, path: str, until_ms: int = NEVER) -> Iterator[list[Row]]:
+        """Yield the rows of each deletion at and below a path up to a time, newest first; see deleted_files.py.
+
+        The rows have their present paths, and are sorted by them. Each path has only its newest row of the deletion.
         """
-        return _group_deletions(list(self._deleted_rows(path, with_displaced=with_displaced)))
-
-    def _deleted_rows(self, path: str, *, with_displaced: bool) -> Iterator[Row]:
-        """Yield the ended rows of paths where nothing is now, newest first. Moved files are left out: their old row
-        ended in the change that created the new one.
-        """
-
-        @lru_cache(maxsize=1024)  # files with equal content repeat the query
-        def was_moved(root: bytes, ended: int) -> bool:
-            return self.table.first_with_root(root, f"r.born = :ended AND NOT {HIDDEN_ROW}", ended=ended) is not None
-
-        def is_replaced(row: Row) -> bool:
-            there = self.stat(row.path)
-            return there is not None and not (with_displaced and there.is_folder and row.content.kind is not Kind.DAG)
-
-        is_out, links, (where, values) = dict[str, bool](), LinkMoves(self.table), within(path)
-        ended = f"r.until < {NEVER} AND (r.root != x'' OR r.kind = 2) AND ({where}) ORDER BY r.ended DESC, r.born DESC"
-        for row in self.table.rows(ended, **values):
-            if row.path not in is_out:
-                is_link = row.content.kind is Kind.LINK
-                is_moved = bool(links.moved_to(row)) if is_link else was_moved(row.content.root, row.ended)
-                is_out[row.path] = is_moved or is_replaced(row)
-            if not is_out[row.path]:
-                yield row
+        files = [file for file in deleted_files(self.table, path) if file.deleted_ms <= until_ms]
+        for deletion in group_deletions(self.table, files):
+            keys = {file.path: file.key for file in reversed(deletion)}
+            yield [replace(self.table.by_key(keys[each]), path=each) for each in sorted(keys)]
 
     def versions_below(self, path: str) -> Sequence[Row]:
-        """List all versions that still have content, of a file or of everything that is or was in a folder."""
-        parent, name = split(path)
-        found = self.table.rows(
-            f"(r.root != x'' OR r.kind = 2) AND ((r.parent = :parent AND (r.name = :name OR r.shown = :name)) OR {BELOW})",
-            parent=parent, name=name, path=path,
-        )  # fmt: skip
-        return list(found)
+        """List all versions that still have content, of a file or of everything that is or was in a folder.
+
+        They include the folder's rows under its earlier names, and the file's versions under its own. So the caller must
+        check who may read each of them.
+        """
+        where, values = with_followed(self.table, path)
+        found = {row.id: row for row in self.table.rows(f"(+r.root != x'' OR +r.kind = 2) AND {where}", **values)}
+        found |= {row.id: row for row in self._versions_of_file(path)}
+        return list(found.values())
+
+    def _versions_of_file(self, path: str) -> list[Row]:
+        """List the versions with content that the file at a present path has had under any name."""
+        keys = [life.key for life in Lineages(self.table).versions_of(path)]
+        return [row for row in map(self.table.by_key, keys) if row.content.root or row.content.kind is Kind.LINK]
+
+    def earlier_path(self, path: str, time_ms: int) -> str:
+        """Return the stored path that a file had at a time, if nothing was at its present one. Otherwise return ""."""
+        if self.table.has_below(path) or self.at(path, time_ms):
+            return ""
+        versions = [row for row in self._versions_of_file(path) if row.born <= time_ms < row.ended]
+        return min(versions, key=lambda row: row.born).path if versions else ""
 
     def versions_at(self, path: str) -> Sequence[Row]:
         """List one file's versions, newest first. It takes two queries, since one with OR reads the whole folder."""
@@ -281,6 +284,7 @@ class ReadTransaction:
         events: list[tuple[int, Version]] = []
         for versions in versions_by_path.values():
             events += _events_of_path(versions, all_births)
+        events = _without_repeated_moves(events, path)
         if until_ms is not None:
             events = [(time_ms, event) for time_ms, event in events if time_ms <= until_ms]
         events.sort(key=itemgetter(0), reverse=True)
@@ -376,6 +380,22 @@ def _events_of_path(versions: Sequence[Row], all_births: set[int]) -> list[tuple
     return events
 
 
+def _without_repeated_moves(events: Sequence[tuple[int, Version]], path: str) -> list[tuple[int, Version]]:
+    """Leave out what other names say of a move that is listed at its destination.
+
+    That is the end of the moved row. If it replaced a file, it is the whole row, which was a program's temporary file.
+    """
+    arrivals = {(event.row.content.root, time_ms): event.what for time_ms, event in events if event.what != "deleted"}
+
+    def is_repeated(event: Version) -> bool:
+        arrival = arrivals.get((event.row.content.root, event.row.ended))
+        if arrival is None or is_within(event.row.path, path):
+            return False
+        return event.what == "deleted" or (event.what == "added" and arrival == "changed")
+
+    return [(time_ms, event) for time_ms, event in events if not is_repeated(event)]
+
+
 def _is_mode_change(earlier: Row, row: Row) -> bool:
     """Tell whether a row replaced another with the same content and other permissions."""
     if earlier.ended != row.born or earlier.content != row.content:
@@ -387,17 +407,3 @@ def _is_mode_change(earlier: Row, row: Row) -> bool:
 def _comes_before(path: str, folder: str) -> bool:
     """Tell whether a path, which does not sort before `folder`, equals it or sorts before `folder/`."""
     return path.startswith(folder) and path[len(folder) : len(folder) + 1] < "/"
-
-
-def _group_deletions(rows: Sequence[Row]) -> Iterator[list[Row]]:
-    """Group ended rows, given newest first, into deletions: runs in which each ended within a minute of the next. Only
-    each path's newest row is kept.
-    """
-    seen, group = set[str](), list[Row]()
-    for row, earlier in zip_longest(rows, rows[1:]):
-        if row.path not in seen:
-            seen.add(row.path)
-            group.append(row)
-        if group and (earlier is None or earlier.ended < row.ended - SAME_DELETION_MS):
-            yield sorted(group, key=lambda row: row.path)
-            group = []

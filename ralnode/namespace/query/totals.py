@@ -12,8 +12,9 @@ from ralnode.api import Root
 from ralnode.namespace.model.encodings import HIDDEN_ROW, NEVER, SNAPSHOT_ROW
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import Kind, folders_above, split
-from ralnode.namespace.model.table import BELOW, SUBTREE, Table
+from ralnode.namespace.model.table import SUBTREE, Table
 from ralnode.namespace.model.value_lists import value_list
+from ralnode.namespace.renames.followed_rows import PRESENT_PATH, stored_path_at, with_followed
 
 _IS_USERS: Final = f"(NOT {HIDDEN_ROW} OR {SNAPSHOT_ROW})"
 """The SQL condition for the rows of what users have stored, also in snapshots."""
@@ -44,22 +45,25 @@ def shown_totals(table: Table, path: str, *, needs_content: bool = False) -> tup
 
 def version_totals(table: Table, path: str) -> tuple[int, int]:
     """Return how many paths at and below a path have versions, and the total size of their distinct contents."""
-    parent, name = split(path)
-    at = f"(r.parent = :parent AND r.name = :name) OR (r.parent = :parent AND r.shown = :name) OR {BELOW}"
+    where, values = with_followed(table, path)
+    name = PRESENT_PATH if "earlier_names" in values else "r.parent || '/' || r.name"
+    versions = f"SELECT {name} AS path, root, size FROM rows r WHERE (+r.root != x'' OR r.kind = 2) AND"
     count, size_bytes = table.db.execute(
-        f"WITH v AS (SELECT parent, name, root, size FROM rows r WHERE (+r.root != x'' OR r.kind = 2) AND ({at})) "
-        "SELECT (SELECT count(*) FROM (SELECT DISTINCT parent, name FROM v)), "
+        f"WITH v AS ({versions} {where} UNION ALL {versions} r.parent = :parent AND r.shown = :name) "
+        "SELECT (SELECT count(DISTINCT path) FROM v), "
         "(SELECT total(size) FROM (SELECT max(size) AS size FROM v GROUP BY +root))",
-        {"parent": parent, "name": name, "path": path},
+        values,
     ).fetchone()
     return count, int(size_bytes)
 
 
 def later_count(table: Table, path: str, time_ms: int) -> int:
     """Return the number of files below a folder whose paths had no file at `time_ms`."""
-    then = "SELECT 1 FROM rows t WHERE t.parent = r.parent AND t.name = r.name AND t.born <= :time AND t.ended > :time"
+    earlier_parent = ":stored || substr(r.parent, length(:path) + 1)"
+    then = f"SELECT 1 FROM rows t WHERE t.parent = {earlier_parent} AND t.name = r.name AND t.born <= :time AND t.ended > :time"
     where = f"r.shown IS NOT NULL AND r.kind != 3 AND r.born > :time AND {SUBTREE} AND NOT EXISTS ({then})"
-    return table.number(f"SELECT count(*) FROM rows r WHERE {where}", {"path": path, "time": time_ms})
+    values = {"path": path, "stored": stored_path_at(table, path, time_ms), "time": time_ms}
+    return table.number(f"SELECT count(*) FROM rows r WHERE {where}", values)
 
 
 def counts_by_nearest(table: Table, paths: Iterable[str], *, needs_content: bool = False) -> dict[str, int]:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
+from functools import partial
 from itertools import groupby
 from typing import Any, ClassVar
 
@@ -14,7 +15,8 @@ from ralnode.namespace.model.encodings import HIDDEN, HIDDEN_NAME
 from ralnode.namespace.model.rows import Kind, decode_mtime, split
 from ralnode.namespace.query.patterns import Pattern
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
-from ralnode.util.folders import joined
+from ralnode.namespace.renames.followed_rows import stored_path_at
+from ralnode.util.folders import joined, moved_path
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,6 +164,48 @@ class PastView(View):
         return bool(self._select("1", where, folder=folder, name=name)) or self.has_below(path)
 
 
-def view_of(txn: ReadTransaction, time_ms: int | None) -> View:
-    """Return the view at a past time, or the present view if `time_ms` is None."""
-    return View(txn) if time_ms is None else PastView(txn, time_ms)
+class _RenamedView(View):
+    """The past of a folder that has been renamed since. Every path that goes in or comes out has its present name."""
+
+    RANGE_NAMES_MAX = PastView.RANGE_NAMES_MAX
+
+    def __init__(self, txn: ReadTransaction, time_ms: int, stored: str, present: str) -> None:
+        super().__init__(txn, time_ms)
+        self._past = PastView(txn, time_ms)
+        self._stored = partial(moved_path, old=present, new=stored)
+        self._present = partial(moved_path, old=stored, new=present)
+
+    def _stored_range(self, name_range: NameRange) -> NameRange:
+        return replace(name_range, folder=self._stored(name_range.folder))
+
+    def name_range(self, folder: str, after: str) -> NameRange:
+        return replace(self._past.name_range(self._stored(folder), after), folder=folder)
+
+    def subfolder_after(self, folder: str, after: str) -> str:
+        return self._past.subfolder_after(self._stored(folder), after)
+
+    def has_below(self, path: str) -> bool:
+        return self._past.has_below(self._stored(path))
+
+    def stat(self, path: str) -> DirEntry | None:
+        entry = self._past.stat(self._stored(path))
+        return entry and DirEntry(path, entry.row)
+
+    def matching(self, name_range: NameRange, pattern: Pattern) -> Iterator[tuple[str, DirEntry]]:
+        for name, entry in self._past.matching(self._stored_range(name_range), pattern):
+            yield name, DirEntry(self._present(entry.path), entry.row)
+
+    def totals(self, name_range: NameRange) -> tuple[int, int]:
+        return self._past.totals(self._stored_range(name_range))
+
+    def folder_rows(self, name_range: NameRange) -> list[tuple[str, int, int]]:
+        rows = self._past.folder_rows(self._stored_range(name_range))
+        return [(self._present(path), kind, size_bytes) for path, kind, size_bytes in rows]
+
+
+def view_of(txn: ReadTransaction, time_ms: int | None, top: str = "") -> View:
+    """Return the view at and below `top` at a past time, or the present view if `time_ms` is None."""
+    if time_ms is None:
+        return View(txn)
+    stored = stored_path_at(txn.table, top, time_ms)
+    return PastView(txn, time_ms) if stored == top else _RenamedView(txn, time_ms, stored, top)

@@ -1,19 +1,22 @@
-"""`FolderMove` does what a folder's move needs beyond its rows: the rights and links follow, and the record is written."""
+"""`FolderMove` does what a folder's move needs beyond its rows: it writes the record, and takes snapshots, rights and links
+along.
+"""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from ralnode.api import Facts
 from ralnode.namespace.model.encodings import HOLD_OFFSET
-from ralnode.namespace.model.rows import DAY_MS, HOUR_MS, NEVER, Content, Dot, Kind
+from ralnode.namespace.model.rows import DAY_MS, HOUR_MS, NEVER, Content, Dot, Kind, encode_facts
 from ralnode.namespace.model.shared_links import delete_disallowed_links
 from ralnode.namespace.model.table import within
 from ralnode.namespace.renames.bookmarks import move_bookmarks
 from ralnode.namespace.renames.links import MovingLinks
-from ralnode.namespace.renames.records import RECORD_PATH, Followers, Move, moves_in, record_facts, witness_mark
+from ralnode.namespace.renames.records import RECORD_PATH, Followers, Move, moves_since, record_facts, witness_mark
 from ralnode.namespace.renames.rights import MoveEffect, move_rights
 from ralnode.namespace.renames.wastebaskets import is_in_wastebasket
-from ralnode.util.folders import is_within
+from ralnode.util.folders import is_within, joined, moved_path
 
 if TYPE_CHECKING:
     from ralnode.namespace.write.batch import WriteBatch
@@ -88,10 +91,10 @@ class FolderMove:
         query = f"SELECT min(r.born), max({trash_until}) FROM rows r WHERE {where}"
         first_ms, trash_until_ms = self._table.db.execute(query, values).fetchone()
         dates = [batch.endings.kept_until(RECORD_PATH), trash_until_ms]
-        earlier_moves = moves_in(self._table).all
-        dates += [
-            each.until_ms for each in earlier_moves if is_within(each.new, self._old) or is_within(self._old, each.new)
-        ]
+        # The history that earlier moves have brought into this folder needs this record too.
+        for move in moves_since(self._table, first_ms):
+            is_related = is_within(move.new, self._old) or is_within(self._old, move.new)
+            dates.append(move.until_ms if is_related else 0)
         # Build tools rename many young folders, whose records must not pile up.
         if trash_until_ms or first_ms < batch.clock - HOUR_MS:
             dates.append(batch.clock + _RECORD_MS)

@@ -10,8 +10,7 @@ merge that carry a heard folder further.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from typing import Final
+from collections.abc import Iterable
 
 from ralnode.namespace.model.encodings import ENDED_PLAINLY
 from ralnode.namespace.model.rows import NEVER, Dot, Row, folders_above
@@ -19,12 +18,10 @@ from ralnode.namespace.model.table import within
 from ralnode.namespace.renames.bookmarks import move_bookmarks
 from ralnode.namespace.renames.late_deletions import LateDeletions
 from ralnode.namespace.renames.late_settings import carry_late_settings
-from ralnode.namespace.renames.late_writes import move_late_writes
-from ralnode.namespace.renames.records import Move, Moves, is_within_any, move_in
+from ralnode.namespace.renames.late_writes import move_late_writes, replaced_versions
+from ralnode.namespace.renames.records import Move, Moves, dots_marked, is_within_any, move_in
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.vectors.version_vector import VersionVector
-
-_WRITERS_WITH_END: Final = "SELECT writer FROM writers WHERE substr(writer, -8) = from_hex(?)"
 
 
 class LateChanges:
@@ -39,10 +36,12 @@ class LateChanges:
         by_id = {row.id: move_in(row) for row in rows if not self._was_known(row.id)}
         self._moves = Moves(filter(None, by_id.values()))
         self._heard = self._choose_heard()
-        self._deletions = LateDeletions(batch, self._moves, self._was_known)
+        self._replaced = replaced_versions(self._table, self._heard)
+        self.deletions = LateDeletions(batch, self._moves, self._was_known)
 
     def finish(self) -> None:
         if not self._moves.all:
+            self.deletions.follow(moved_roots=frozenset())
             return
         batch = self._batch
         if self._heard:
@@ -53,9 +52,16 @@ class LateChanges:
                 self._table.heard_moves.add(self._table, move, arrival_ms)
             move_bookmarks(self._table, self._heard)
         batch.rows.clock = max(batch.clock, self._table.value("clock")) + 1
-        moved_roots = move_late_writes(batch, self._heard, self._was_known)
+        moved_roots = move_late_writes(batch, self._heard, self._replaced, self._was_known)
         carry_late_settings(batch, self._heard, self._was_known)
-        self._deletions.follow(moved_roots)
+        self.deletions.follow(moved_roots)
+
+    def has_moved(self, row: Row) -> bool:
+        """Tell whether the new records have carried a row's content to a path that still has a file."""
+        path = self._moves.carry(row.path, 0)
+        if path == row.path or not self._table.exists(path):
+            return False
+        return any(each.has_content(row.content, row.facts) for each in self._table.ever_at(path))
 
     def _was_known(self, row: Dot) -> bool:
         return row.number <= self._vector.counters(row.writer).seen
@@ -73,21 +79,14 @@ class LateChanges:
         return heard
 
     def _knows_folder(self, move: Move) -> bool:
-        rows = [self._table.by_id(dot) for dot in self._known_witnesses(move)]
+        dots = [dot for mark in move.witnesses for dot in dots_marked(self._table, mark)]
+        rows = [self._table.by_id(dot) for dot in dots if self._was_known(dot)]
         if not rows:
             return False
         if any(row is not None and row.ended == NEVER for row in rows):
             return True
         latest_ms = max(row.born if row else 0 for row in rows)
         return not self._has_left(move.old, latest_ms)
-
-    def _known_witnesses(self, move: Move) -> Iterator[Dot]:
-        for mark in move.witnesses:
-            writer_end, _, number = mark.partition(".")
-            if number.isascii() and number.isdecimal():
-                writers = self._table.db.execute(_WRITERS_WITH_END, (writer_end,)).fetchall()
-                dots = (Dot(writer, int(number)) for (writer,) in writers)
-                yield from filter(self._was_known, dots)
 
     def _has_left(self, folder: str, since_ms: int) -> bool:
         """Tell whether a folder has been without any row here after a time, because it was deleted or moved.

@@ -2,26 +2,28 @@
 
 A move writes all files again, so it would undo those deletions. A file goes to the trash again only if the rows prove
 that it is the very version which this node removed, and that nobody has changed it since. Every other file that has
-come back is reported.
+come back is reported, also after a move without a record.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence, Set
+from collections.abc import Callable, Iterator, Sequence, Set
+from functools import cache
 from typing import Final, NamedTuple
 
 from ralnode.api import Root
-from ralnode.namespace.model.encodings import HIDDEN_ROW
-from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, folders_above, node_of, split
+from ralnode.namespace.model.encodings import HIDDEN, HIDDEN_ROW
+from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, Writer, folders_above, node_of, split
 from ralnode.namespace.model.table import within
 from ralnode.namespace.query.totals import shown_totals
-from ralnode.namespace.renames.late_writes import changes_of
 from ralnode.namespace.renames.records import Move, Moves
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.util.folders import is_within, joined
 from ralnode.util.phrases import counted, listed
 
 _PATHS_SHOWN: Final = 20
+_ENDED_TWICE_MAX: Final = 100_000
+"""The most rows that `take` notes, which is about 60 MB. Two machines may have removed the same huge folder."""
 _REMOVED_HERE: Final = f"""
     SELECT parent, name, root, kind, ended FROM (
         SELECT r.writer, r.number, r.parent, r.name, r.root, r.kind, max(r.ended) AS ended FROM rows r
@@ -50,10 +52,22 @@ class LateDeletions:
         self._table = batch.table
         self._moves = moves
         self._was_known = was_known
+        self._was_moved = cache(self._find_move)  # one change may have removed many equal files
         self._removals = [removal for move in moves.all for removal in self._removals_in(move)]
         parents = {split(removal.path)[0] for removal in self._removals}
         folders = parents.union(*map(folders_above, parents))
         self._removed_folders = {folder for folder in folders if not self._table.exists(folder)}
+        self._ended_twice: dict[str, tuple[Row, Root]] = {}
+        """By path, a row that had ended here and that the other side has ended too, with its content there."""
+
+    def take(self, mine: Row, theirs: Row, changes: Sequence[tuple[Writer, int]]) -> None:
+        """Note a row that had ended here, before it is joined with the sender's copy."""
+        is_only_shortened = theirs.ended == mine.ended and theirs.until < mine.until
+        if not theirs.content.root or mine.was_rewritten or is_only_shortened or mine.path.startswith(HIDDEN):
+            return
+        is_new = not all(self._was_known(Dot(*change)) for change in changes)
+        if is_new and len(self._ended_twice) < _ENDED_TWICE_MAX:
+            self._ended_twice[mine.path] = mine, theirs.content.root
 
     def _removals_in(self, move: Move) -> list[_Removal]:
         where, values = within(move.old)
@@ -79,7 +93,10 @@ class LateDeletions:
             rows = self._table.ever_at(removal.path)
             if not self._has_come_back(removal, rows, file):
                 continue
-            is_safe = removal.root in moved_roots or not self._was_moved_away(removal)
+            # If two nodes have moved a file, and each deleted the other's copy, none would be left.
+            is_safe = (
+                removal.is_erased or removal.root in moved_roots or not self._was_moved(removal.root, removal.ended_ms)
+            )
             if is_safe and self._is_unchanged(removal, rows, steps):
                 self._batch.delete(target)
                 (erased if removal.is_erased else deleted).append(target)
@@ -89,9 +106,29 @@ class LateDeletions:
         for folder in sorted(emptied):
             if self._table.exists(folder) and not shown_totals(self._table, folder)[0]:
                 self._batch.delete(folder)
+        returned += self._returned_without_record()
         self._report(deleted, "removed here also left a folder that another machine had moved")
         self._report(erased, "erased here had been moved by another machine, and went to the trash. Erase them again")
         self._report(returned, "removed here came back, because another machine had moved their folder")
+
+    def _returned_without_record(self) -> Iterator[str]:
+        """Yield the paths under which this merge has brought the contents of files that this node had deleted."""
+        me = node_of(self._batch.rows.next_dot.writer)
+        recorded = {removal.path for removal in self._removals}
+        names_by_root: dict[Root, set[str]] = {}
+        for path, (row, root) in self._ended_twice.items():
+            is_own = any(node_of(change.writer) == me for change in self._batch.rows.changes_of(row))
+            if (
+                is_own
+                and path not in recorded
+                and not self._table.exists(path)
+                and not self._was_moved(root, row.ended)
+            ):
+                names_by_root.setdefault(root, set()).add(split(path)[1])
+        for root, names in names_by_root.items():
+            live = self._table.with_root(root, f"+r.ended = {NEVER} AND NOT {HIDDEN_ROW}")
+            paths = [row.path for row in live if not self._was_known(row.id) and node_of(row.id.writer) != me]
+            yield from [path for path in paths if split(path)[1] in names] or paths
 
     def _has_come_back(self, removal: _Removal, rows: Sequence[Row], file: Row) -> bool:
         """Tell whether the other side had not heard of a removal. `rows` are those of its path, and `file` is at the
@@ -101,20 +138,16 @@ class LateDeletions:
         if not known:  # The rows have expired on the other side.
             return file.content.root == removal.root
         mover = node_of(removal.move.id.writer)
-        changes = (change for row in known for change in changes_of(self._batch, row))
+        changes = (change for row in known for change in self._batch.rows.changes_of(row))
         return any(node_of(change.writer) == mover and not self._was_known(change) for change in changes)
 
-    def _was_moved_away(self, removal: _Removal) -> bool:
-        """Tell whether the file lives on under another name here. If two nodes moved it and each deleted the other's
-        copy, none would be left.
-        """
-        if removal.is_erased:
-            return False
-        where = f"r.born = :time AND NOT {HIDDEN_ROW}"
-        if removal.root:
-            rows = self._table.with_root(removal.root, where, time=removal.ended_ms)
+    def _find_move(self, root: Root, ended_ms: int) -> bool:
+        """Tell whether a file that ended here went on under another name. The root of a symbolic link is empty."""
+        where = f"+r.born = :time AND NOT {HIDDEN_ROW}"
+        if root:
+            rows = self._table.with_root(root, where, time=ended_ms)
         else:
-            rows = self._table.rows(f"r.kind = {Kind.LINK:d} AND {where}", time=removal.ended_ms)
+            rows = self._table.rows(f"r.kind = {Kind.LINK:d} AND {where}", time=ended_ms)
         return any(self._was_known(row.id) for row in list(rows))
 
     def _is_unchanged(self, removal: _Removal, rows: Sequence[Row], steps: Sequence[tuple[Move, str]]) -> bool:

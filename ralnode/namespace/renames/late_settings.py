@@ -15,7 +15,6 @@ from ralnode.namespace.model.encodings import POLICIES
 from ralnode.namespace.model.policy import path_in, row_facts, row_path
 from ralnode.namespace.model.rows import NEVER, Dot, Row, decode_facts, entry_of
 from ralnode.namespace.renames.heard_moves import follow_moves
-from ralnode.namespace.renames.late_writes import had_ended
 from ralnode.namespace.renames.records import Move
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.util.folders import is_within, moved_path
@@ -42,7 +41,7 @@ def _late_settings(batch: WriteBatch, move: Move, was_known: Callable[[Dot], boo
     for path, setting, row in _setting_rows(batch, move.old):
         value = batch.policies.along(path).get(path, {}).get(setting)
         is_current = value is None or row.facts == row_facts(path, value)
-        is_late = was_known(row.id) and (row.ended == NEVER or had_ended(batch, row, was_known))
+        is_late = was_known(row.id) and (row.ended == NEVER or any(map(was_known, batch.rows.changes_of(row))))
         if is_current and is_late:
             was_taken_along = _has_had(batch, moved_path(path, move.old, move.new), setting, row)
             # A removal matters only if the move took the setting along, and a value only if it did not.

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from typing import NamedTuple
+from collections.abc import Callable, Sequence, Set
+from typing import Final, NamedTuple
 
 from ralnode.api import RalnodeError, Root
 from ralnode.namespace.model.conflicts import resolve
-from ralnode.namespace.model.encodings import until_offset_ms
-from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, folders_above, node_of
-from ralnode.namespace.model.table import within
+from ralnode.namespace.model.encodings import CONFLICT_COPY, until_offset_ms
+from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, folders_above, node_of, split
+from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.renames.heard_moves import follow_moves
 from ralnode.namespace.renames.records import Move, Moves
 from ralnode.namespace.retention.holds import held_within
@@ -17,17 +17,32 @@ from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.keep_both import free_path
 from ralnode.util.phrases import counted, listed
 
+_REPLACED: Final = f"""
+    SELECT DISTINCT r.parent, r.name, r.root, iif(r.kind = {Kind.LINK:d}, r.facts, x'') FROM rows r
+    WHERE {{where}} AND +r.ended < {NEVER} AND NOT {CONFLICT_COPY} AND (+r.root != x'' OR +r.kind = {Kind.LINK:d})"""
+
+type Replaced = Set[tuple[str, str, Root, bytes]]
+"""The parent, name and root of some ended rows, each with the facts of a symbolic link."""
+
 
 class _LateWrite(NamedTuple):
     """A late row, with the path that it is to get."""
 
     row: Row
     target: str
-    replaced: Sequence[Row]
-    """The versions of its path that had ended here before the merge. The row may replace only one of their contents."""
 
 
-def move_late_writes(batch: WriteBatch, heard: Sequence[Move], was_known: Callable[[Dot], bool]) -> set[Root]:
+def replaced_versions(table: Table, heard: Sequence[Move]) -> Replaced:
+    """Return the versions that have ended here in some moved folders. A late file may replace only one of those at its
+    own path. Call this before the merge, which ends more of them and drops those that have expired elsewhere.
+    """
+    places = (within(move.old) for move in heard)
+    return {row for where, values in places for row in table.db.execute(_REPLACED.format(where=where), values)}
+
+
+def move_late_writes(
+    batch: WriteBatch, heard: Sequence[Move], replaced: Replaced, was_known: Callable[[Dot], bool]
+) -> set[Root]:
     """Move this node's live rows through some moves, and return the contents of the files that have moved.
 
     `was_known` tells whether a row was here before the merge. All rows end before the first is written again, since
@@ -39,7 +54,7 @@ def move_late_writes(batch: WriteBatch, heard: Sequence[Move], was_known: Callab
         batch.endings.end([write.row], until_offset_ms(is_held=is_held))
     batch.touched.add_roots(resolve(batch.table, [write.row.path for write in writes]))
     with batch.checks.restoring():
-        paths = [path for write in writes if (path := _write_again(batch, write))]
+        paths = [path for write in writes if (path := _write_again(batch, write, replaced))]
     if paths:
         batch.touched.notes.append(
             f"{counted(len(paths), 'file')} followed a folder that another machine had moved: {listed(paths)}"
@@ -55,8 +70,7 @@ def _plan(batch: WriteBatch, heard: Sequence[Move], was_known: Callable[[Dot], b
     for row in sorted(rows.values(), key=lambda row: (row.path, -row.born)):
         target = follow_moves(batch.table, row.path, heard)
         if target != row.path and _can_take_file(batch, target):
-            replaced = [each for each in batch.table.ever_at(row.path) if had_ended(batch, each, was_known)]
-            writes.append(_LateWrite(row, target, replaced))
+            writes.append(_LateWrite(row, target))
         elif row.content.kind is not Kind.FOLDER and not _has_returned(row.path, heard):
             staying.append(row.path)
     if staying:
@@ -93,21 +107,7 @@ def _own_rows(batch: WriteBatch, folder: str, was_known: Callable[[Dot], bool]) 
     ]
 
 
-def had_ended(batch: WriteBatch, row: Row, was_known: Callable[[Dot], bool]) -> bool:
-    """Tell whether a row had ended here before the merge. Otherwise it is the other side of a conflict."""
-    if row.ended == NEVER or row.is_conflict_copy:
-        return False
-    return any(map(was_known, changes_of(batch, row)))
-
-
-def changes_of(batch: WriteBatch, row: Row) -> list[Dot]:
-    """List the dots of the changes that have ended or altered a row."""
-    query = "SELECT writer, number FROM changes WHERE row_writer = ? AND row_number = ?"
-    changes = batch.table.db.execute(query, batch.rows.key(row)).fetchall()
-    return [Dot(batch.table.writer_of(writer_id), number) for writer_id, number in changes]
-
-
-def _write_again(batch: WriteBatch, write: _LateWrite) -> str:
+def _write_again(batch: WriteBatch, write: _LateWrite, replaced: Replaced) -> str:
     """Write a row that has just ended at its new path. Return the path of a file, or "" for a folder's own row."""
     table, row, target = batch.table, write.row, write.target
     batch.checks.known_folders.clear()  # an earlier file may have taken the name of a folder
@@ -116,7 +116,8 @@ def _write_again(batch: WriteBatch, write: _LateWrite) -> str:
             batch.put_if_unused(target, row.content, row.facts)
             return ""
         there = table.shown_at(target)
-        if there is None or not any(each.has_content(there.content, there.facts) for each in write.replaced):
+        link_facts = there.facts if there and there.content.kind is Kind.LINK else b""
+        if there is None or (*split(row.path), there.content.root, link_facts) not in replaced:
             target = free_path(table, target, row.content, row.facts)
         batch.put(target, row.content, row.facts, keeps=True)
     except RalnodeError:  # A merge must not fail, so the row returns to its old path, if need be as a conflict copy.

@@ -6,6 +6,7 @@ The *present path* of an ended row is its stored path, carried through the recor
 
 from __future__ import annotations
 
+import re
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing
@@ -15,7 +16,7 @@ from typing import Final
 
 from ralnode.api import Facts
 from ralnode.namespace.model.encodings import HIDDEN, RENAMES
-from ralnode.namespace.model.rows import Dot, Row, check_path, decode_facts, encode_facts, folders_above
+from ralnode.namespace.model.rows import WRITER_BYTES, Dot, Row, check_path, decode_facts, encode_facts, folders_above
 from ralnode.namespace.model.table import Table, within
 from ralnode.util.folders import is_within, joined, moved_path
 
@@ -50,8 +51,19 @@ class Move:
 
 
 def witness_mark(row: Dot) -> str:
-    """Return a short form of a dot: the writer's last eight bytes, and the number."""
-    return f"{row.writer[-8:].hex()}.{row.number}"
+    """Return a short form of a dot: the first and the last four bytes of its writer, and its number."""
+    return f"{row.writer[:4].hex()}{row.writer[-4:].hex()}.{row.number}"
+
+
+def dots_marked(table: Table, mark: str) -> list[Dot]:
+    """List the dots that a mark may stand for, among the writers that a table knows."""
+    found = re.fullmatch(r"([0-9a-f]{8})([0-9a-f]{8})\.([0-9]{1,18})", mark)
+    if found is None:
+        return []
+    start, end = bytes.fromhex(found[1]), bytes.fromhex(found[2])
+    query = "SELECT writer FROM writers WHERE writer BETWEEN ? AND ? AND substr(writer, -4) = ?"
+    writers = table.db.execute(query, (start, start.ljust(WRITER_BYTES, b"\xff"), end))
+    return [Dot(writer, int(found[3])) for (writer,) in writers]
 
 
 def record_facts(old: str, new: str, witnesses: Sequence[str], followers: Followers = Followers.NOBODY) -> bytes:
@@ -115,10 +127,15 @@ class Moves:
 
     def name_at(self, path: str, time_ms: int) -> str:
         """Return the name that a present path had at a time."""
-        for move in reversed(self.all[bisect_right(self._times, time_ms) :]):
-            if is_within(path, move.new):
-                path = moved_path(path, move.new, move.old)
-        return path
+        return self.names_of(path, time_ms)[-1]
+
+    def names_of(self, path: str, since_ms: int = 0) -> list[str]:
+        """List a present path and the names that it has had since a time, from the latest back."""
+        names = [path]
+        for move in reversed(self.all[bisect_right(self._times, since_ms) :]):
+            if is_within(names[-1], move.new):
+                names.append(moved_path(names[-1], move.new, move.old))
+        return names
 
     def earlier_names(self, path: str) -> list[str]:
         """List the other paths at and below which rows may be stored whose present path lies within `path`.
@@ -165,14 +182,15 @@ def moves_in(table: Table) -> Moves:
     known = cached.by_key if cached else {}
     by_key = {}
     for key in table.db.execute(f"SELECT r.writer, r.number, r.born {_OF_RENAMES}").fetchall():
-        by_key[key] = known[key] if key in known else _read_move(table, key[0], key[1])
+        by_key[key] = known[key] if key in known else move_in(table.by_key(key[:2]))
     table.move_cache = CachedMoves(summary, by_key, Moves(filter(None, by_key.values())))
     return table.move_cache.moves
 
 
-def _read_move(table: Table, writer_id: int, number: int) -> Move | None:
-    rows = list(table.rows("r.writer = :writer AND r.number = :number", writer=writer_id, number=number))
-    return move_in(rows[0]) if rows else None
+def moves_since(table: Table, time_ms: int) -> list[Move]:
+    """Read the records from a time on. A move calls this instead of `moves_in`, whose cache each move outdates."""
+    keys = table.db.execute(f"SELECT r.writer, r.number {_OF_RENAMES} AND r.born >= ?", (time_ms,)).fetchall()
+    return [move for key in keys if (move := move_in(table.by_key(key)))]
 
 
 def present_paths(table: Table, moves: Moves, path: str) -> Iterator[str]:

@@ -7,15 +7,28 @@ dropped. The result is the same in any order and for any number of repeats.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import cache
 from itertools import batched
 from typing import Any, Final, TypeAlias
 
+from ralnode.api import Root
 from ralnode.namespace.integrity.repair_state import DotSet, missing_runs
 from ralnode.namespace.integrity.verification import writers_with_rows
 from ralnode.namespace.model.conflicts import note_paths, resolve_noted
-from ralnode.namespace.model.encodings import ADDED, BLANK, HIDDEN, KEYS, LINKS, POLICIES, RENAMES, SNAPSHOT, USERS
+from ralnode.namespace.model.encodings import (
+    ADDED,
+    BLANK,
+    HIDDEN,
+    HIDDEN_ROW,
+    KEYS,
+    LINKS,
+    POLICIES,
+    RENAMES,
+    SNAPSHOT,
+    USERS,
+)
 from ralnode.namespace.model.moved_rights import end_revoked
 from ralnode.namespace.model.policy import path_in
 from ralnode.namespace.model.quota import NamespaceQuota
@@ -121,7 +134,9 @@ class _Merge:
             self._touch_known(*within(path))
         batch = self._batch
         revived = self._add_wins.finish()
-        batch.endings.keep_in_trash([row for row in self._lost if row.id not in revived], self._latest)
+        batch.endings.keep_in_trash(
+            self._without_moved(row for row in self._lost if row.id not in revived), self._latest
+        )
         writers = zip(self._writer_ids, self._delta.writers, strict=True)
         self._table.db.executemany(
             "UPDATE writers SET seen = max(seen, ?), gone = max(gone, ?) WHERE id = ? AND (seen < ? OR gone < ?)",
@@ -136,6 +151,21 @@ class _Merge:
         if self._policy_paths:
             batch.settings.policy_changed(())
         self._late_changes.finish()
+
+    def _without_moved(self, lost: Iterable[Row]) -> list[Row]:
+        """Leave out the files that live on under another name, or a renamed folder would fill the trash."""
+
+        @cache
+        def latest_birth_ms(root: Root) -> int:
+            live = f"+r.ended = {NEVER} AND NOT {HIDDEN_ROW} ORDER BY +r.born DESC"
+            row = self._table.first_with_root(root, live)
+            return row.born if row else 0
+
+        return [
+            row
+            for row in lost
+            if latest_birth_ms(row.content.root) <= row.born and not self._late_changes.has_moved(row)
+        ]
 
     def _remaining(self) -> _RemainingRows | None:
         return self._delta.remaining
@@ -179,6 +209,8 @@ class _Merge:
         if mine is None and self._is_known(theirs.id):
             return  # this node has dropped the row
         self._add_wins.take(mine, theirs)
+        if mine is not None and mine.ended != NEVER:
+            self._late_changes.deletions.take(mine, theirs, changes)
         key = self._batch.rows.key(theirs)
         self._note(mine or theirs)
         if mine is None:

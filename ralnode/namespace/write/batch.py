@@ -32,10 +32,11 @@ from ralnode.namespace.model.rows import (
     folders_above,
     split,
 )
-from ralnode.namespace.model.table import BELOW, LIVE_BESIDE, Table, within
+from ralnode.namespace.model.table import LIVE_BESIDE, Table
 from ralnode.namespace.model.trash import ENDED
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.renames.folder_move import FolderMove
+from ralnode.namespace.renames.followed_rows import with_followed
 from ralnode.namespace.renames.rights import MoveEffect, effect_of, grantees_in, is_folder_at
 from ralnode.namespace.retention import mount_versions
 from ralnode.namespace.retention.holds import held_within
@@ -76,6 +77,8 @@ class WriteBatch:
         self.endings = Endings(self.rows)
         self.settings = SettingsWriter(self.rows, self.endings, rules)
         self.checks = WriteChecks(self.rows, self.endings, self.settings)
+        self.sharing_files: Sequence[str] = ()
+        """The present files for whose sake the latest erase has spared some versions."""
 
     @property
     def policies(self) -> Policies:
@@ -325,9 +328,9 @@ class WriteBatch:
 
     def move_without_history(self, old: str, new: str, effect: MoveEffect | None = None) -> None:
         """Move a path, and erase its earlier versions and trash, also under former names. The moved files stay."""
-        twins = self._shown_twins(old)
+        check_movable(self.table, old, new)
+        self._choose_versions(old, self._shown_twins(old))
         self.move(old, new, effect=replace(effect or MoveEffect(old, new), takes_history=False))
-        self._choose_versions(old, twins)
         self.endings.blank(f"{_CHOSEN_TO_ERASE} AND +r.ended < {NEVER}", {})
 
     def shown_below(self, folder: str) -> list[tuple[str, Row]]:
@@ -339,7 +342,7 @@ class WriteBatch:
         NotFoundError.
 
         The blocks can be freed at once. The blank rows stay as long as other ended rows, so that every node hears of
-        the erase. Conflict copies of the path stay.
+        the erase. Conflict copies of the path stay, and so do the versions of the files in `sharing_files`.
         """
         twins = self._shown_twins(path)
         self._choose_versions(path, twins)
@@ -360,18 +363,21 @@ class WriteBatch:
         return twins_of(self.table, found) if found else []
 
     def _choose_versions(self, path: str, twins: Sequence[Row]) -> None:
-        """Fill `chosen` with a path's present and former rows, and with their lineage. Raises NotFoundError."""
-        parent, name = split(path)
-        former = f"(r.parent = :parent AND r.name = :name AND r.ended < {NEVER}) OR {BELOW}"
-        if not lineage.choose(self.table, twins, former, {"parent": parent, "name": name, "path": path}):
+        """Fill `chosen` with a path's present and former rows and their earlier versions, except those that also belong
+        to another present file. Raises NotFoundError.
+        """
+        where, values = with_followed(self.table, path)
+        is_other_file = f"r.parent = :parent AND r.name = :name AND r.ended = {NEVER}"
+        if not lineage.choose(self.table, twins, f"{where} AND NOT ({is_other_file})", values):
             raise NotFoundError(f"there is no file or folder {path!r}, and none was deleted. Nothing was changed")
         lineage.choose_expanded_folders(self.table, path)
         if not path.startswith(HIDDEN):  # a part is never a moved file, whenever it was written
-            lineage.choose_rows_before_moves(self.table)
+            lineage.choose_earlier_versions(self.table)
+            self.sharing_files = lineage.spare_shared_versions(self.table, with_trash=False)
 
     def empty_trash(self, folder: str = "") -> int:
         """Erase all ended rows at and below a path, held or not. Return the number of versions erased."""
-        where, values = within(folder)
+        where, values = with_followed(self.table, folder)
         return self.endings.blank(f"{ENDED} AND {where}", values)
 
     def thin_mount_versions(self, path: str) -> None:

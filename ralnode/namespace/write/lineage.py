@@ -1,25 +1,48 @@
 """Finds the other rows that hold the same file, which `WriteBatch` must remove together with it.
 
-These are concurrent duplicates (*twins*) and, for an erase, also the file's rows from before a move and the imported
-folders that contained it. An erase collects them in the temporary table `chosen`. No row is changed here.
+These are concurrent duplicates (*twins*) and, for an erase, also the file's versions under its earlier names and the
+imported folders that contained it. An erase collects them in the temporary table `chosen`, whose `step` is 0 for the rows
+at the erased path. No row is changed here.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import chain
 from typing import Any, Final
 
+from ralnode.api import Root
+from ralnode.namespace.model.encodings import HIDDEN_ROW
 from ralnode.namespace.model.rows import (
     NEVER,
     Row,
     folders_above,
     split,
 )
-from ralnode.namespace.model.table import Table
+from ralnode.namespace.model.table import BELOW, Table
+from ralnode.namespace.renames.versions import Life, Lineages
+from ralnode.util.folders import joined
 
 CHOSEN: Final = "(r.writer, r.number) IN (SELECT writer, number FROM chosen)"
 """Selects the `rows r` that are listed in `chosen`."""
-_CHOOSE: Final = "INSERT OR IGNORE INTO chosen SELECT r.writer, r.number, r.root, r.born"
+CHOSEN_ROWS: Final = "chosen c CROSS JOIN rows r ON r.writer = c.writer AND r.number = c.number"
+_INSERT: Final = "INSERT OR IGNORE INTO chosen VALUES(?, ?, ?, ?, ?, ?)"
+_IS_STORED_HERE: Final = f"((r.parent = :parent AND r.name = :name) OR {BELOW})"
+_IS_OTHER: Final = (
+    f"NOT {HIDDEN_ROW} AND NOT EXISTS (SELECT 1 FROM chosen c WHERE c.writer = r.writer AND c.number = r.number)"
+)
+_CROSSINGS: Final = f"""
+    SELECT r.root, r.{{other}} FROM (SELECT DISTINCT root FROM chosen WHERE root NOT IN (SELECT root FROM common)) t
+    CROSS JOIN rows r ON r.root = t.root
+    WHERE r.root != x'' AND (+r.root, +r.{{other}}) IN (SELECT root, {{own}} FROM chosen) AND {_IS_OTHER}
+    UNION SELECT root, {{own}} FROM chosen WHERE root IN (SELECT root FROM common)"""
+"""Selects each content and time at which a move may lead between a chosen row and another. A common content has too
+many rows to read here.
+"""
+_SHARED_NAMES: Final = f"""
+    SELECT DISTINCT r.parent, r.name FROM (SELECT DISTINCT r.parent, r.name FROM {CHOSEN_ROWS} WHERE c.ended < {NEVER}) t
+    CROSS JOIN rows r INDEXED BY by_place ON r.parent = t.parent AND r.name = t.name WHERE {_IS_OTHER}"""
+"""Selects the paths that have both an ended chosen row and another row."""
 
 
 def twins_of(table: Table, row: Row) -> list[Row]:
@@ -30,10 +53,16 @@ def twins_of(table: Table, row: Row) -> list[Row]:
 
 
 def choose(table: Table, rows: Sequence[Row], where: str, values: Mapping[str, Any]) -> bool:
-    """Reset `chosen` to these rows and those that meet a condition. Tell whether there are any."""
+    """Reset `chosen` to these rows and those that meet a condition, and tell whether there are any. `values` must
+    include those of `within` for the erased path.
+    """
     table.db.execute("DELETE FROM chosen")
     _add(table, rows)
-    return bool(table.db.execute(f"{_CHOOSE}, 0 FROM rows r WHERE {where}", values).rowcount or rows)
+    columns = f"r.writer, r.number, r.root, r.born, r.ended, NOT {_IS_STORED_HERE}"
+    count = table.db.execute(
+        f"INSERT OR IGNORE INTO chosen SELECT {columns} FROM rows r WHERE {where}", values
+    ).rowcount
+    return bool(count or rows)
 
 
 def choose_expanded_folders(table: Table, path: str) -> None:
@@ -45,27 +74,56 @@ def choose_expanded_folders(table: Table, path: str) -> None:
     _add(table, [row for parent, name in above for row in table.rows(where, parent=parent, name=name)])
 
 
-def choose_rows_before_moves(table: Table) -> None:
-    """Add the rows that the chosen files had before each move. In a move, the old row ends when the new one with the
-    same root is born.
+def choose_earlier_versions(table: Table) -> None:
+    """Add the versions that the chosen files had under other names."""
+    lineages = Lineages(table)
+    for root, time_ms in _crossings(table, own="born", other="ended"):
+        for before, later in lineages.at_instant(root, time_ms).later.items():
+            if not is_chosen(table, before.key) and any(is_chosen(table, each.key) for each in later):
+                records = [(*life.key, life.root, life.born, life.ended, 1) for life in lineages.back_from(before)]
+                table.db.executemany(_INSERT, records)
+
+
+def spare_shared_versions(table: Table, *, with_trash: bool) -> list[str]:
+    """Take the versions out of `chosen` that also belong to a present file, and return the paths of those files.
+
+    `with_trash` also spares the versions of the other files in the trash.
     """
-    latest = "FROM chosen WHERE step = :step AND root != x''"
-    is_before = f"r.root != x'' AND +r.ended < {NEVER} AND (+r.root, +r.ended) IN (SELECT root, born {latest})"
-    by_key = "CROSS JOIN rows r ON r.writer = o.writer AND r.number = o.number"
-    # The rows of a common content are found by their end, or among those that have changed; see common_contents.py.
-    candidates = (
-        f"(SELECT DISTINCT root {latest} AND root NOT IN (SELECT root FROM common)) t CROSS JOIN rows r ON r.root = t.root",
-        f"(SELECT DISTINCT root, born {latest}) t CROSS JOIN common c ON c.root = t.root "
-        f"CROSS JOIN common_rows o INDEXED BY common_by_end ON o.content = c.id AND o.ended = t.born AND o.is_shown = 0 {by_key}",
-        f"common_pending o {by_key}",
-    )
-    queries, step = [f"{_CHOOSE}, :step + 1 FROM {each} WHERE {is_before}" for each in candidates], 0
-    while sum(table.db.execute(query, {"step": step}).rowcount for query in queries):
-        step += 1
+    lineages = Lineages(table)
+    spared: set[Life] = set()
+    owners: set[str] = set()
+    for before, after in _links_out_of_chosen(table, lineages):
+        later = lineages.forward_from(after, lambda life: not is_chosen(table, life.key))
+        owner = after if with_trash else next((life for life in later if life.ended == NEVER), None)
+        if owner is not None:
+            owners.add(owner.path)
+            if before not in spared:
+                spared.update(lineages.back_from(before))
+    table.execute_for_each("DELETE FROM chosen WHERE writer = ? AND number = ?", [life.key for life in spared])
+    return sorted(owners)
 
 
-def _add(table: Table, rows: Sequence[Row]) -> None:
-    table.db.executemany(
-        "INSERT OR IGNORE INTO chosen VALUES(?, ?, ?, ?, 0)",
-        [(table.local_id_of(row.id.writer), row.id.number, row.content.root, row.born) for row in rows],
-    )
+def _links_out_of_chosen(table: Table, lineages: Lineages) -> Iterator[tuple[Life, Life]]:
+    """Yield each chosen row that another row continues, with that other row."""
+    by_move = (lineages.at_instant(*each) for each in _crossings(table, own="ended", other="born"))
+    by_name = (lineages.at_name(joined(*each)) for each in table.db.execute(_SHARED_NAMES).fetchall())
+    for links in chain(by_move, by_name):
+        for before, later in links.later.items():
+            if is_chosen(table, before.key):
+                yield from ((before, after) for after in later if not is_chosen(table, after.key))
+
+
+def _crossings(table: Table, *, own: str, other: str) -> list[tuple[Root, int]]:
+    return table.db.execute(_CROSSINGS.format(own=own, other=other)).fetchall()
+
+
+def is_chosen(table: Table, key: tuple[int, int]) -> bool:
+    """Tell whether the row with this key is listed in `chosen`."""
+    return table.db.execute("SELECT 1 FROM chosen WHERE writer = ? AND number = ?", key).fetchone() is not None
+
+
+def _add(table: Table, rows: Iterable[Row]) -> None:
+    records = [
+        (table.local_id_of(row.id.writer), row.id.number, row.content.root, row.born, row.ended, 0) for row in rows
+    ]
+    table.db.executemany(_INSERT, records)

@@ -2,25 +2,27 @@
 
 A restore of a folder to a time changes nothing if it would mix two moments, unless the caller accepts a partial one.
 A file that was created later goes to the trash only on request, and never if it may be all that is left of a file of
-that time. Where a file has taken the name of a folder, or the reverse, it stays and its name is reported.
+that time. Where a file has taken the name of a folder, or the reverse, it stays and its name is reported. A deleted file
+whose name is in use comes back beside it, under a numbered name.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence, Set
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from ralnode.api import OccupiedError, RefusedError
+from ralnode.api import OccupiedError, RefusedError, numbered_paths
 from ralnode.api.past import EXAMPLE_PATHS_MAX, MixedRestoreError, Mixture, PastState
 from ralnode.namespace.model.attributes import Write, facts_after
 from ralnode.namespace.model.folders import IMPLIED, implied_facts
 from ralnode.namespace.model.mount_marks import mark_of
 from ralnode.namespace.model.rows import NEVER, Content, Kind, Row, decode_facts, decode_mtime, folders_above, split
-from ralnode.namespace.model.table import BELOW, Table, within
+from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.query.horizons import Horizons
-from ralnode.namespace.query.moments import Past
+from ralnode.namespace.query.moments import read_state
 from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.renames.followed_rows import present_rows, stored_path_at
 from ralnode.namespace.write.add_wins import note_added
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.text.past_text import describe_mixture
@@ -43,6 +45,8 @@ class Restored:
     """The state that was restored; None for a deletion."""
     taken: Sequence[str] = ()
     """The names that were not restored, because a file is where a folder was, or the reverse."""
+    numbered: Sequence[str] = ()
+    """The paths of the deleted files that came back beside another of their name."""
 
     @property
     def may_be_incomplete(self) -> bool:
@@ -50,47 +54,52 @@ class Restored:
         return self.past is not None and self.past.is_beyond_keep
 
 
-def restore_deleted(batch: WriteBatch, path: str) -> Restored:
-    """Restore the latest deletion at and below a path. A deletion of which nothing can be restored is skipped."""
-    rows, taken = list[Row](), set[str]()
-    for deletion in ReadTransaction(batch.table).deletions(path, with_displaced=True):
-        rows, names = _without_conflicts(batch.table, deletion)
+def restore_deleted(batch: WriteBatch, path: str, until_ms: int = NEVER) -> Restored:
+    """Restore the latest deletion at and below a path, up to a time. A deletion of which nothing can be restored is
+    skipped.
+    """
+    rows, beside, taken = list[Row](), list[Row](), set[str]()
+    for deletion in ReadTransaction(batch.table).deletions(path, until_ms):
+        rows, beside, names = _sort_out(batch.table, deletion)
         taken |= names
-        if rows:
+        if rows or beside:
             break
-    _bring_back(batch, rows)
-    where, values = within(path)
-    times = {row.ended for row in rows}
-    ended_folders = f"r.kind = {Kind.FOLDER} AND r.until < {NEVER} AND {where} ORDER BY r.parent"
-    for folder in list(batch.table.rows(ended_folders, **values)):  # the empty ones that went with them
+    _bring_back(batch, path, rows)
+    numbered = []
+    for row in beside:
+        free = next(filter(batch.table.is_unused, numbered_paths(row.path)))
+        batch.bring_back([(free, row)])
+        numbered.append(replace(row, path=free))
+    times = {row.ended for row in (*rows, *beside)}
+    for folder in _ended_folders(batch.table, path):  # the empty ones that went with them
         if folder.ended in times and not batch.table.exists(folder.path):
             with suppress(OccupiedError):  # a file has taken the name of a folder above
                 batch.bring_back([(folder.path, folder)])
-    return Restored(rows, taken=sorted(taken))
+    return Restored([*rows, *numbered], taken=sorted(taken), numbered=[row.path for row in numbered])
 
 
-def _without_conflicts(table: Table, deleted: Sequence[Row]) -> tuple[list[Row], set[str]]:
-    """Return the rows that can be restored, and the names that block the others. If two rows conflict, the one deleted
-    later wins.
+def _sort_out(table: Table, deleted: Sequence[Row]) -> tuple[list[Row], list[Row], set[str]]:
+    """Return the rows that get their own paths back, those whose paths are in use, and the files that block the others.
+    If two rows conflict, the one deleted later wins.
     """
-    files, folders, taken = dict[str, Row](), set[str](), set[str]()
+    files, folders, beside, taken = dict[str, Row](), set[str](), list[Row](), set[str]()
     for row in sorted(deleted, key=lambda row: (row.ended, row.path), reverse=True):
         above = [each for each in folders_above(row.path) if each not in folders]
         blocking_files = (each for each in above if each in files or table.kind_at(each) not in (None, Kind.FOLDER))
         if file := next(blocking_files, ""):
             taken.add(file)
-        elif row.path not in folders and not table.exists(row.path):
+        elif row.path in folders or table.exists(row.path):
+            beside.append(row)
+        else:
             files[row.path] = row
             folders.update(above)
-        elif not _was_expanded(table, row):
-            taken.add(row.path)
-    return [files[each] for each in sorted(files)], taken
+    return [files[each] for each in sorted(files)], beside, taken
 
 
-def _was_expanded(table: Table, row: Row) -> bool:
-    """Tell whether a row is an imported folder that ended by being expanded into a row per file."""
-    where = f"{BELOW} AND r.born = :time LIMIT 1"
-    return row.content.kind is Kind.DAG and bool(list(table.rows(where, path=row.path, time=row.ended)))
+def _ended_folders(table: Table, path: str) -> list[Row]:
+    """List the ended rows of the folders at and below a path, under their present paths and in the order of those."""
+    rows = present_rows(table, path, f"+r.kind = {Kind.FOLDER} AND +r.ended < {NEVER}")
+    return sorted(rows, key=lambda row: (row.path, row.ended))
 
 
 def restore_as_of(
@@ -101,10 +110,10 @@ def restore_as_of(
     trash_later: bool,
     partial: bool = False,
     skipped: Set[str] = frozenset(),
+    source: str = "",
 ) -> Restored:
-    """Make the versions of a past time current, as `restore_rows` does."""
-    rows = ReadTransaction(batch.table).at(path, time_ms)
-    past = Past(batch.table, path, batch.clock).describe(time_ms, limit=None)
+    """Make the versions of a past time current, as `restore_rows` does. For `source`, see `rows_at`."""
+    rows, past = read_state(ReadTransaction(batch.table), path, time_ms, batch.clock, source)
     return restore_rows(batch, rows, past, trash_later=trash_later, partial=partial, skipped=skipped)
 
 
@@ -162,7 +171,7 @@ def restore_rows(
         later_paths = set() if trash_later else _later_neighbours(_files(txn, path), wanted, lives)
         _refuse_mixture(past, (later_paths | taken).difference(past.missing_paths, skipped), skipped)
     restored = list(wanted.values())
-    _bring_back(batch, restored)
+    _bring_back(batch, path, restored)
     _note_unchanged(batch, path, wanted)
 
     # Report the files that were created later, or move them to the trash.
@@ -257,8 +266,13 @@ class _Lives:
         self._past = past
         self._time_ms = past.time_unix_ms
         self.lives: dict[str, list[Row]] = {}
-        where, values = within(past.path)
-        for row in batch.table.rows(f"r.kind != {Kind.FOLDER} AND {where} ORDER BY r.born, r.ended", **values):
+        files = f"r.kind != {Kind.FOLDER} ORDER BY r.born, r.ended"
+        if stored_path_at(batch.table, past.path, self._time_ms) == past.path:
+            where, values = within(past.path)
+            rows = batch.table.rows(f"{where} AND {files}", **values)
+        else:
+            rows = present_rows(batch.table, past.path, files)
+        for row in rows:
             self.lives.setdefault(row.path, []).append(row)
 
     def created_after(self, files: dict[str, Row], time_ms: int) -> dict[str, Row]:
@@ -286,8 +300,10 @@ class _Lives:
             may_be_successor = rows[0].born > self._time_ms and self._may_have_expired(path, rows[0].born)
             if may_be_successor or path.rpartition(".")[0] in lost:
                 found.add(path)
+            unchanged = {(row.ended, row.content) for row in rows}  # as when the whole folder was renamed
             for row in rows:
-                births.setdefault(row.born, set()).add(path)
+                if (row.born, row.content) not in unchanged:
+                    births.setdefault(row.born, set()).add(path)
         waiting = list(found)
         while waiting:  # a rename ends one row and begins another in the same instant
             for row in self.lives.get(waiting.pop(), ()):
@@ -297,17 +313,20 @@ class _Lives:
         return found
 
 
-def _bring_back(batch: WriteBatch, rows: Sequence[Row]) -> None:
-    """Restore rows. Deleted folders that return with them get the dates, modes, owners and extended attributes that they had."""
+def _bring_back(batch: WriteBatch, path: str, rows: Sequence[Row]) -> None:
+    """Restore rows within a path. Deleted folders that return with them get the dates, modes, owners and extended attributes that they had."""
     above = {folder: row for row in rows for folder in folders_above(row.path)}
     own = {row.path for row in rows}
     missing = [folder for folder in above if folder not in own and not batch.table.exists(folder)]
     batch.bring_back([(row.path, row) for row in rows])
-    where = f"r.parent = :parent AND r.name = :name AND r.kind = {Kind.FOLDER} AND r.ended BETWEEN :since AND {NEVER}"
+    if not missing:
+        return
+    top = min(path, *missing, key=len)
+    last_rows = {row.path: row for row in _ended_folders(batch.table, top)}
     for folder in missing:
-        parent, name = split(folder)
-        found = batch.table.rows(where, parent=parent, name=name, since=above[folder].ended)
-        last = max(found, key=lambda row: row.ended, default=None)
+        last = last_rows.get(folder)
+        if last is not None and last.ended < above[folder].ended:
+            last = None
         dated = implied_facts(decode_mtime(last.facts) if last else 0)
         if (facts := facts_after(Write.AMEND, dated, Kind.FOLDER, last)) != IMPLIED:
             with batch.checks.restoring():

@@ -264,6 +264,12 @@ class RowWriter:
     def key(self, row: Row) -> RowKey:
         return self.table.local_id_of(row.id.writer), row.id.number
 
+    def changes_of(self, row: Row) -> list[Dot]:
+        """List the dots of the earlier changes that have ended or altered a row."""
+        query = "SELECT writer, number FROM changes WHERE row_writer = ? AND row_number = ?"
+        changes = self.table.db.execute(query, self.key(row)).fetchall()
+        return [Dot(self.table.writer_of(writer_id), number) for writer_id, number in changes]
+
     def expire(self, until: int) -> None:
         """Advance the trash date to `until`, and delete the rows that expire by then. All nodes adopt that date when
         they merge.

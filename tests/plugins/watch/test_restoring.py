@@ -8,7 +8,7 @@ from ralnode.api import OccupiedError, RefusedError, UsageError
 from ralnode.api.past import MixedRestoreError
 from ralnode.namespace.model.conflicts import resolve_one
 from ralnode.namespace.model.rows import DAY_MS, KEEP_MS
-from ralnode.namespace.query.trash_summary import SAME_DELETION_MS
+from ralnode.namespace.query.deleted_files import SAME_DELETION_MS
 
 pytestmark = pytest.mark.slow
 
