@@ -371,3 +371,50 @@ def test_a_faulty_record_of_a_peer_is_ignored(pool, fields):
     )
     pool.meet()
     assert (files(attic), moves_in(attic.table).all) == ({"x/f": "one"}, [])
+
+
+# --- snapshots --------------------------------------------------------------------------------------------------------
+
+
+def snapshot_paths(node, path):
+    snapshot = catalogue.find_snapshot(node.table, path, "before")
+    return snapshot and [row.path for row in catalogue.files_in(node.table, snapshot, path).rows if row.content.root]
+
+
+@pytest.fixture
+def snapshot(node):
+    write(node, "top/app/data/db", "one")
+    write(node, "top/app/log", "two")
+    node.change(partial(changes.add_snapshot, folder="top/app", name="before", random_id="1"))
+
+
+def test_a_snapshot_follows_its_folder_for_longer_than_any_record(node, snapshot):
+    node.move("top/app", "top/notes")
+    node.move("top", "apps")
+    node.pool.now += 400 * DAY_MS
+    node.expire(node.pool.now)
+    assert [each.reference for each in catalogue.all_snapshots(node.table)] == ["apps/notes@before"]
+    assert snapshot_paths(node, "apps/notes") == ["apps/notes/data/db", "apps/notes/log"]
+    assert snapshot_paths(node, "top/app") == ["top/app/data/db", "top/app/log"]
+
+
+def test_a_renamed_subfolder_is_found_in_a_snapshot_under_its_present_name(node, snapshot):
+    node.move("top/app/data", "top/app/state")
+    assert snapshot_paths(node, "top/app/state") == ["top/app/state/db"]
+
+
+def test_an_erase_reaches_a_snapshot_that_has_followed(node, snapshot):
+    delete(node, "top/app/log")
+    node.empty_trash()
+    node.move("top/app", "notes")
+    node.change(partial(erase_everywhere, path="notes/log"))
+    assert snapshot_paths(node, "notes") == ["notes/data/db"]
+
+
+def test_a_snapshot_that_is_removed_while_its_folder_is_renamed_stays_removed(pool, node, snapshot):
+    pool.meet()
+    other = pool.nodes[1]
+    other.change(lambda batch: changes.remove_snapshot(batch, changes.snapshot_of(batch.table, "top/app", "before")))
+    node.move("top/app", "notes")
+    pool.meet()
+    assert catalogue.all_snapshots(node.table) == []

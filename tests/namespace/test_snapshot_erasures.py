@@ -55,7 +55,7 @@ def delete(node, path):
 def test_the_question_names_the_snapshot_of_a_renamed_folder(node):
     node.move("app", "broken")
     assert erase(node, "broken") == ["before"]
-    assert erased_from(node) == ["app/db", "app/log"]
+    assert catalogue.all_snapshots(node.table) == []
 
 
 def test_erasing_a_folder_that_was_set_aside_spares_the_files_that_are_back_under_their_names(node):

@@ -123,7 +123,7 @@ def test_it_keeps_the_copies_of_each_file_and_follows_a_new_setting(pool):
         return [engine_of(cellar).get(content(label).root).copies for label in ("db", "log")]
 
     assert copies() == [1, 3]
-    for path, count in (("app", 4), ("app/logs", 2)):
+    for path, count in (("other", 4), ("other/logs", 2)):
         change = {"copies": count}
         attic.set_policy(path, change)
         attic.change(partial(changes.pass_on_options, path=path, change=change))

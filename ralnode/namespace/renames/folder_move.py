@@ -16,6 +16,7 @@ from ralnode.namespace.renames.links import MovingLinks
 from ralnode.namespace.renames.records import RECORD_PATH, Followers, Move, moves_since, record_facts, witness_mark
 from ralnode.namespace.renames.rights import MoveEffect, move_rights
 from ralnode.namespace.renames.wastebaskets import is_in_wastebasket
+from ralnode.namespace.snapshots.catalogue import MOVED, all_snapshots
 from ralnode.util.folders import is_within, joined, moved_path
 
 if TYPE_CHECKING:
@@ -41,10 +42,12 @@ class FolderMove:
             self._protections = self._protections_below(self._old)
             self._witnesses = self._choose_witnesses()
             self._until_ms = self._needed_until_ms()
+            self._snapshots = [each for each in all_snapshots(self._table) if is_within(each.folder, self._old)]
 
     def finish(self) -> None:
         if self._effect.takes_history:
             self._write_record()
+            self._move_snapshots()
         if self._effect.takes_rights:
             move_rights(self._batch, self._old, self._new, with_keys=self._effect.takes_keys)
         self._links.finish()
@@ -127,3 +130,9 @@ class FolderMove:
             move = Move(dot, batch.clock, self._until_ms, self._old, self._new, witnesses, followers)
             self._table.heard_moves.add(self._table, move, batch.clock)
             move_bookmarks(self._table, [move])
+
+    def _move_snapshots(self) -> None:
+        """Give the folder's snapshots its new path. They outlast any record, so each has a row for that."""
+        for snapshot in self._snapshots:
+            facts = encode_facts(Facts(meta={"path": moved_path(snapshot.folder, self._old, self._new)}))
+            self._batch.put(joined(snapshot.top, MOVED), Content(Kind.FOLDER), facts)

@@ -25,7 +25,7 @@ _PROTECTIVE: Final = ("copies", "keep_seconds", "sync")
 
 def carry_late_settings(batch: WriteBatch, heard: Sequence[Move], was_known: Callable[[Dot], bool]) -> None:
     """Carry over or log the late settings. `was_known` tells whether a row was here before the merge."""
-    changes: dict[str, PolicyChange] = {}
+    changes: dict[str, dict[str, int | None]] = {}
     for move in heard:
         for path, change in _late_settings(batch, move, was_known).items():
             changes.setdefault(path, change)  # a later move of that name is of another folder

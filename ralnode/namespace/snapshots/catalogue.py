@@ -2,7 +2,8 @@
 
 Each snapshot has a hidden top-level name with a random id. The row of that name is the *header*, whose facts hold the
 folder's path and the snapshot's name. The copy of the folder is `files` below it. A file that was erased from the
-snapshot leaves a row with the facts `ERASED`, so that the snapshot does not pass for whole.
+snapshot leaves a row with the facts `ERASED`, so that the snapshot does not pass for whole. If the folder has been
+moved, the row `moved` has its present path. The snapshot is then found under both paths.
 
 Two machines may give one name to two snapshots of a folder. Both stay, and each is then called `NAME~ID`.
 """
@@ -23,10 +24,12 @@ from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.query.by_content import ShownFile
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.query.views import View
-from ralnode.util.folders import is_within
+from ralnode.namespace.renames.records import moves_in
+from ralnode.util.folders import is_below, is_within, joined
 from ralnode.util.phrases import join_words
 
 ERASED: Final = encode_facts(Facts(meta={"snapshot": "erased"}))
+MOVED: Final = "moved"
 _SHORT_ID_CHARS: Final = 6
 _UNKNOWN_FOLDER: Final = "unknown"
 """The folder of a snapshot without a header. Its rows were written on one machine while another removed it."""
@@ -49,6 +52,10 @@ class Snapshot:
     copies: int = 0
     shares_name: bool = False
     """Whether another snapshot of the folder has the same `given_name`."""
+    first_folder: str = ""
+    """The path that the folder had when the snapshot was made, if it has been moved since."""
+    part: str = ""
+    """The path of `folder` within the copy, from its slash on. Only `find_snapshot` sets it, for a renamed subfolder."""
 
     @property
     def unique_name(self) -> str:
@@ -65,7 +72,11 @@ class Snapshot:
     @property
     def copied_folder(self) -> str:
         """Return the hidden path of the folder's copy."""
-        return f"{self.top}/files"
+        return f"{self.top}/files{self.part}"
+
+    def under_first_name(self) -> Snapshot:
+        """Return this snapshot as if its folder had not been moved."""
+        return replace(self, folder=self.first_folder or self.folder, first_folder="")
 
     def overlaps(self, path: str) -> bool:
         """Tell whether a path is the snapshot's folder, lies in it or contains it."""
@@ -108,6 +119,7 @@ def all_snapshots(table: Table) -> list[Snapshot]:
             fields = decode_facts(header.facts).meta
             folder = fields.get("path") or _UNKNOWN_FOLDER
             snapshot = Snapshot(top, folder, fields.get("name", ""), header.born, table.machine_of(header.id.writer))
+            snapshot = _under_present_name(table, snapshot)
         elif _has_more_than_erased(table, top):
             snapshot = Snapshot(top, _UNKNOWN_FOLDER, top.removeprefix(SNAPSHOT))
         else:
@@ -116,6 +128,15 @@ def all_snapshots(table: Table) -> list[Snapshot]:
     found.sort(key=lambda each: (each.folder, each.created_ms, each.top))
     name_counts = Counter((each.folder, each.given_name) for each in found)
     return [replace(each, shares_name=name_counts[each.folder, each.given_name] > 1) for each in found]
+
+
+def _under_present_name(table: Table, snapshot: Snapshot) -> Snapshot:
+    """Return a snapshot under the path to which its folder was moved, unless only the first path is in use."""
+    moved = table.shown_at(joined(snapshot.top, MOVED))
+    present = decode_facts(moved.facts).meta.get("path") if moved else None
+    if not present or present == snapshot.folder or (table.exists(snapshot.folder) and not table.exists(present)):
+        return snapshot
+    return replace(snapshot, folder=present, first_folder=snapshot.folder)
 
 
 def leftover_tops(table: Table) -> list[str]:
@@ -128,8 +149,8 @@ def leftover_tops(table: Table) -> list[str]:
 
 
 def _has_more_than_erased(table: Table, top: str) -> bool:
-    query = f"SELECT 1 FROM rows r WHERE {_IN_SNAPSHOT} AND r.facts != :erased LIMIT 1"
-    return table.db.execute(query, {"top": top, "erased": ERASED}).fetchone() is not None
+    query = f"SELECT 1 FROM rows r WHERE {_IN_SNAPSHOT} AND r.facts != :erased AND NOT (r.parent = :top AND r.name = :moved) LIMIT 1"
+    return table.db.execute(query, {"top": top, "erased": ERASED, "moved": MOVED}).fetchone() is not None
 
 
 def find_snapshot(table: Table, path: str, name: str) -> Snapshot | None:
@@ -137,8 +158,11 @@ def find_snapshot(table: Table, path: str, name: str) -> Snapshot | None:
 
     Raises RefusedError if that folder has several of this name.
     """
-    covering = [each for each in all_snapshots(table) if is_within(path, each.folder)]
-    named = [each for each in covering if name in (each.given_name, each.unique_name)]
+    namesakes = [each for each in all_snapshots(table) if name in (each.given_name, each.unique_name)]
+    named = [each for each in namesakes if is_within(path, each.folder)]
+    named = named or [
+        each.under_first_name() for each in namesakes if is_within(path, each.first_folder or each.folder)
+    ]
     if not named:
         return None
     folder = max((each.folder for each in named), key=len)
@@ -146,7 +170,17 @@ def find_snapshot(table: Table, path: str, name: str) -> Snapshot | None:
     if len(nearest) > 1:
         choices = join_words([f"{each.name} (made on {each.machine})" for each in nearest], " or ")
         raise RefusedError(f"{folder} has several snapshots called {name}. Nothing was changed. Choose {choices}")
-    return nearest[0]
+    return _with_renamed_part(table, nearest[0], path)
+
+
+def _with_renamed_part(table: Table, snapshot: Snapshot, path: str) -> Snapshot:
+    """Return a snapshot narrowed to a path, if it has that path only under the name of the time."""
+    first_folder = snapshot.first_folder or snapshot.folder
+    earlier = moves_in(table).name_at(path, snapshot.created_ms)
+    if _holds(table, snapshot.copy_of(path)) or not is_below(earlier, first_folder):
+        return snapshot
+    narrowed = replace(snapshot, folder=path, part=earlier.removeprefix(first_folder))
+    return narrowed if _holds(table, narrowed.copied_folder) else snapshot
 
 
 def snapshots_holding(table: Table, path: str) -> list[Snapshot]:

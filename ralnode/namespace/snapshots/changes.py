@@ -97,7 +97,7 @@ def _options_among(settings: PolicyChange) -> PolicyChange:
 def snapshot_of(table: Table, folder: str, name: str) -> Snapshot:
     """Return the snapshot of exactly this folder with this name. Raises NotFoundError and RefusedError."""
     snapshot = find_snapshot(table, folder, name)
-    if snapshot is None or snapshot.folder != folder:
+    if snapshot is None or snapshot.folder != folder or snapshot.part:
         raise NotFoundError(
             f"{folder[:200]!r} has no snapshot called {name[:80]!r}. Nothing was changed. See: ralnode snapshot list"
         )

@@ -47,8 +47,26 @@ def snapshots_reached(batch: WriteBatch, path: str) -> list[Snapshot]:
         batch.choose_to_erase(path)
     former_roots = _former_roots(table)
     holding = snapshots_holding(table, path)
-    others = (each for each in all_snapshots(table) if each not in holding)
-    return holding + [each for each in others if any(_copies_under_former_names(table, each, former_roots))]
+    return [
+        each
+        for each in _snapshots_for(table, path)
+        if each in holding or any(_copies_under_former_names(table, each, former_roots))
+    ]
+
+
+def _snapshots_for(table: Table, path: str) -> list[Snapshot]:
+    """List the snapshots, under the names by which an erase of a path judges them.
+
+    A folder may have been set aside, and restored under its first name. Erasing it must then leave the snapshot, which
+    belongs to the restored folder too.
+    """
+    found = []
+    for snapshot in all_snapshots(table):
+        is_set_aside = (
+            snapshot.first_folder and table.exists(snapshot.first_folder) and is_within(snapshot.folder, path)
+        )
+        found.append(snapshot.under_first_name() if is_set_aside else snapshot)
+    return found
 
 
 def erase_everywhere(batch: WriteBatch, path: str) -> Erasure:
@@ -68,7 +86,7 @@ def erase_in_snapshots(batch: WriteBatch, path: str, made_before_ms: int = NEVER
     still shows that move. A copy stays if its name is in use. A snapshot goes whole if its folder has gone.
     """
     table = batch.table
-    snapshots = [each for each in all_snapshots(table) if each.created_ms < made_before_ms]
+    snapshots = [each for each in _snapshots_for(table, path) if each.created_ms < made_before_ms]
     former_roots = _former_roots(table) if snapshots else {}
     removed, changed = list[Snapshot](), list[Snapshot]()
     paths, sizes = set[str](), dict[bytes, int]()
@@ -92,10 +110,14 @@ def erase_in_snapshots(batch: WriteBatch, path: str, made_before_ms: int = NEVER
 
 
 def _former_roots(table: Table) -> dict[str, set[bytes]]:
-    """Return the contents that the erased files had before their moves, by their paths of that time."""
+    """Return the contents that the erased files had before their moves, by their paths of that time.
+
+    Their still earlier versions are left out, since only a short pause may link those to the file.
+    """
     query = (
         "SELECT r.parent, r.name, c.root FROM chosen c "
-        "CROSS JOIN rows r ON r.writer = c.writer AND r.number = c.number WHERE c.step > 0"
+        "CROSS JOIN rows r ON r.writer = c.writer AND r.number = c.number "
+        "WHERE c.step > 0 AND c.root IN (SELECT root FROM chosen WHERE step = 0)"
     )
     found: dict[str, set[bytes]] = {}
     for parent, name, root in table.db.execute(query):
@@ -113,9 +135,10 @@ def _copies_to_erase(table: Table, snapshot: Snapshot, path: str, former_roots: 
 
 def _copies_under_former_names(table: Table, snapshot: Snapshot, former_roots: dict[str, set[bytes]]) -> Iterator[Row]:
     for former_path, roots in former_roots.items():
-        copy = table.shown_at(snapshot.copy_of(former_path)) if is_within(former_path, snapshot.folder) else None
-        if copy is not None and copy.content.root in roots and not table.exists(former_path):
-            yield copy
+        for named in {snapshot, snapshot.under_first_name()}:
+            copy = table.shown_at(named.copy_of(former_path)) if is_within(former_path, named.folder) else None
+            if copy is not None and copy.content.root in roots and not table.exists(former_path):
+                yield copy
 
 
 def _find_remaining(table: Table) -> list[str]:
