@@ -171,6 +171,8 @@ class MountHistory:
         has_earlier = _has_lasting_earlier_version(batch, source.path)
         if has_earlier:
             created = None  # A name with a history of its own is not temporary.
+        elif target_change is None and _row_before_renames(batch, source, created) != source:
+            created = None  # Its row is the only link from the file's new name to the versions under its first.
         self._leave_source(batch, source, created, None, is_open=is_open)
         return is_open and not has_earlier and not is_lasting_name
 

@@ -365,3 +365,11 @@ def test_while_a_machine_is_off_the_last_version_with_its_copies_stays_and_later
             wait_for(lambda: len(versions(attic, "db")) <= 11)
             oldest = versions(attic, "db")[-1]
             assert (oldest["size_bytes"], oldest["is_held"]) == (len(b"copied"), True)
+
+
+def test_versions_follow_a_file_that_is_renamed_twice_within_a_minute(mount, name):
+    for data in (b"first", b"second!"):
+        (mount / name / "a").write_bytes(data)
+    (mount / name / "a").rename(mount / name / "b").rename(mount / name / "c")
+    assert {each["size_bytes"] for each in versions(mount.node, f"{name}/c")} >= {len(b"first"), len(b"second!")}
+    assert not mount.node.ask("trash", path=name)["deleted"]
