@@ -41,7 +41,8 @@ def test_a_snapshot_is_listed_read_restored_and_removed(nas):
 
     assert "2 present files for good" in fails(nas, UsageError, "undelete", BEFORE)
     assert nas.read("a@pp/db") == b"newer"
-    assert "a@pp/db-wal" in nas.run("undelete", BEFORE, "--yes").decode()
+    lines = nas.run("undelete", BEFORE, "--yes").decode().splitlines()
+    assert lines[1:] == ["1 later file deleted for good, because the keep is 0: a@pp/db-wal"]
     assert nas.read("a@pp") == FILES
 
     nas.run("mv", "a@pp/db", "aside")

@@ -280,6 +280,7 @@ def restore_answer(
     groups = (
         (done.numbered, "{} {} came back beside what has the name now"),
         (done.trashed, "{} later {} moved to the trash"),
+        (done.discarded, "{} later {} deleted for good, because the keep is 0"),
         (done.later, "{} later {} left in place" + reason),
         (done.lost, "{} {} not restored, since the version of that time is no longer kept"),
         (unreadable, "{} {} not restored, since the version of that time cannot be read"),

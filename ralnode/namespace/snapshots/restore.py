@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence, Set
+from dataclasses import replace
 from typing import NamedTuple
 
 from ralnode.api import RefusedError
@@ -51,11 +52,16 @@ def restore_snapshot(
     Without `may_discard`, raises RefusedError if the present content of a file would go for good.
     """
     files = files_in(batch.table, snapshot, path)
-    if not may_discard and (discarded := effect_of(batch.table, files).discarded):
+    discarded = effect_of(batch.table, files).discarded
+    if discarded and not may_discard:
         raise RefusedError(
             f"the present content of {counted(len(discarded), 'file')} would go for good, because the keep is 0: "
             f"{listed(discarded)}. Nothing was changed. Add another snapshot first, or confirm the loss"
         )
-    return restore_rows(
+    done = restore_rows(
         batch, files.rows, files.past, trash_later=True, partial=partial, skipped=skipped, may_discard=True
+    )
+    removed = set(done.trashed)
+    return replace(
+        done, trashed=sorted(removed.difference(discarded)), discarded=sorted(removed.intersection(discarded))
     )

@@ -47,6 +47,8 @@ class Restored:
     """The names that were not restored, because a file is where a folder was, or the reverse."""
     numbered: Sequence[str] = ()
     """The paths of the deleted files that came back beside another of their name."""
+    discarded: Sequence[str] = ()
+    """The later files that went for good, because their keep is 0. `trashed` does not list them."""
 
     @property
     def may_be_incomplete(self) -> bool:
