@@ -3,6 +3,7 @@ writes and settings.
 """
 
 from contextlib import closing
+from itertools import pairwise
 
 import pytest
 from names.name_tables import Tables, content
@@ -236,6 +237,15 @@ def test_a_late_rename_inside_the_folder_leaves_no_second_file(pool):
     laptop.move("album/a", "album/d")
     laptop.move("album/sub", "album/inner")
     assert_files(pool, photos="bd", photos__inner="c")
+
+
+@pytest.mark.parametrize("is_renamed_twice", [False, True])
+def test_two_machines_that_rename_one_folder_and_empty_the_trash_both_keep_it(pool, is_renamed_twice):
+    for node, name in zip(pool.nodes, ("photos", "pictures"), strict=True):
+        for old, new in pairwise(["album", f"{name} 0", name] if is_renamed_twice else ["album", name]):
+            node.move(old, new)
+        node.empty_trash()
+    assert_files(pool, photos="ab", photos__sub="c", pictures="ab", pictures__sub="c")
 
 
 def test_two_machines_that_rename_one_folder_at_once_both_keep_it(pool):

@@ -16,7 +16,16 @@ DAY_MS = 86_400_000
 FOLDERS = ("a", "b", "c", "a/x", "a/y", "b/x", "c/y", "a/x/z")
 NAMES = ("f", "g", "x")
 """There are few names, so that machines meet at the same ones, and files with folders."""
-STEP_WEIGHTS = {"put": 8, "move_folder": 6, "move_file": 2, "delete": 2, "pull": 6, "restart": 1, "pause": 0.4}
+STEP_WEIGHTS = {
+    "put": 8,
+    "move_folder": 6,
+    "move_file": 2,
+    "delete": 2,
+    "empty_trash": 1,
+    "pull": 6,
+    "restart": 1,
+    "pause": 0.4,
+}
 STEP_COUNT = 40
 RUN_COUNT = int(os.environ.get("RALNODE_RENAME_RUNS", "40"))
 
@@ -56,6 +65,9 @@ class Story:
         path = self.dice.choice([*sorted(before), self.dice.choice(FOLDERS)])
         if machine.delete(path, self.clock(machine)):
             self.expected -= {root for each, root in before.items() if f"{each}/".startswith(f"{path}/")}
+
+    def empty_trash(self, machine):
+        machine.empty_trash(self.clock(machine))
 
     def pull(self, machine, other=None):
         other = other or self.dice.choice([each for each in self.machines if each is not machine])

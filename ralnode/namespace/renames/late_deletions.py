@@ -52,7 +52,7 @@ class LateDeletions:
         self._table = batch.table
         self._moves = moves
         self._was_known = was_known
-        self._was_moved = cache(self._find_move)  # one change may have removed many equal files
+        self._latest_birth_ms = cache(self._read_latest_birth_ms)  # many equal files may have been removed
         self._removals = [removal for move in moves.all for removal in self._removals_in(move)]
         parents = {split(removal.path)[0] for removal in self._removals}
         folders = parents.union(*map(folders_above, parents))
@@ -94,9 +94,8 @@ class LateDeletions:
             if not self._has_come_back(removal, rows, file):
                 continue
             # If two nodes have moved a file, and each deleted the other's copy, none would be left.
-            is_safe = (
-                removal.is_erased or removal.root in moved_roots or not self._was_moved(removal.root, removal.ended_ms)
-            )
+            root = file.content.root  # an erased row has lost its own
+            is_safe = root in moved_roots or not self._was_moved(root, removal.ended_ms)
             if is_safe and self._is_unchanged(removal, rows, steps):
                 self._batch.delete(target)
                 (erased if removal.is_erased else deleted).append(target)
@@ -141,14 +140,20 @@ class LateDeletions:
         changes = (change for row in known for change in self._batch.rows.changes_of(row))
         return any(node_of(change.writer) == mover and not self._was_known(change) for change in changes)
 
-    def _find_move(self, root: Root, ended_ms: int) -> bool:
-        """Tell whether a file that ended here went on under another name. The root of a symbolic link is empty."""
-        where = f"+r.born = :time AND NOT {HIDDEN_ROW}"
+    def _was_moved(self, root: Root, ended_ms: int) -> bool:
+        """Tell whether a file that ended here may have gone on under another name.
+
+        Any later row counts, because the file may have moved again, and its row in between may have been erased.
+        """
+        return self._latest_birth_ms(root) >= ended_ms
+
+    def _read_latest_birth_ms(self, root: Root) -> int:
+        """Return when the newest row of a content began, among those known before the merge. A symbolic link has no root."""
         if root:
-            rows = self._table.with_root(root, where, time=ended_ms)
+            rows = self._table.with_root(root, f"NOT {HIDDEN_ROW}")
         else:
-            rows = self._table.rows(f"r.kind = {Kind.LINK:d} AND {where}", time=ended_ms)
-        return any(self._was_known(row.id) for row in list(rows))
+            rows = self._table.rows(f"r.kind = {Kind.LINK:d} AND NOT {HIDDEN_ROW}")
+        return max((row.born for row in rows if self._was_known(row.id)), default=0)
 
     def _is_unchanged(self, removal: _Removal, rows: Sequence[Row], steps: Sequence[tuple[Move, str]]) -> bool:
         """Tell whether the moves alone have written the file at the end of `steps`, from a version that this node knew."""

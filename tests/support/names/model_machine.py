@@ -41,6 +41,9 @@ class Machine:
     def delete(self, path, now_ms):
         return self._try(lambda batch: batch.delete(path), now_ms)
 
+    def empty_trash(self, now_ms):
+        self._try(lambda batch: batch.empty_trash(), now_ms)
+
     def expire(self, now_ms):
         self.names.expire_trash(now_ms, now_ms)
 
