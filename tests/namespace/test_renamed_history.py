@@ -294,6 +294,31 @@ def test_emptying_the_trash_works_under_both_names(node, renamed, name):
     assert kept(node) == {"two"}
 
 
+ERASES = {
+    "empty its trash": lambda node, path: node.empty_trash(path),
+    "erase it": lambda node, path: node.erase(path),
+    "move it without history": lambda node, path: node.move_without_history(path, "w"),
+}
+
+
+@pytest.mark.parametrize("path", ["top", "top/x"])
+@pytest.mark.parametrize("how", ERASES)
+def test_a_new_folder_of_the_old_name_erases_only_its_own_history(node, renamed, how, path):
+    write(node, "top/x/f", "other", "three")
+    ERASES[how](node, path)
+    assert kept(node) - {"three"} == {"one", "two", "gone"}
+
+
+@pytest.mark.parametrize("how", ERASES)
+def test_a_former_parent_does_not_erase_the_history_of_a_folder_that_has_left(node, how):
+    write(node, "top/x/f", "one", "two")
+    write(node, "top/x/g", "gone")
+    delete(node, "top/x/g")
+    node.move("top/x", "x")
+    ERASES[how](node, "top")
+    assert (kept(node), trash(node, "x")) == ({"one", "two", "gone"}, ["x/g"])
+
+
 def test_a_move_without_history_also_erases_the_history_that_had_followed(node, renamed):
     node.move_without_history("z/y", "w")
     assert kept(node) == {"two"}

@@ -14,7 +14,7 @@ from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import Kind, folders_above, split
 from ralnode.namespace.model.table import SUBTREE, Table
 from ralnode.namespace.model.value_lists import value_list
-from ralnode.namespace.renames.followed_rows import PRESENT_PATH, stored_path_at, with_followed
+from ralnode.namespace.renames.followed_rows import PRESENT_PATH, rows_to_erase, stored_path_at
 
 _IS_USERS: Final = f"(NOT {HIDDEN_ROW} OR {SNAPSHOT_ROW})"
 """The SQL condition for the rows of what users have stored, also in snapshots."""
@@ -44,8 +44,8 @@ def shown_totals(table: Table, path: str, *, needs_content: bool = False) -> tup
 
 
 def version_totals(table: Table, path: str) -> tuple[int, int]:
-    """Return how many paths at and below a path have versions, and the total size of their distinct contents."""
-    where, values = with_followed(table, path)
+    """Return how many paths an erase of a path would reach, and the total size of their distinct contents."""
+    where, values = rows_to_erase(table, path)
     name = PRESENT_PATH if "earlier_names" in values else "r.parent || '/' || r.name"
     versions = f"SELECT {name} AS path, root, size FROM rows r WHERE (+r.root != x'' OR r.kind = 2) AND"
     count, size_bytes = table.db.execute(

@@ -18,7 +18,7 @@ from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.model.trash import ENDED, HAS_PRESENT_CONTENT
 from ralnode.namespace.query.deleted_files import DeletedFile, deleted_files, group_deletions
 from ralnode.namespace.query.patterns import Pattern
-from ralnode.namespace.renames.followed_rows import PRESENT_PATH, with_followed
+from ralnode.namespace.renames.followed_rows import PRESENT_PATH, rows_to_erase, with_followed
 from ralnode.namespace.renames.records import moves_in
 
 _MAY_MATCH: Final = "(instr(lower({path}), :fragment) OR length({path}) != length(CAST({path} AS BLOB)))"
@@ -141,7 +141,7 @@ def followed_trash_bytes(table: Table, folder: str) -> int:
 
 def note_trash(table: Table, folder: str) -> None:
     """Remember the contents of the trash at and below a path, for `freed_bytes` in the same transaction."""
-    where, values = with_followed(table, folder)
+    where, values = rows_to_erase(table, folder)
     table.db.execute("DELETE FROM sizes")
     table.db.execute(
         f"INSERT INTO sizes SELECT root, max(size) FROM rows r WHERE {ENDED} AND {where} GROUP BY +root", values

@@ -37,6 +37,21 @@ def with_followed(table: Table, path: str) -> tuple[str, dict[str, str]]:
     return _STORED_OR_FOLLOWED, {**values, "earlier_names": earlier_names}
 
 
+def rows_to_erase(table: Table, path: str) -> tuple[str, dict[str, str]]:
+    """Return what `within` does, for the rows that an erase of a path reaches.
+
+    Those are the rows whose present path is at or below `path`. The history that has left with a moved folder belongs to
+    that folder. Its old name reaches it only as long as that name has no rows of its own.
+    """
+    where, values = with_followed(table, path)
+    has_lost_rows = any(is_within(move.old, path) or is_within(path, move.old) for move in moves_in(table).all)
+    if not path or not has_lost_rows:
+        return where, values
+    own = f"{where} AND {LEADS_IN}"
+    has_own_rows = table.db.execute(f"SELECT 1 FROM rows r WHERE {own} LIMIT 1", values).fetchone() is not None
+    return own if has_own_rows else where, values
+
+
 def present_rows(table: Table, path: str, condition: str, **values: Any) -> Iterator[Row]:
     """Yield the rows that meet a condition and whose present path is at or below `path`, each under that present path."""
     where, place = with_followed(table, path)

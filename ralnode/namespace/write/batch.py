@@ -36,7 +36,7 @@ from ralnode.namespace.model.table import LIVE_BESIDE, Table
 from ralnode.namespace.model.trash import ENDED
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.renames.folder_move import FolderMove
-from ralnode.namespace.renames.followed_rows import with_followed
+from ralnode.namespace.renames.followed_rows import rows_to_erase
 from ralnode.namespace.renames.rights import MoveEffect, effect_of, grantees_in, is_folder_at
 from ralnode.namespace.retention import mount_versions
 from ralnode.namespace.retention.holds import held_within
@@ -366,7 +366,7 @@ class WriteBatch:
         """Fill `chosen` with a path's present and former rows and their earlier versions, except those that also belong
         to another present file. Raises NotFoundError.
         """
-        where, values = with_followed(self.table, path)
+        where, values = rows_to_erase(self.table, path)
         is_other_file = f"r.parent = :parent AND r.name = :name AND r.ended = {NEVER}"
         if not lineage.choose(self.table, twins, f"{where} AND NOT ({is_other_file})", values):
             raise NotFoundError(f"there is no file or folder {path!r}, and none was deleted. Nothing was changed")
@@ -377,7 +377,7 @@ class WriteBatch:
 
     def empty_trash(self, folder: str = "") -> int:
         """Erase all ended rows at and below a path, held or not. Return the number of versions erased."""
-        where, values = with_followed(self.table, folder)
+        where, values = rows_to_erase(self.table, folder)
         return self.endings.blank(f"{ENDED} AND {where}", values)
 
     def thin_mount_versions(self, path: str) -> None:
