@@ -281,6 +281,11 @@ def test_past_states_follow_a_folder_and_stay_under_its_old_name_too(node, renam
     assert files(node) == {"z/y/f": "one", "z/y/private/old": "gone"}
 
 
+def test_a_new_folder_does_not_get_the_past_of_a_folder_that_had_its_name_for_a_while(node, renamed):
+    write(node, "top/y/new", "other")
+    assert not node.names.txn.at("top/y", renamed)
+
+
 def test_a_renamed_folder_is_not_restored_to_a_moment_that_lacks_files(node, renamed):
     node.erase("z/y/private")
     assert FollowedPast(node.table, "z/y", node.pool.now).missing(renamed) == ["z/y/private/old"]

@@ -135,6 +135,8 @@ class Moves:
         for move in reversed(self.all[bisect_right(self._times, since_ms) :]):
             if is_within(names[-1], move.new):
                 names.append(moved_path(names[-1], move.new, move.old))
+            elif is_within(names[-1], move.old):
+                break  # whatever had that name before has left with this move
         return names
 
     def earlier_names(self, path: str) -> list[str]:
