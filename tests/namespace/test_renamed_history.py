@@ -329,6 +329,18 @@ def test_a_move_without_history_also_erases_the_history_that_had_followed(node, 
     assert kept(node) == {"two"}
 
 
+def test_a_folder_that_is_often_replaced_by_its_subfolder_has_few_earlier_names(node):
+    for number in range(12):
+        write(node, f"app/release {number}/data/f", "one")
+        write(node, f"app/release {number}/data/g", "gone")
+        delete(node, f"app/release {number}/data/g")
+        node.move(f"app/release {number}", "unpacked")
+        node.delete("app")
+        node.move("unpacked", "app")
+    assert len(moves_in(node.table).earlier_names("app/data")) < 24
+    assert "app/data/g" in trash(node, "app/data")
+
+
 def test_swapped_folders_keep_their_own_trash(node):
     for folder, label in (("a", "one"), ("b", "two")):
         write(node, f"{folder}/stays", "other")

@@ -149,14 +149,18 @@ class Moves:
         names = {path}
         names_below = {folder: [path] for folder in folders_above(path)}
         for move in reversed(self.all):
-            found = [moved_path(name, move.new, move.old) for name in names_below.get(move.new, ())]
-            if is_within_any(move.new, names):
-                found = [move.old]
-            for name in found:
-                if not is_within_any(name, names):
-                    names.add(name)
-                    for folder in folders_above(name):
-                        names_below.setdefault(folder, []).append(name)
+            below = names_below.get(move.new, ())
+            # The whole old folder stands for several names in it, or each move could double their number.
+            if len(below) > 1 or is_within_any(move.new, names):
+                name = move.old
+            elif below:
+                name = moved_path(below[0], move.new, move.old)
+            else:
+                continue
+            if not is_within_any(name, names):
+                names.add(name)
+                for folder in folders_above(name):
+                    names_below.setdefault(folder, []).append(name)
         return sorted(name for name in names - {path} if names.isdisjoint(folders_above(name)))
 
 
