@@ -15,6 +15,7 @@ from ralnode.namespace.query.moments import FollowedPast
 from ralnode.namespace.renames.records import RECORD_PATH, moves_in
 from ralnode.namespace.snapshots import catalogue, changes
 from ralnode.namespace.snapshots.erasure import erase_everywhere
+from ralnode.namespace.write import lineage
 from ralnode.namespace.write.erase_deleted import erase_deleted
 from ralnode.namespace.write.restore import restore_as_of, restore_deleted
 
@@ -219,6 +220,18 @@ def test_an_erase_spares_and_names_the_versions_of_another_present_file(node, er
     assert node.change(lambda batch: (batch.erase(erased), batch.sharing_files)[1]) == [other]
     assert versions(node, other) >= {"one", "two"}
     assert ("three" in kept(node)) == (other == "f")
+
+
+def test_an_erase_walks_once_through_the_versions_that_an_editor_has_left(node, monkeypatch):
+    write(node, "f", "one")
+    for number in range(50):
+        node.move("f", "f~")
+        node.put("f", content(number), keeps=True)
+    checked = []
+    is_chosen = lineage.is_chosen
+    monkeypatch.setattr(lineage, "is_chosen", lambda table, key: checked.append(key) or is_chosen(table, key))
+    node.erase("f")
+    assert len(checked) < 10 * 50
 
 
 def test_a_deleted_backup_does_not_keep_the_versions_of_an_erased_file(node):

@@ -82,13 +82,13 @@ class Lineages:
         self.at_name = lru_cache(_CACHED_MAX)(self._read_name)
         self.at_instant = lru_cache(_CACHED_MAX)(self._read_instant)
 
-    def back_from(self, start: Life) -> Iterator[Life]:
-        """Yield a row and all its earlier versions."""
-        return _walk([start], self._earlier)
+    def back_from(self, starts: Iterable[Life]) -> Iterator[Life]:
+        """Yield some rows and all their earlier versions, each once."""
+        return _walk(starts, self._earlier)
 
-    def forward_from(self, start: Life, may_pass: Callable[[Life], bool]) -> Iterator[Life]:
-        """Yield a row and its later versions, as far as they are reached through rows that `may_pass`."""
-        return _walk([start], lambda life: filter(may_pass, self._later(life)))
+    def forward_from(self, starts: Iterable[Life], may_pass: Callable[[Life], bool]) -> Iterator[Life]:
+        """Yield some rows and their later versions, as far as they are reached through rows that `may_pass`."""
+        return _walk(starts, lambda life: filter(may_pass, self._later(life)))
 
     def versions_of(self, path: str) -> list[Life]:
         """List the versions of the file that is or last was at a present path, under all the names that it has had."""
@@ -100,7 +100,7 @@ class Lineages:
             lives = (life for each in set(moves.names_of(path)) for life in lives_at(self._table, each))
             ended_here = [life for life in lives if moves.carry(life.path, life.ended) == path]
             latest = sorted(ended_here, key=lambda life: life.ended)[-1:]
-        return list(_walk(latest, self._earlier))
+        return list(self.back_from(latest))
 
     def _earlier(self, life: Life) -> list[Life]:
         by_move = self.at_instant(life.root, life.born).earlier.get(life, [])
@@ -161,9 +161,9 @@ def _tails(path: str) -> list[str]:
     return ["/".join(names[start:]) for start in range(len(names) + 1)]
 
 
-def _walk(starts: Sequence[Life], neighbours: Callable[[Life], Iterable[Life]]) -> Iterator[Life]:
-    seen = set(starts)
-    waiting = list(starts)
+def _walk(starts: Iterable[Life], neighbours: Callable[[Life], Iterable[Life]]) -> Iterator[Life]:
+    waiting = list(dict.fromkeys(starts))  # in this order, neighbours find their links in the caches
+    seen = set(waiting)
     while waiting:
         life = waiting.pop()
         yield life

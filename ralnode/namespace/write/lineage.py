@@ -77,11 +77,13 @@ def choose_expanded_folders(table: Table, path: str) -> None:
 def choose_earlier_versions(table: Table) -> None:
     """Add the versions that the chosen files had under other names."""
     lineages = Lineages(table)
+    moved = []
     for root, time_ms in _crossings(table, own="born", other="ended"):
         for before, later in lineages.at_instant(root, time_ms).later.items():
             if not is_chosen(table, before.key) and any(is_chosen(table, each.key) for each in later):
-                records = [(*life.key, life.root, life.born, life.ended, 1) for life in lineages.back_from(before)]
-                table.db.executemany(_INSERT, records)
+                moved.append(before)
+    records = [(*life.key, life.root, life.born, life.ended, 1) for life in lineages.back_from(moved)]
+    table.db.executemany(_INSERT, records)
 
 
 def spare_shared_versions(table: Table, *, with_trash: bool) -> list[str]:
@@ -90,27 +92,23 @@ def spare_shared_versions(table: Table, *, with_trash: bool) -> list[str]:
     `with_trash` also spares the versions of the other files in the trash.
     """
     lineages = Lineages(table)
-    spared: set[Life] = set()
-    owners: set[str] = set()
-    for before, after in _links_out_of_chosen(table, lineages):
-        later = lineages.forward_from(after, lambda life: not is_chosen(table, life.key))
-        owner = after if with_trash else next((life for life in later if life.ended == NEVER), None)
-        if owner is not None:
-            owners.add(owner.path)
-            if before not in spared:
-                spared.update(lineages.back_from(before))
-    table.execute_for_each("DELETE FROM chosen WHERE writer = ? AND number = ?", [life.key for life in spared])
-    return sorted(owners)
+    owners = list(_successors_of_chosen(table, lineages))
+    if not with_trash:
+        later = lineages.forward_from(owners, lambda life: not is_chosen(table, life.key))
+        owners = [life for life in later if life.ended == NEVER]
+    spared = [life.key for life in lineages.back_from(owners)]
+    table.execute_for_each("DELETE FROM chosen WHERE writer = ? AND number = ?", spared)
+    return sorted({life.path for life in owners})
 
 
-def _links_out_of_chosen(table: Table, lineages: Lineages) -> Iterator[tuple[Life, Life]]:
-    """Yield each chosen row that another row continues, with that other row."""
+def _successors_of_chosen(table: Table, lineages: Lineages) -> Iterator[Life]:
+    """Yield the other rows that continue a chosen row."""
     by_move = (lineages.at_instant(*each) for each in _crossings(table, own="ended", other="born"))
     by_name = (lineages.at_name(joined(*each)) for each in table.db.execute(_SHARED_NAMES).fetchall())
     for links in chain(by_move, by_name):
         for before, later in links.later.items():
             if is_chosen(table, before.key):
-                yield from ((before, after) for after in later if not is_chosen(table, after.key))
+                yield from (after for after in later if not is_chosen(table, after.key))
 
 
 def _crossings(table: Table, *, own: str, other: str) -> list[tuple[Root, int]]:
