@@ -29,6 +29,8 @@ class RenamedPathParams:
     """The mark of an earlier answer, at which the caller meant the path. Without it, nothing is followed."""
     base: str = ""
     """A second path, which is followed at the same moment."""
+    since_unix_ms: int | None = None
+    """A time by this machine's clock, in place of `mark`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,6 +11,7 @@ from names.name_tables import Tables, content
 from ralnode.api.access import User
 from ralnode.namespace.model.rows import DAY_MS, HOUR_MS
 from ralnode.namespace.model.users import user_grant, write_user
+from ralnode.namespace.renames import heard_moves
 from ralnode.namespace.renames.heard_moves import follow, mark_now
 
 
@@ -148,6 +149,20 @@ def test_a_running_writer_follows_a_move_that_is_older_than_itself_but_arrives_l
     laptop.pull(attic)
     after = mark_now(laptop.table)
     assert (follow(laptop.table, "album/d", before), follow(laptop.table, "album/d", after)) == ("photos/d", "album/d")
+
+
+def test_a_time_stands_for_the_moves_that_have_arrived_since_whatever_their_dates(pool, monkeypatch):
+    attic, laptop = pool.nodes
+    for arrival_ms, old, new in ((pool.now + DAY_MS, "album", "x"), (pool.now + 2 * DAY_MS, "x", "photos")):
+        monkeypatch.setattr(heard_moves, "wall_ms", lambda: arrival_ms)  # noqa: B023 - it is called within this round
+        attic.move(old, new)
+        laptop.pull(attic)
+
+    def moved_since(days):
+        mark = laptop.table.heard_moves.mark_at(pool.now + int(days * DAY_MS))
+        return [move.new for move in laptop.table.heard_moves.between(mark, mark_now(laptop.table))]
+
+    assert [moved_since(days) for days in (0.5, 1.5, 2.5)] == [["x", "photos"], ["photos"], []]
 
 
 def test_a_refused_change_leaves_no_move_to_follow(pool):

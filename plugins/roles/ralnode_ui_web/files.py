@@ -35,7 +35,6 @@ from ralnode_ui_web.selection_views import SelectionViews
 from ralnode_ui_web.status_views import StatusViews
 from ralnode_ui_web.text_format import address, clock, sentence, zone_name
 from ralnode_ui_web.trash_views import TrashViews, read_trash
-from ralnode_ui_web.upload_folders import mark_for_uploads
 
 
 class Files(Views):
@@ -67,14 +66,13 @@ class Files(Views):
             return await show_moments(request, self._replies, query)
         if query.at:
             return await self._past(request, query)
-        mark = await mark_for_uploads(request, query.path)
         found = await node_of(request).tree.browse(query.path, limit=1)
         if not found.is_folder:
             return await self._file(request, query)
         shows_deleted = query.text and query.page <= 1 and not is_refresh and not found.is_fixed
         return self._tab(
             request, "folder.html", query, listed=await read_page(request, query, self._files_shown),
-            is_fixed=found.is_fixed, unreadable_count=found.unreadable_count, mark=mark,
+            is_fixed=found.is_fixed, unreadable_count=found.unreadable_count,
             trash=await read_trash(request, query.path, query.text) if shows_deleted else None,
         )  # fmt: skip
 

@@ -28,6 +28,7 @@ from ralnode.api import (
 from ralnode.api.access import Grant
 from ralnode.internal.entrances.reverse_proxy import prefix_of
 from ralnode.serving.http_refusals import log_refusal
+from ralnode.util.wall_clock import wall_ms
 from ralnode_ui_web.refill import check_secrets, refill
 from ralnode_ui_web.retry import Retry, retry_of
 from ralnode_ui_web.templating import Templates
@@ -162,7 +163,9 @@ def prefix_urls(html: str, prefix: str) -> str:
 
 
 class Replies:
-    """The renderer of pages and error responses. Every template gets the visitor as `who`."""
+    """The renderer of pages and error responses. Every template gets the visitor as `who`, and the time as
+    `shown_ms`.
+    """
 
     def __init__(self, templates: Templates) -> None:
         self._templates = templates
@@ -171,7 +174,9 @@ class Replies:
         """Render a page. If it refuses a form, or `is_question` about one, that form keeps what was sent."""
         if http_status >= 400 and values.get("problem"):
             log_refusal(http_status, values["problem"])
-        html = self._templates.get_template(template).render({"tab": "", **values, "who": request.state.who})
+        html = self._templates.get_template(template).render(
+            {"tab": "", "shown_ms": wall_ms(), **values, "who": request.state.who}
+        )
         sent = request.state.form.fields
         if sent and (http_status >= 400 or values.get("is_question")):
             html = refill(html, request.scope["path"], sent)

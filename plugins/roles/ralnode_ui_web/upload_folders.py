@@ -4,11 +4,12 @@ The files of one drop or choice are sent with the paths that they had when it be
 
     base        a folder at or above `folder` that the upload never creates again: the one that the page shows, or the
                 deepest one that the script has stored a file in
-    shown_ms    the node's mark when the page was shown. Only `base` follows the moves since then, so that a new folder
+    shown_ms    the node's time when the page was shown. Only `base` follows the moves since then, so that a new folder
                 does not follow an earlier one of its name
-    begun_ms    the mark from the first answer, which also has the `base` of that moment. It replaces `shown_ms`, and the
+    begun_ms    the time of the first answer, which also has the `base` of that moment. It replaces `shown_ms`, and the
                 whole path follows the moves since then
 
+A browser gets times instead of the node's marks, which would tell when other users last changed something.
 The node follows further in the commit. A key never follows, since its program names each path.
 """
 
@@ -37,14 +38,6 @@ class UploadFolder:
     has_gone: bool = False
 
 
-async def mark_for_uploads(request: Request, folder: str) -> int:
-    """Return `shown_ms` for the page of a folder."""
-    if not request.state.who.may_write_in(folder):
-        return 0
-    found = await node_of(request).command("renamed_path", {"path": ""})
-    return int(found["mark"])
-
-
 async def locate(request: Request, folder: str, base: str, shown_ms: int | None, begun_ms: int | None) -> UploadFolder:
     """Follow an upload's folder up to now. A member is not led to a folder that they may not read."""
     who, node = request.state.who, node_of(request)
@@ -53,8 +46,10 @@ async def locate(request: Request, folder: str, base: str, shown_ms: int | None,
     if who.by_token or who.only_adds:
         return UploadFolder(folder, base)
     if begun_ms is not None:
-        return UploadFolder(**await node.command("renamed_path", {"path": folder, "base": base, "mark": begun_ms}))
-    found = await node.command("renamed_path", {"path": base, "mark": shown_ms})
+        return UploadFolder(
+            **await node.command("renamed_path", {"path": folder, "base": base, "since_unix_ms": begun_ms})
+        )
+    found = await node.command("renamed_path", {"path": base, "since_unix_ms": shown_ms})
     if is_within(folder, base):
         folder = moved_path(folder, base, found["path"])
     return UploadFolder(folder, found["path"], found["mark"])

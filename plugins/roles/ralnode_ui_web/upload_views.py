@@ -49,6 +49,7 @@ from ralnode.internal.entrances.repeated_uploads import ReadsLatestVersions
 from ralnode.serving.http_refusals import log_refusal
 from ralnode.util.filenames import FORBIDDEN_IN_NAMES, escape_typed, is_equivalent
 from ralnode.util.quantities import format_size
+from ralnode.util.wall_clock import wall_ms
 from ralnode_ui_web.bounds import DRAIN_BYTES_MAX, DRAIN_SECONDS_MAX, UPLOAD_QUEUE_SECONDS, UPLOAD_STALL_SECONDS
 from ralnode_ui_web.hashing import digest
 from ralnode_ui_web.multipart import MultipartReader, boundary_of
@@ -139,6 +140,7 @@ class UploadViews(Views):
             return as_json({"state": self._attempts.state_of(person, upload_id)})
         async with self._attempts.begin(person, upload_id):
             asked = _content(query, person)
+            asked_ms = wall_ms()
             folder = await _locate(request, asked)
             content = asked._replace(folder=folder.path)
             if _since_ms(request) is None:
@@ -149,7 +151,8 @@ class UploadViews(Views):
             await needed_folder(request, folder)
             since_ms = await _last_change_ms(request, content)
             progress = await self._progress(request, content) if content.size_bytes >= _CHECKED_BYTES_MIN else {}
-            place = {"base": folder.base, "begun_ms": folder.mark, **_moved_to(asked.folder, folder.path)}
+            begun_ms = None if folder.mark is None else asked_ms
+            place = {"base": folder.base, "begun_ms": begun_ms, **_moved_to(asked.folder, folder.path)}
             return as_json({**progress, "since_ms": since_ms, **place})
 
     async def _progress(self, request: Request, content: Content) -> Mapping[str, Any]:

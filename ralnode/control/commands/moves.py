@@ -82,10 +82,11 @@ async def renamed_path(node: ControlAccess, params: RenamedPathParams) -> Rename
 
     def read(txn: ReadTransaction) -> RenamedPath:
         table, now = txn.table, mark_now(txn.table)
-        if params.mark is None:
+        mark = params.mark if params.since_unix_ms is None else table.heard_moves.mark_at(params.since_unix_ms)
+        if mark is None:
             return RenamedPath(path, base, now)
-        present = follow_folder(table, path, params.mark)
-        return RenamedPath(present, follow_folder(table, base, params.mark), now, has_gone(table, present, params.mark))
+        present = follow_folder(table, path, mark)
+        return RenamedPath(present, follow_folder(table, base, mark), now, has_gone(table, present, mark))
 
     return await node.namespace.read(read)
 

@@ -10,9 +10,10 @@ remembered, so a writer stays under the old name.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from ralnode.util.folders import is_within, moved_path
+from ralnode.util.wall_clock import wall_ms
 
 if TYPE_CHECKING:
     from ralnode.namespace.model.table import Table
@@ -22,35 +23,52 @@ _MOVES_MAX: Final = 10_000
 """The most moves that are remembered. They take about 5 MB."""
 
 
+class _Arrival(NamedTuple):
+    move: Move
+    clock_ms: int
+    """The table's clock when the move arrived."""
+    unix_ms: int
+    """This machine's time then. It is later if the move was made while the machines were apart."""
+
+
 class HeardMoves:
     """The moves that writers may follow, shared by all connections of a node. Only the writing one changes it."""
 
     def __init__(self) -> None:
-        self._entries: tuple[tuple[int, Move], ...] = ()
-        """The moves, each with the table's clock at its arrival. The tuple is replaced whole, since other threads read it."""
+        self._entries: tuple[_Arrival, ...] = ()
+        """The moves in the order of their arrival. The tuple is replaced whole, since other threads read it."""
 
     def add(self, table: Table, move: Move, clock_ms: int) -> None:
         """Remember a move within the transaction that brings it, and that sets the table's clock to `clock_ms` or later."""
         before = self._entries
         table.undo_log.add(lambda: self._replace(before))
-        self._replace((*before[1 - _MOVES_MAX :], (clock_ms, move)))
+        self._replace((*before[1 - _MOVES_MAX :], _Arrival(move, clock_ms, wall_ms())))
 
     def forget_all(self) -> None:
         """Forget the moves, because the table's clock has been set back."""
         self._replace(())
 
-    def _replace(self, entries: tuple[tuple[int, Move], ...]) -> None:
+    def _replace(self, entries: tuple[_Arrival, ...]) -> None:
         self._entries = entries
 
     def between(self, after_ms: int, until_ms: int) -> list[Move]:
         """List the moves that arrived after one reading of the table's clock, and up to another."""
         found = []
-        for clock_ms, move in reversed(self._entries):
+        for move, clock_ms, _ in reversed(self._entries):
             if clock_ms <= after_ms:
                 break
             if clock_ms <= until_ms:
                 found.append(move)
         return found[::-1]
+
+    def mark_at(self, unix_ms: int) -> int:
+        """Return a mark for the moves that have arrived since a time by this machine's clock, as near to it as can be."""
+        mark = unix_ms
+        for arrival in reversed(self._entries):
+            if arrival.unix_ms <= unix_ms:
+                return max(mark, arrival.clock_ms)
+            mark = min(mark, arrival.clock_ms - 1)
+        return mark
 
 
 def mark_now(table: Table) -> int:
