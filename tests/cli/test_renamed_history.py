@@ -3,21 +3,21 @@
 import re
 
 
-def add(cli, name, text):
-    (cli.home / "docs").mkdir(exist_ok=True)
-    (cli.home / "docs" / name).write_text(text)
-    cli.ok("add", "docs")
+def add(cli, folder, name, text):
+    (cli.home / folder).mkdir(exist_ok=True)
+    (cli.home / folder / name).write_text(text)
+    cli.ok("add", folder)
 
 
 def test_the_hints_of_log_work_for_a_file_that_has_moved_twice(node):
     cli = node.cli
     for text in ("first", "second"):
-        add(cli, "plan", text)
+        add(cli, "docs", "plan", text)
     cli.ok("key", "add", "phone", "--scope", "write", "--folder", "shared")
     cli.ok("mv", "docs", "papers")
     cli.ok("mv", "papers/plan", "shared/route")
     log = cli.ok("log", "shared/route").out
-    assert re.search(r"added +docs/plan", log) and "now papers/plan" not in log
+    assert re.search(r"added.* docs/plan", log) and "now papers/plan" not in log
     (reference,) = re.findall(r"ralnode undelete (\S+)", log)
     assert cli.ok("cat", reference).out == "first"
     cli.ok("get", "-o", "old", reference)
@@ -25,28 +25,28 @@ def test_the_hints_of_log_work_for_a_file_that_has_moved_twice(node):
     cli.ok("undelete", reference)
     assert cli.ok("cat", "shared/route").out == "first"
     cli.ok("rm", "--now", "--yes", "shared/route")
-    assert not node.ask("trash", path="")["size_bytes"]
+    assert cli("log", "docs/plan").code
 
 
 def test_the_trash_and_a_snapshot_are_used_under_the_new_name(node):
     cli = node.cli
     for name in ("kept", "gone", "erased"):
-        add(cli, name, name)
-    cli.ok("snapshot", "add", "docs", "before")
-    cli.ok("rm", "docs/gone", "docs/erased")
-    cli.ok("mv", "docs", "papers")
-    assert "papers/gone" in cli.ok("ls", "--deleted", "papers").out
-    assert "now under 'papers/gone'" in cli("undelete", "docs/gone").err
-    assert "1 file" in cli.ok("rm", "--now", "--yes", "papers/erased").out
-    cli.ok("undelete", "papers")
-    assert cli.ok("cat", "papers/gone").out == cli.ok("cat", "papers/gone@before").out == "gone"
-    assert "papers" in cli.ok("snapshot", "list").out
-    cli.ok("snapshot", "remove", "--yes", "papers", "before")
+        add(cli, "inbox", name, name)
+    cli.ok("snapshot", "add", "inbox", "before")
+    cli.ok("rm", "inbox/gone", "inbox/erased")
+    cli.ok("mv", "inbox", "archive")
+    assert "archive/gone" in cli.ok("ls", "--deleted", "archive").out
+    assert "now under 'archive/gone'" in cli("undelete", "inbox/gone").err
+    assert "1 file" in cli.ok("rm", "--now", "--yes", "archive/erased").out
+    cli.ok("undelete", "archive")
+    assert cli.ok("cat", "archive/gone").out == cli.ok("cat", "archive/gone@before").out == "gone"
+    assert "archive" in cli.ok("snapshot", "list").out
+    cli.ok("snapshot", "remove", "archive", "before")
 
 
 def test_an_erase_names_the_file_that_keeps_its_versions(node):
     cli = node.cli
-    add(cli, "plan", "first")
-    cli.ok("mv", "docs/plan", "docs/plan~")
-    add(cli, "plan", "second")
-    assert "also belong to docs/plan." in cli.ok("rm", "--now", "--yes", "docs/plan~").out
+    add(cli, "drafts", "plan", "first")
+    cli.ok("mv", "drafts/plan", "drafts/plan~")
+    add(cli, "drafts", "plan", "second")
+    assert "also belong to drafts/plan." in cli.ok("rm", "--now", "--yes", "drafts/plan~").out

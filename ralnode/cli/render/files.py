@@ -162,7 +162,9 @@ def _time_to_restore(answer: LogAnswer) -> str:
     ended_ms = max(line.ended_unix_ms for line in answer.versions)
     if ended_ms and any(is_below(line.path, answer.path) for line in answer.versions):
         return format_time(ended_ms - 1, "milliseconds")  # any earlier time would undo changes to its other files too
-    older = next((line for line in answer.versions if line.ended_unix_ms), answer.versions[0])
+    ended = [line for line in answer.versions if line.ended_unix_ms] or answer.versions
+    present = {line.root for line in answer.versions if not line.ended_unix_ms}
+    older = next((line for line in ended if line.root not in present), ended[0])  # a rename leaves an equal version
     is_brief = older.born_unix_ms // 1000 == older.ended_unix_ms // 1000  # NAME@SECOND means the end of that second
     return format_time(older.born_unix_ms, "milliseconds" if is_brief else "seconds")
 
