@@ -42,6 +42,7 @@ def test_a_misplaced_reference_to_a_snapshot_is_explained(nas):
     assert len(nas.json("snapshot", "list")["snapshots"]) == 1
 
     nas.run("mv", "app", "renamed")
-    assert "renamed has no snapshots; list all:" in nas.run("snapshot", "list", "renamed").decode()
-    assert "but there is app@before" in fails(nas, NotFoundError, "undelete", "renamed@before")
-    assert "app@" not in fails(nas, NotFoundError, "undelete", "renamed@other")
+    nas.add("other", {"file": b"text"})
+    assert "other has no snapshots; list all:" in nas.run("snapshot", "list", "other").decode()
+    assert "but there is renamed@before" in fails(nas, NotFoundError, "undelete", "other@before")
+    assert "renamed@" not in fails(nas, NotFoundError, "undelete", "other@later")

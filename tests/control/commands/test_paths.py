@@ -230,7 +230,8 @@ async def test_removed_files_can_be_brought_back_until_they_are_deleted_for_good
     with pytest.raises(NotFoundError):
         await run(attic, "rm", "photos")
     assert [line["path"] for line in (await run(attic, "trash"))["deleted"]] == ["photos"]
-    assert (await run(attic, "undelete", "photos"))["file_count"] == 3, "both went within a minute"
+    assert (await run(attic, "undelete", "photos"))["file_count"] == 2, "one file was deleted before its folder"
+    assert (await run(attic, "undelete", "photos"))["file_count"] == 1
     assert await tree(attic) == before
     with pytest.raises(RefusedError, match="nothing was deleted"):
         await run(attic, "undelete", "photos/a.jpg")

@@ -95,26 +95,38 @@ async def test_a_refused_restore_changes_nothing(lab, then):
     assert await lab.rows() == before
 
 
-@pytest.mark.parametrize("has_time", [False, True])
-async def test_a_name_that_is_now_of_the_other_kind_holds_up_nothing_else(lab, then, has_time):
+async def test_a_name_that_is_now_of_the_other_kind_holds_up_nothing_else(lab, then):
     tree, intruders = lab.node.tree, {"d/sub": b"file", "d/a/x": b"folder"}
     await tree.remove("d")
     for path, data in intruders.items():
         await lab.edit_in_pool(path, data)
-    reference = then if has_time else "d"
-    done = await tree.restore(reference, partial=has_time)
+    done = await tree.restore(then, partial=True)
     assert (done.file_count, done.taken_count, done.taken_paths) == (1, 2, ("d/a", "d/sub"))
     assert any("2 names not restored" in note and "d/a, d/sub" in note for note in done.notes)
     assert await lab.pool() == intruders | {"d/b": b"b"}
     for path in done.taken_paths:
         with pytest.raises(OccupiedError, match=f"{path}.*Nothing was changed. Rename"):
-            await tree.restore(path + reference[1:])
+            await tree.restore(path + then[1:])
         await tree.move(path, f"{path}2")
-        await tree.restore(path + reference[1:])
+        await tree.restore(path + then[1:])
     assert await lab.pool() == FILES | {"d/sub2": b"file", "d/a2/x": b"folder"}
 
 
-async def test_of_a_deleted_file_and_folder_of_one_name_the_later_comes_back(lab, then):
+async def test_a_deleted_file_comes_back_beside_a_folder_but_a_deleted_folder_needs_its_name(lab, then):
+    tree, intruders = lab.node.tree, {"d/sub": b"file", "d/a/x": b"folder"}
+    await tree.remove("d")
+    for path, data in intruders.items():
+        await lab.edit_in_pool(path, data)
+    assert (await tree.restore("d")).taken_paths == ("d/sub",)
+    assert await lab.pool() == intruders | {"d/a (2)": b"a", "d/b": b"b"}
+    with pytest.raises(OccupiedError, match=r"d/sub.*Nothing was changed. Rename"):
+        await tree.restore("d/sub")
+    await tree.move("d/sub", "d/sub2")
+    await tree.restore("d/sub")
+    assert (await lab.pool())["d/sub/c"] == b"c"
+
+
+async def test_of_a_deleted_file_and_folder_of_one_name_the_later_gets_the_name(lab, then):
     def replace_and_delete(batch):
         content = batch.table.shown_at("d/b").content
         batch.delete("d")
@@ -125,8 +137,8 @@ async def test_of_a_deleted_file_and_folder_of_one_name_the_later_comes_back(lab
         batch.delete("d")
 
     await lab.node.namespace_db.change(replace_and_delete)
-    assert (await lab.node.tree.restore("d")).taken_paths == ("d/a", "d/sub")
-    assert await lab.pool() == dict.fromkeys(("d/b", "d/sub", "d/a/x"), b"b")
+    assert (await lab.node.tree.restore("d")).taken_paths == ("d/sub",)
+    assert await lab.pool() == dict.fromkeys(("d/b", "d/sub", "d/a/x"), b"b") | {"d/a (2)": b"a"}
 
 
 async def test_a_deletion_that_cannot_be_undone_does_not_hide_the_one_before(lab, then):
