@@ -31,6 +31,8 @@ SUSPENSION_SECONDS: Final = 30.0
 """A pause of this length counts as an absence, because other machines may have started meanwhile."""
 _REUNION_SECONDS: Final = 60.0
 """The time in which a node that was alone finds all running peers again. The engine tries lost peers every 30 s."""
+_PULL_SECONDS: Final = 5.0
+"""The longest wait of a command for a peer that seems online, and may be frozen."""
 _REVIEW_SECONDS: Final = 1.0
 _POLL_SECONDS: Final = 0.05
 
@@ -122,6 +124,23 @@ class CatchUp:
     async def pull_from_live_peers(self) -> None:
         """Merge the changes that the live peers have now, even if this node is not behind. The caller limits the wait."""
         await asyncio.gather(*map(self.pull_while_live, self._engine.live_others()))
+
+    async def pull_from_members(self) -> list[str]:
+        """Spend a few seconds on merging the changes of all other members. Return the names of those that gave none,
+        because they are offline or did not answer.
+        """
+        engine = self._engine
+        heard = {engine.me.id}
+
+        async def pull(peer: NodeId) -> None:
+            await self.pull_while_live(peer)
+            if peer in engine.live_others():
+                heard.add(peer)
+
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_PULL_SECONDS):
+                await asyncio.gather(*map(pull, engine.live_others()))
+        return sorted(info.name for info in engine.nodes() if engine.is_member(info) and info.id not in heard)
 
     async def pull_while_live(self, peer: NodeId) -> None:
         """Merge the changes that one peer has now, unless it goes offline. The caller limits the wait."""

@@ -49,10 +49,12 @@ class NamespaceAccess:
         now: Callable[[], Instant],
         check_clock: Callable[[], None],
         pusher: Pusher,
+        pull_from_members: Callable[[], Awaitable[Sequence[str]]],
     ) -> None:
         self.db = namespace_db
         self._engine = engine
         self._pusher = pusher
+        self._pull_from_members = pull_from_members
         self._deferred_count = self._pushed_count = 0
         """The number of deferred changes so far, and how many of them a push has covered."""
         self.check_clock = check_clock
@@ -124,6 +126,14 @@ class NamespaceAccess:
         await self.db.gate.flush()
         if not await self._pusher.push_names_to_all():
             await wait_until_known(path, partial(self.copies.have_all_merged, self._engine.version_vector()))
+
+    async def prepare_restore(self, *, partial: bool) -> Sequence[str]:
+        """Merge the changes of the other members, and return the names of those that could not be asked.
+
+        A restore writes only what differs from the files that this node knows, so a change that arrived afterwards
+        would mix two moments. A `partial` restore accepts that, and waits for nobody.
+        """
+        return () if partial else await self._pull_from_members()
 
     async def prepare(self, path: str) -> None:
         """Make a path writable, by expanding any folder above it that was added by its CID. Raise the errors of

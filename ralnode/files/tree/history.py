@@ -33,7 +33,7 @@ from ralnode.namespace.write.former_names import former_bytes
 from ralnode.namespace.write.restore import Restored, restore_as_of, restore_deleted
 from ralnode.text.past_text import describe_beyond_keep
 from ralnode.util.folders import is_below
-from ralnode.util.phrases import counted
+from ralnode.util.phrases import counted, join_words
 
 FinishErase: TypeAlias = Callable[[str], Awaitable[tuple[str, ...]]]
 """Ends an erase at a path, and says what remains; see `Coordinator.finish_erase` in blocks/expiry/."""
@@ -164,6 +164,7 @@ class History:
             raise UsageError(
                 "to move later files to the trash, give a time, as in photos@yesterday. Nothing was changed"
             )
+        unasked = () if time_ms is None else await self._namespace.prepare_restore(partial=partial)
         if not await self._namespace.read(
             lambda txn: any(txn.deletions(path, with_displaced=True) if time_ms is None else txn.at(path, time_ms))
         ):
@@ -188,7 +189,7 @@ class History:
             refuse_unreadable(unreadable)
             raise await self._nothing_to_restore(path, time_ms)
         await self._namespace.copies.confirm([row.content.root for row in done.rows if row.content.root])
-        return restore_answer(path, done, unreadable, advice, trash_later=trash_later)
+        return restore_answer(path, done, unreadable, unasked, advice, trash_later=trash_later)
 
     async def _split_time(self, reference: str) -> tuple[str, int | None]:
         """Split `PATH@TIME` into a path and a time. The time is None if there is no `@`, or if a present or deleted
@@ -238,9 +239,11 @@ class History:
 
 
 def restore_answer(
-    path: str, done: Restored, unreadable: Sequence[str], advice: str, *, trash_later: bool
+    path: str, done: Restored, unreadable: Sequence[str], unasked: Sequence[str], advice: str, *, trash_later: bool
 ) -> BroughtBackAnswer:
-    """Describe a restore. `advice` says what to do about the names that were taken."""
+    """Describe a restore. `unasked` are the machines whose changes it may have missed, and `advice` says what to do
+    about the names that were taken.
+    """
     files = [row for row in done.rows if row.content.kind is not Kind.FOLDER]
     reason = ", as possibly all that is left of older ones" if trash_later else ""
     groups = (
@@ -255,6 +258,12 @@ def restore_answer(
     lost = [*done.lost, *unreadable]
     if done.past and done.past.is_beyond_keep:
         notes.append(describe_beyond_keep(done.past))
+    is_folder = any(row.path != path for row in done.rows)
+    if unasked and is_folder:
+        notes.append(
+            f"{join_words(unasked)} could not be asked for changes. If this folder was changed there, those changes "
+            "will arrive later and mix with the restored files, so restore it again then"
+        )
     return BroughtBackAnswer(
         path,
         len(files),

@@ -149,6 +149,7 @@ class SnapshotPath:
     async def restore(self, *, partial: bool, may_discard: bool) -> BroughtBackAnswer:
         """Make the path as it is in the snapshot; see `restore_snapshot`."""
         namespace = self.namespace
+        unasked = await namespace.prepare_restore(partial=partial)
         files = await self._files_to_restore()
         await namespace.prepare(self.path)
         unreadable = await namespace.replacements.unreadable_among(lambda _txn: files.rows)
@@ -167,7 +168,7 @@ class SnapshotPath:
             refuse_unreadable(unreadable)
             raise self._not_found_error("nothing that can be restored")
         await namespace.copies.confirm([row.content.root for row in done.rows if row.content.root])
-        return restore_answer(self.path, done, unreadable, RENAME_ADVICE, trash_later=True)
+        return restore_answer(self.path, done, unreadable, unasked, RENAME_ADVICE, trash_later=True)
 
     async def _files_to_restore(self) -> SnapshotFiles:
         await self.namespace.expander.expand_above(self.snapshot.copy_of(self.path), must_exist=True)
