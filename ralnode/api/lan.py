@@ -11,7 +11,7 @@ import socket
 import struct
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from ipaddress import IPv4Address, IPv4Interface, IPv6Address, IPv6Interface, ip_address, ip_interface, ip_network
+from ipaddress import IPv4Address, IPv4Interface, IPv6Address, IPv6Interface, ip_interface, ip_network
 from pathlib import Path
 from typing import Final, NamedTuple, TypeAlias
 
@@ -19,6 +19,7 @@ import ifaddr
 from zeroconf import InterfaceChoice, IPVersion
 
 from ralnode.util import kernel_routes
+from ralnode.util.ip_addresses import parse_ip
 
 Ip: TypeAlias = IPv4Address | IPv6Address
 
@@ -51,11 +52,9 @@ def is_lan(host: str) -> bool:
 
     The interfaces are read only for a public address.
     """
-    try:
-        ip = ip_address(host.partition("%")[0])
-    except ValueError:
+    ip = parse_ip(host)
+    if ip is None:
         return False
-    ip = getattr(ip, "ipv4_mapped", None) or ip
     return (
         ip.is_loopback
         or any(ip in network for network in _AT_HOME)
@@ -65,9 +64,8 @@ def is_lan(host: str) -> bool:
 
 def is_neighbour(host: str) -> bool:
     """Tell whether an IP address is in the subnet of a local interface. Loopback is not, as anyone can name it."""
-    try:
-        ip = ip_address(host.partition("%")[0])
-    except ValueError:
+    ip = parse_ip(host)
+    if ip is None:
         return False
     return not ip.is_loopback and any(ip in own.network for own in _interfaces(with_inner=True))
 

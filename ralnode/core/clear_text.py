@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from urllib.parse import urlsplit
 
-from ralnode.core.config.addresses import is_loopback
+from ralnode.util.ip_addresses import is_loopback
 
 
 def clear_text_notes(page_url: str, *, opens_webdav: bool = False) -> list[str]:

@@ -7,6 +7,7 @@ import ipaddress
 from collections.abc import Sequence
 from typing import Final
 
+from ralnode.util.ip_addresses import parse_ip
 from ralnode.util.sockets import unmapped
 
 CONNECTIONS_PER_CLIENT_MAX: Final = 40
@@ -39,7 +40,7 @@ def client_of(address: str) -> str:
     127.0.0.1, ::1 and Unix sockets give an empty key and so have no limit, because many users or a proxy may be behind
     them.
     """
-    return "" if unmapped(address) in ("", "127.0.0.1", "::1") else str(_parse_address(address) or address)
+    return "" if unmapped(address) in ("", "127.0.0.1", "::1") else str(parse_ip(address) or address)
 
 
 def group_of(address: str) -> str:
@@ -49,15 +50,7 @@ def group_of(address: str) -> str:
     A /64 holds all devices of a household, but one device may also use any number of its addresses. So each address
     counts as a client, and its whole group gets `CLIENTS_PER_GROUP` times the limit of a client.
     """
-    ip = _parse_address(address)
+    ip = parse_ip(address)
     if isinstance(ip, ipaddress.IPv6Address):
         return str(ipaddress.ip_network((ip, 64), strict=False))
     return str(ip or address)
-
-
-def _parse_address(address: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
-    try:
-        ip = ipaddress.ip_address(address.partition("%")[0])
-    except ValueError:
-        return None
-    return getattr(ip, "ipv4_mapped", None) or ip

@@ -13,6 +13,7 @@ from functools import lru_cache
 from typing import Final, NamedTuple
 
 from ralnode.dag import varint
+from ralnode.util.ip_addresses import parse_ip
 from ralnode_gateway_libp2p import peerid
 from ralnode_gateway_libp2p.fields import Buffer, WireError, read_number
 from ralnode_gateway_libp2p.limits import ADDRESSES_MAX, CACHED_MAX
@@ -93,10 +94,8 @@ def _decode(data: bytes) -> Multiaddr | None:
 
 def is_public(host: str) -> bool:
     """Tell whether a host is a global IP address. A DNS name counts as public."""
-    try:
-        return ipaddress.ip_address(host.partition("%")[0]).is_global
-    except ValueError:
-        return True
+    ip = parse_ip(host)
+    return ip is None or ip.is_global
 
 
 def _cut_off() -> Multiaddr:

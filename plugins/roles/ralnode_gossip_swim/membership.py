@@ -9,9 +9,9 @@ appends changes to `out`, and queues rumours to be spread.
 from __future__ import annotations
 
 from collections import Counter
-from ipaddress import ip_address
 
 from ralnode.api import GossipOutput, Liveness, Member, MemberChanged, NodeId
+from ralnode.util.ip_addresses import is_loopback
 from ralnode_gossip_swim import packets
 from ralnode_gossip_swim.local_member import LocalHealth, LocalMember
 from ralnode_gossip_swim.options import MEMBERS_MAX, SwimOptions
@@ -296,14 +296,7 @@ def _host(claim: Alive, hint: str, sender: NodeId, source_host: str) -> str:
         return claim.host
     if sender == claim.id:
         return source_host
-    return hint if is_specified(hint) and (not _is_loopback(hint) or _is_loopback(source_host)) else ""
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        return ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"
+    return hint if is_specified(hint) and (not is_loopback(hint) or is_loopback(source_host)) else ""
 
 
 def _shown(member: Member) -> tuple[object, ...]:

@@ -24,6 +24,7 @@ from ralnode.internal.entrances.pool_address import PoolAddress
 from ralnode.internal.entrances.reverse_proxy import ProxyHeaders
 from ralnode.serving.acceptor import Acceptor
 from ralnode.text.peer_text import is_ip
+from ralnode.util.ip_addresses import is_loopback
 from ralnode.util.ticks import next_tick
 from ralnode_ui_web.accounts import ROLES, Accounts
 from ralnode_ui_web.app import Site
@@ -139,7 +140,7 @@ class WebUi:
     def url(self) -> str:
         scheme = "https" if self._options.tls_certificate else "http"
         host = self._shown_host()
-        if not _is_loopback(self._listener.host or self._wanted_host()):  # a host name may not resolve to loopback
+        if not is_loopback(self._listener.host or self._wanted_host()):  # a host name may not resolve to loopback
             host = self._hosts.for_links(host, self._port)
         return f"{scheme}://{f'[{host}]' if ':' in host else host}:{self._port}/"
 
@@ -306,10 +307,6 @@ class WebUi:
                 await self._listener.move(self._last_wanted_host)
         except RalnodeError as error:
             self._context.node.note("error", f"the status page still listens at its old address: {error}")
-
-
-def _is_loopback(host: str) -> bool:
-    return ipaddress.ip_address(host).is_loopback if is_ip(host) else host == "localhost"
 
 
 async def _tls(certificate: Certificate | None) -> ssl.SSLContext | None:

@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import ipaddress
 import re
 import time
 from collections.abc import Callable, Sequence
@@ -19,6 +18,7 @@ from starlette.types import Scope
 from ralnode.api import Identity, NodeApi
 from ralnode.api.access import FULL_CONTROL, Grant, Right, User
 from ralnode.internal.entrances.reverse_proxy import is_proxied, prefix_of
+from ralnode.util.ip_addresses import parse_ip
 from ralnode.util.sockets import unmapped
 from ralnode.util.wall_clock import wall_ms
 from ralnode_ui_web.accounts import SCOPES, Accounts, Token
@@ -156,7 +156,8 @@ class Authenticator:
         """Return the visitor who sent a request, or None if it carries an unknown or expired token."""
         headers = Headers(scope=scope)
         address = unmapped((scope.get("client") or ("", 0))[0])
-        is_local = _is_loopback(address) and not is_proxied(scope)
+        ip = parse_ip(address)
+        is_local = ip is not None and ip.is_loopback and not is_proxied(scope)
         is_in_clear = scope["scheme"] != "https" and not is_local
         users = self._node.access.users()
         needs_password = not (self.accounts.roles or users)
@@ -307,12 +308,3 @@ def _token_grant(token: Token, *, reads_metrics: bool) -> Grant:
     if "add" in token.scopes:
         rights |= {Right.UPLOAD} if token.is_restricted else {Right.UPLOAD, Right.OVERWRITE}
     return replace(grant, rights=frozenset(rights))
-
-
-def _is_loopback(address: str) -> bool:
-    try:
-        ip = ipaddress.ip_address(address)
-    except ValueError:
-        return False
-    mapped = ip.ipv4_mapped if isinstance(ip, ipaddress.IPv6Address) else None
-    return (mapped or ip).is_loopback

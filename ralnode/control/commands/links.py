@@ -16,7 +16,6 @@ from ralnode.control.commands.mutations import public_page_url
 from ralnode.control.commands.revocation import describe_unreached
 from ralnode.core.clear_text import clear_text_notes
 from ralnode.core.clock import clock
-from ralnode.core.config.addresses import is_loopback
 from ralnode.protocol.links import (
     AddLinkParams,
     LinkLine,
@@ -26,6 +25,7 @@ from ralnode.protocol.links import (
     RemovedLinkAnswer,
     RemoveLinkParams,
 )
+from ralnode.util.ip_addresses import is_loopback
 
 _LOOPBACK: Final = (
     "This link works only on this machine, because the status page listens only there. To open the page to your network, "

@@ -5,7 +5,6 @@ The node puts the results into its node record and its status. Nothing here list
 
 from __future__ import annotations
 
-import ipaddress
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -13,6 +12,7 @@ from ralnode.api import Address, Gateway, GatewayStatus, Listening
 from ralnode.api.lan import ANY, published_hosts
 from ralnode.core.limits import ADDRESSES_MAX
 from ralnode.core.plugins.construction import Named
+from ralnode.util.ip_addresses import is_loopback
 from ralnode.util.sockets import socket_for
 
 
@@ -67,11 +67,3 @@ def is_reachable(host: str, addresses: Sequence[Address]) -> bool:
     """
     hosts = {address.host for address in addresses}
     return host in hosts or (is_loopback(host) and all(map(is_loopback, hosts)))
-
-
-def is_loopback(host: str) -> bool:
-    """Tell whether `host` is a loopback address or `localhost`."""
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"

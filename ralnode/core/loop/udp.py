@@ -6,7 +6,6 @@ Only the engine and the gossip plugin interpret the contents.
 from __future__ import annotations
 
 import asyncio
-import ipaddress
 import socket
 from contextlib import ExitStack
 from typing import cast
@@ -16,6 +15,7 @@ from ralnode.api.limits import DATAGRAM_BYTES_MAX
 from ralnode.core.limits import DATAGRAMS_PER_SOCKET_BYTES
 from ralnode.core.loop.inbox import Inbox
 from ralnode.engine.events import DatagramReceived
+from ralnode.util.ip_addresses import parse_ip
 from ralnode.util.sockets import socket_for, unmapped
 
 
@@ -62,7 +62,7 @@ class UdpEndpoint(asyncio.DatagramProtocol):
         """Send one datagram, or count an error. The host must be an IP address, because resolving a name would
         block.
         """
-        if self._transport is None or self._transport.is_closing() or not _is_ip(effect.address.host):
+        if self._transport is None or self._transport.is_closing() or parse_ip(effect.address.host) is None:
             self.send_error_count += 1
             return
         host, port = effect.address
@@ -103,11 +103,3 @@ class UdpEndpoint(asyncio.DatagramProtocol):
     def connection_lost(self, exc: Exception | None) -> None:
         if self._ended is not None and not self._ended.done() and exc is not None:
             self._ended.set_exception(LocalError(f"the gossip socket failed: {exc}"))
-
-
-def _is_ip(host: str) -> bool:
-    try:
-        ipaddress.ip_address(host.partition("%")[0])
-    except ValueError:
-        return False
-    return True

@@ -14,7 +14,7 @@ import re
 import time
 from collections.abc import Callable, Iterable
 from functools import partial
-from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
+from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -23,6 +23,7 @@ from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from ralnode.serving.http_refusals import log_refusal, note_address
+from ralnode.util.ip_addresses import parse_ip
 from ralnode.util.sockets import unmapped
 
 PREFIX_RULE: Final = "a path such as /nas, made of at most 200 letters, digits and the characters - . _ ~ /"
@@ -137,7 +138,7 @@ class ProxyHeaders:
             self._warn(text, peer, self._table)
         client = peer
         while hops and self.is_trusted_proxy(client):
-            address = _parse_address(hops.pop())
+            address = parse_ip(hops.pop())
             if address is None:
                 self._warn("X-Forwarded-For from %s is ignored, because it is not an IP address", client)
                 break
@@ -154,7 +155,7 @@ class ProxyHeaders:
 
     def is_trusted_proxy(self, text: str) -> bool:
         """Tell whether an address is in `trusted_proxies`. `BoundedProtocol` also asks, for its limit on connections."""
-        address = _parse_address(text)
+        address = parse_ip(text)
         return address is not None and any(address in network for network in self._trusted)
 
     def _warn(self, template: str, *values: str) -> None:
@@ -175,14 +176,6 @@ def _endpoint(scheme: str, host: str) -> tuple[str, int]:
         return (parts.hostname or "").rstrip("."), parts.port or _DEFAULT_PORTS.get(scheme, 0)
     except ValueError:
         return "", 0
-
-
-def _parse_address(text: str) -> IPv4Address | IPv6Address | None:
-    """Parse an IP address, or return None. An IPv6 zone is dropped, because it can hold any text."""
-    try:
-        return ip_address(unmapped(text.partition("%")[0]))
-    except ValueError:
-        return None
 
 
 async def _send_prefixed(send: Send, prefix: str, message: Message) -> None:
