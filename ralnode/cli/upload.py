@@ -74,7 +74,7 @@ class Sender:
                 hidden=hidden,
                 lent_bytes_min=0 if link else LENT_BYTES_MIN,
                 selection=selection,
-                joins_small_files=bool(room.get("takes_small_files")),
+                joins_small_files=True,
                 xattr_bytes_max=room.get("xattr_bytes_max", 0) if is_move else 0,
             )
             lines = self._client.upload("/v1/add", asdict(found) | params, body)

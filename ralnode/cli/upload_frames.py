@@ -88,7 +88,7 @@ def pack(
 ) -> Generator[bytes]:
     """Yield the body of the upload. A file that cannot be read whole raises LocalError, unless `selection` can list it.
 
-    `joins_small_files` says that the node takes SMALL_FILES frames. An entry's extended attributes are sent if they fit
+    `joins_small_files` packs small files into SMALL_FILES frames. An entry's extended attributes are sent if they fit
     into `xattr_bytes_max`.
     """
     small, small_bytes_max = _Gathered(), min(lent_bytes_min, SMALL_BYTES_MAX)

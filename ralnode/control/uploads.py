@@ -215,8 +215,8 @@ class Uploads:
 
     async def room(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
         """Answer `{"fits": true}` if the write with this query fits even if all of its content is new. Otherwise the
-        client must measure its source first. `"takes_small_files"` says that the node accepts SMALL_FILES frames, and
-        `"xattr_bytes_max"` is the room for the extended attributes of one entry.
+        client must measure its source first. `"xattr_bytes_max"` is the room for the extended attributes of one entry.
+        Without `"takes_small_files"`, a command of the last release would send no SMALL_FILES frames.
         """
         params, writes = parse_query(AddQuery, query, "add-room"), self._node.writes
         await _read_body(body)

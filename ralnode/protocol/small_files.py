@@ -1,7 +1,6 @@
 """Encodes and decodes the SMALL_FILES frame, which carries many whole files of an upload (frames.py). It does no IO.
 
-The payload is a JSON list with one row for each file, a NUL, and the contents of the files in order. A client sends
-this frame only to a node whose answer to `/v1/add-room` has `takes_small_files`.
+The payload is a JSON list with one row for each file, a NUL, and the contents of the files in order.
 """
 
 from __future__ import annotations

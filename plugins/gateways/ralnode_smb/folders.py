@@ -51,11 +51,9 @@ def _is_backup_folder(client: NodeClient, folder: str) -> bool:
 def look_up(client: NodeClient, folder: str) -> tuple[str, bool]:
     """Return the stored spelling of a folder, and whether it exists. Raise RalnodeError if it cannot be mounted."""
     try:
-        version = client.post(messages.SOCKET_ROUTE, {}, {})["version"]
+        client.post(messages.SOCKET_ROUTE, {}, {})
     except NotFoundError as error:
         raise UnavailableError(f"the node cannot serve a mount, so nothing was changed: {error}") from None
-    if version != messages.VERSION:
-        raise UnavailableError("the node is of another release. Nothing was changed. Upgrade or restart it first")
     socket = Path(f"{client.socket_path()}{messages.SOCKET_SUFFIX}")
 
     async def ask() -> tuple[str, bool]:
