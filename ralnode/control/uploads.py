@@ -14,6 +14,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
+import msgspec
+
 from ralnode.api import RalnodeError, RefusedError, UsageError
 from ralnode.api.limits import BLOCK_BYTES_MAX, COPIES_MAX, PRIORITY_MAX
 from ralnode.control.access import ControlAccess
@@ -327,12 +329,14 @@ def _files(data: bytes) -> tuple[list[UploadFile], float]:
     """
     try:
         table = json.loads(data)
-        rows = zip(table["files"], table.get("stamps") or [()] * len(table["files"]), strict=True)
-        files = [UploadFile(origin, size_bytes, mtime_ns, *more) for (origin, size_bytes, mtime_ns), more in rows]
+        sources = msgspec.convert(table["files"], list[tuple[str, int, int]])
+        stamps = msgspec.convert(table.get("stamps", []), list[tuple[str, int, int, int]])
+        rows = zip(sources, stamps or [("", 0, 0, 0)] * len(sources), strict=True)
+        files = [UploadFile(origin, size_bytes, mtime_ns, *stamp) for (origin, size_bytes, mtime_ns), stamp in rows]
         age_ms = fields.integer(table.get("age_ms", 0), "age_ms")
     except (ValueError, TypeError, KeyError, RecursionError) as error:
         raise UsageError(f"add-offsets: malformed: {error}") from error
-    if len(files) > OFFSETS_FILES_MAX or not all(_is_plain(file) for file in files):
+    if len(files) > OFFSETS_FILES_MAX or any(file.size_bytes < 0 for file in files):
         raise UsageError(f"add-offsets: malformed, or more than {OFFSETS_FILES_MAX} files")
     return files, age_ms / 1000
 
@@ -340,20 +344,10 @@ def _files(data: bytes) -> tuple[list[UploadFile], float]:
 def _blocks(data: bytes) -> tuple[list[int], list[int]]:
     """Parse the body of `/v1/add-blocks` into short keys and sizes. Raise UsageError if it is malformed."""
     try:
-        pairs = [(key, size_bytes) for key, size_bytes in json.loads(data)["blocks"]]
+        pairs = msgspec.convert(json.loads(data)["blocks"], list[tuple[int, int]])
     except (ValueError, TypeError, KeyError, RecursionError) as error:
         raise UsageError(f"add-blocks: malformed: {error}") from error
-    are_plain = all(
-        type(key) is type(size) is int and 0 <= key < 1 << 64 and 0 <= size <= BLOCK_BYTES_MAX for key, size in pairs
-    )
-    if len(pairs) > MEASURED_BLOCKS_MAX or not are_plain:
+    are_in_range = all(0 <= key < 1 << 64 and 0 <= size <= BLOCK_BYTES_MAX for key, size in pairs)
+    if len(pairs) > MEASURED_BLOCKS_MAX or not are_in_range:
         raise UsageError(f"add-blocks: malformed, or more than {MEASURED_BLOCKS_MAX} blocks")
     return [key for key, _ in pairs], [size for _, size in pairs]
-
-
-def _is_plain(file: UploadFile) -> bool:
-    """Tell whether the fields that a client sent for a file have the right types, and the size is not negative."""
-    numbers_fit = all(
-        type(number) is int for number in (file.size_bytes, file.mtime_ns, file.inode, file.ctime_ns, file.lineage)
-    )
-    return isinstance(file.origin, str) and isinstance(file.path, str) and numbers_fit and file.size_bytes >= 0

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Sequence
-from typing import Final, NamedTuple
+from typing import NamedTuple
+
+import msgspec
 
 from ralnode.api.errors import UsageError
 from ralnode.protocol.frames import PATH_BYTES_MAX, Frame, Tag, check_path
-
-_ROW_TYPES: Final = (str, str, int, int, int, bool, int, int, int, int, int, int)
 
 
 class SmallFile(NamedTuple):
@@ -42,8 +42,8 @@ def decode_small_files(payload: bytes) -> Iterator[tuple[SmallFile, bytes]]:
     """Yield each file with its content. Raise UsageError if the payload is malformed or a path is unsafe."""
     rows, _, contents = payload.partition(b"\0")
     try:
-        files = list(map(SmallFile._make, json.loads(rows)))
-    except (ValueError, TypeError, RecursionError) as error:
+        files = msgspec.convert(json.loads(rows), list[SmallFile])
+    except (ValueError, RecursionError) as error:
         raise UsageError(f"malformed list of files in the stream: {error}") from error
     for file in files:
         _check(file)
@@ -56,8 +56,6 @@ def decode_small_files(payload: bytes) -> Iterator[tuple[SmallFile, bytes]]:
 
 
 def _check(file: SmallFile) -> None:
-    if tuple(map(type, file)) != _ROW_TYPES:
-        raise UsageError("malformed list of files in the stream: a field has the wrong type")
     if not (0 <= file.offset <= file.size_bytes and 0 <= file.inode < 1 << 64 and abs(file.ctime_ns) < 1 << 64):
         raise UsageError("malformed list of files in the stream: a number is out of range")
     if len(file.origin) > 4 * PATH_BYTES_MAX:
