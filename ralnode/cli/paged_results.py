@@ -14,6 +14,7 @@ from typing import Any
 import typer
 
 from ralnode.api import PeerError
+from ralnode.api.damaged import DamagedPage
 from ralnode.api.finding import FoundPage, Search, UsagePage
 from ralnode.api.past import PastState
 from ralnode.api.tree_answers import ListingLine
@@ -25,7 +26,7 @@ from ralnode.text.past_text import NOT_KEPT, describe_past
 from ralnode.util.quantities import format_size
 
 
-def pages[Page: (FoundPage, UsagePage)](
+def pages[Page: (DamagedPage, FoundPage, UsagePage)](
     ctx: typer.Context, answer: type[Page], name: str, params: Mapping[str, Any]
 ) -> Iterator[Page]:
     """Send the control command `name` once for each page, and yield the pages."""

@@ -9,14 +9,16 @@ strictly, by `ralnode.core.config.parsing`.
 from __future__ import annotations
 
 import dataclasses
+import json
 from collections.abc import Mapping
 from enum import StrEnum
 from math import isfinite
+from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
-from ralnode.api.errors import PeerError
+from ralnode.api.errors import LocalError, PeerError
 from ralnode.util.hex_bytes import HexBytes
 
 _PLAIN_TYPES: Final = frozenset((str, int, bool, type(None)))
@@ -52,6 +54,16 @@ def from_jsonable[T](cls: type[T], data: Any) -> T:
         return msgspec.convert(data, cls, builtin_types=(bytes,), dec_hook=_from_hex)
     except ValueError as error:
         raise PeerError(f"malformed answer: {cls.__name__}: {error}") from error
+
+
+def read_record[T](cls: type[T], path: Path) -> T | None:
+    """Read the dataclass `cls` from a JSON file, or return None if the file does not exist. Raise LocalError."""
+    try:
+        return from_jsonable(cls, json.loads(path.read_bytes()))
+    except FileNotFoundError:
+        return None
+    except (OSError, ValueError, PeerError) as error:
+        raise LocalError(f"cannot read {path}: {error}") from None
 
 
 def _from_hex(kind: type, text: Any) -> bytes:

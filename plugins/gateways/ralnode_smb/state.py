@@ -8,9 +8,8 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
-from ralnode.api import LocalError, RalnodeError
 from ralnode.api.files import atomic_write
-from ralnode.protocol.jsonable import from_jsonable
+from ralnode.protocol.jsonable import read_record
 from ralnode_smb.places import Places
 
 
@@ -50,7 +49,7 @@ class Report:
 
 def read_setup(places: Places) -> Setup | None:
     """Return the setup, if there is one. Raise LocalError."""
-    return _read(Setup, places.setup)
+    return read_record(Setup, places.setup)
 
 
 def write_setup(places: Places, setup: Setup) -> None:
@@ -60,7 +59,7 @@ def write_setup(places: Places, setup: Setup) -> None:
 
 def read_report(places: Places) -> Report:
     """Return the report. Raise LocalError unless the caller is root or in the node's group."""
-    return _read(Report, places.report) or Report(describe_stopped_helper(places))
+    return read_record(Report, places.report) or Report(describe_stopped_helper(places))
 
 
 def describe_stopped_helper(places: Places) -> str:
@@ -76,12 +75,3 @@ def write_report(places: Places, report: Report, socket: Path) -> None:
     with suppress(FileNotFoundError):
         os.chown(draft, -1, (socket if socket.exists() else places.report).stat().st_gid)
     draft.replace(places.report)
-
-
-def _read[T](kind: type[T], path: Path) -> T | None:
-    try:
-        return from_jsonable(kind, json.loads(path.read_bytes()))
-    except FileNotFoundError:
-        return None
-    except (OSError, ValueError, RalnodeError) as error:
-        raise LocalError(f"cannot read {path}: {error}") from None

@@ -6,9 +6,8 @@ import json
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
-from ralnode.api import LocalError, RalnodeError
 from ralnode.api.files import atomic_write
-from ralnode.protocol.jsonable import from_jsonable
+from ralnode.protocol.jsonable import read_record
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,12 +81,7 @@ class NodeReport:
 
 def read_report(path: Path) -> NodeReport | None:
     """Return a report, or None if there is none yet. Raises LocalError."""
-    try:
-        return from_jsonable(NodeReport, json.loads(path.read_bytes()))
-    except FileNotFoundError:
-        return None
-    except (OSError, ValueError, RalnodeError) as error:
-        raise LocalError(f"cannot read {path}: {error}") from None
+    return read_record(NodeReport, path)
 
 
 def write_report(path: Path, report: NodeReport) -> None:
