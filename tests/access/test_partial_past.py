@@ -11,7 +11,7 @@ import pytest
 from page.forms import forms_to
 from page.nodes import page_of
 
-from ralnode_ui_web.text_format import instant
+from ralnode.util.wall_clock import format_instant
 
 pytestmark = pytest.mark.slow
 
@@ -20,7 +20,7 @@ APP = "home/teen/app"
 
 async def last_change(house, path):
     """Return the time of the latest version at or below a path, as it follows an `@`."""
-    return instant((await house.tree.history(path)).versions[0].born_unix_ms)
+    return format_instant((await house.tree.history(path)).versions[0].born_unix_ms)
 
 
 async def lose_versions(house, *paths):

@@ -3,7 +3,7 @@
 import pytest
 from command_line.cli_process import PROGRAMS, Cli
 
-from ralnode_ui_web.text_format import instant
+from ralnode.util.wall_clock import format_instant
 
 pytestmark = pytest.mark.release(reason="it starts a browser and nodes of its own; CI runs test_page.py")
 
@@ -25,7 +25,7 @@ def test_an_admin_restores_a_partial_past_and_a_snapshot(cluster, page, tmp_path
         assert page.evaluate("document.documentElement.scrollWidth") <= width
 
     save("old", "notes.db", "search index.db", "attachments/plan.txt")
-    then = instant(command("log", {"path": notes})["versions"][0]["born_unix_ms"])
+    then = format_instant(command("log", {"path": notes})["versions"][0]["born_unix_ms"])
     page.set_viewport_size({"width": width, "height": 800})
     page.goto(f"{cluster.address}/files/{notes}")
     page.click("summary:has-text('More')")

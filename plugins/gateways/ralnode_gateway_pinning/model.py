@@ -14,6 +14,7 @@ from enum import StrEnum
 from typing import Any, Final
 
 from ralnode.dag import cid as cids
+from ralnode.util.wall_clock import format_instant
 
 NAME_CHARS_MAX: Final = 255
 ORIGINS_MAX: Final = 20
@@ -81,7 +82,7 @@ class Pin:
         }
         info = {"status_details": self.details} if self.details else {}
         return {
-            "requestid": self.request_id, "status": self.state.value, "created": timestamp(self.created_ms), "pin": pin,
+            "requestid": self.request_id, "status": self.state.value, "created": format_instant(self.created_ms), "pin": pin,
             "delegates": list(delegates), "info": info,
         }  # fmt: skip
 
@@ -141,11 +142,6 @@ def _origins(found: Any) -> tuple[str, ...]:
     if not is_list or len(found) > ORIGINS_MAX or any(len(each) > ORIGIN_CHARS_MAX for each in found):
         raise bad_request(f"`origins` must be a list of at most {ORIGINS_MAX} multiaddrs")
     return tuple(dict.fromkeys(found))
-
-
-def timestamp(unix_ms: int) -> str:
-    """Format a time as RFC 3339, in UTC with milliseconds."""
-    return datetime.fromtimestamp(unix_ms / 1000, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
 def read_timestamp(text: str, name: str) -> float:

@@ -15,12 +15,13 @@ from starlette.responses import Response
 
 from ralnode.api import NO_FACTS, BadNameError, Facts, Item, NotEmptyError, NotFoundError, VersionedTree
 from ralnode.util.folders import is_below
+from ralnode.util.wall_clock import format_instant
 from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.call import Call, answer
 from ralnode_gateway_s3.errors import S3Error
 from ralnode_gateway_s3.facts import check_facts_size
 from ralnode_gateway_s3.listing import KEYS_MAX, keys, next_name
-from ralnode_gateway_s3.xml import Node, iso_date
+from ralnode_gateway_s3.xml import Node
 
 OWNER: Final[Node] = ("Owner", [("ID", "ralnode"), ("DisplayName", "ralnode")])
 _BUCKETS_MAX: Final = 10_000
@@ -72,7 +73,7 @@ class Buckets:
             del found[limit:]
         region = [("BucketRegion", name) for name in [request.query.get("bucket-region")] if name]
         listed: list[Node] = [
-            ("Bucket", [("Name", item.path), ("CreationDate", iso_date(item.facts.mtime_ms)), *region])
+            ("Bucket", [("Name", item.path), ("CreationDate", format_instant(item.facts.mtime_ms)), *region])
             for item in found
         ]
         return answer("ListAllMyBucketsResult", [OWNER, ("Buckets", listed), *about])

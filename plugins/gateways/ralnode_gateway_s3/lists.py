@@ -13,13 +13,14 @@ from starlette.responses import Response
 
 from ralnode.api import Item, VersionedTree
 from ralnode.util.folders import is_below
+from ralnode.util.wall_clock import format_instant
 from ralnode_gateway_s3.buckets import OWNER, Buckets
 from ralnode_gateway_s3.call import Call, answer
 from ralnode_gateway_s3.errors import S3Error
 from ralnode_gateway_s3.facts import modified_ms
 from ralnode_gateway_s3.listing import KEYS_MAX, ListedKey, Page, common_prefix, keys
 from ralnode_gateway_s3.request import S3Request
-from ralnode_gateway_s3.xml import Node, iso_date
+from ralnode_gateway_s3.xml import Node
 
 
 class _Version(NamedTuple):
@@ -159,7 +160,7 @@ class _ListParams:
         return [*self.key_and_time(key, item), ("ETag", etag), ("Size", item.size_bytes), ("StorageClass", "STANDARD")]
 
     def key_and_time(self, key: str, item: Item) -> list[Node]:
-        return [("Key", self.text(key)), ("LastModified", iso_date(modified_ms(item)))]
+        return [("Key", self.text(key)), ("LastModified", format_instant(modified_ms(item)))]
 
 
 def _version_id(item: Item) -> str:

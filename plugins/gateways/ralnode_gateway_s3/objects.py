@@ -38,6 +38,7 @@ from ralnode.internal.entrances.known_damage import known_damage_of
 from ralnode.serving.dates import parse_http_date
 from ralnode.serving.http_refusals import log_refusal
 from ralnode.util.filenames import wants_exact_names
+from ralnode.util.wall_clock import format_instant
 from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.buckets import Buckets, stat_or_none
 from ralnode_gateway_s3.call import Call, Streamed, answer
@@ -269,7 +270,7 @@ class Objects:
                 item = await _with_fitting_facts(write, facts)
             else:
                 item = await write(None)
-        about = [("LastModified", xml.iso_date(modified_ms(item))), ("ETag", f'"{item.facts.etag}"')]
+        about = [("LastModified", format_instant(modified_ms(item))), ("ETag", f'"{item.facts.etag}"')]
         found = answer("CopyObjectResult", [*about, *as_xml(with_type(checksums_of(item.facts)))])
         found.headers.update({"x-amz-version-id": item.version, SOURCE_VERSION: source.version})
         return found

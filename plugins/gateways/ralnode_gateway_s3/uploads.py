@@ -21,7 +21,7 @@ from starlette.responses import Response
 
 from ralnode.api import Facts, Item, NotFoundError, Tree, joined_etag
 from ralnode.api.httprange import Span
-from ralnode.util.wall_clock import wall_ms
+from ralnode.util.wall_clock import format_instant, wall_ms
 from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.call import Call, answer
 from ralnode_gateway_s3.checksums import PREFIX, Checksums, as_xml, with_type
@@ -220,7 +220,7 @@ class Uploads:
         ]  # fmt: skip
         for key, name in found[:limit]:
             if name:
-                begun = xml.iso_date(self._uploads[name].begun_ms)
+                begun = format_instant(self._uploads[name].begun_ms)
                 about.append(("Upload", [("Key", text(key)), ("UploadId", name), ("Initiated", begun)]))
         about += [("CommonPrefixes", [("Prefix", text(key))]) for key, name in found[:limit] if not name]
         return answer("ListMultipartUploadsResult", about)

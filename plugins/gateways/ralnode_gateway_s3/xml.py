@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
-from datetime import UTC, datetime
 from typing import Final, TypeAlias
 from xml.etree import ElementTree
 from xml.sax.saxutils import escape
@@ -56,7 +55,3 @@ def read(data: bytes, name: str) -> ElementTree.Element:
     if root.tag != name:
         raise S3Error("MalformedXML", f"{name} is expected")
     return root
-
-
-def iso_date(unix_ms: int) -> str:
-    return datetime.fromtimestamp(unix_ms / 1000, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")

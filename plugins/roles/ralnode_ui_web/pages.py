@@ -15,6 +15,7 @@ from ralnode.status.text import causes, full_text, without_findings
 from ralnode.text.policy_text import format_change, format_keep, format_quota_use
 from ralnode.util.phrases import counted, listed
 from ralnode.util.quantities import format_duration, format_size
+from ralnode.util.wall_clock import format_instant
 from ralnode_ui_web.copies import Copies
 from ralnode_ui_web.filelist import short, state
 from ralnode_ui_web.help_topics import help_link, subject_of
@@ -28,7 +29,7 @@ from ralnode_ui_web.room import room
 from ralnode_ui_web.static_files import static_url
 from ralnode_ui_web.survey import LATEST_FILES, SPACE, Survey
 from ralnode_ui_web.templating import Templates
-from ralnode_ui_web.text_format import address, as_typed, clock, day, instant, iso, marked, quoted, version
+from ralnode_ui_web.text_format import address, as_typed, clock, day, iso, marked, quoted, version
 
 _ICONS: Final = {
     Health.MOVING: "repairing",
@@ -127,7 +128,7 @@ def make_templates(**functions: Callable[..., object]) -> Templates:
     }  # fmt: skip
     own_functions: dict[str, Callable[..., object]] = {
         "address": address, "version": version, "help_link": help_link, "static": static_url, "icon_of": icon_of,
-        "grid_cells": grid_cells, "instant": instant,
+        "grid_cells": grid_cells, "instant": format_instant,
     }  # fmt: skip
     return Templates(filters, own_functions | functions)
 

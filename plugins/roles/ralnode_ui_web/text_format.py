@@ -14,6 +14,8 @@ from urllib.parse import quote
 
 from markupsafe import Markup, escape
 
+from ralnode.util.wall_clock import format_instant
+
 _KEY_CHARS: Final = 12
 
 
@@ -54,12 +56,7 @@ def address(place: str, path: str) -> str:
 
 def version(path: str, unix_ms: int) -> str:
     """Return `PATH@TIME`, the notation with which commands name a path at an earlier time."""
-    return f"{path}@{instant(unix_ms)}"
-
-
-def instant(unix_ms: int) -> str:
-    """Return the text that names exactly this millisecond, in any time zone."""
-    return datetime.fromtimestamp(unix_ms / 1000, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    return f"{path}@{format_instant(unix_ms)}"
 
 
 def clock(unix_ms: int) -> str:

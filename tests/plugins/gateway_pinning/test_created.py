@@ -4,7 +4,8 @@ import sqlite3
 from contextlib import closing
 
 from ralnode.dag import cid as cids
-from ralnode_gateway_pinning.model import read_timestamp, timestamp
+from ralnode.util.wall_clock import format_instant
+from ralnode_gateway_pinning.model import read_timestamp
 from ralnode_gateway_pinning.server import DATABASE_FILE
 
 CID = cids.to_text(cids.make(cids.RAW, b"a"))
@@ -27,5 +28,5 @@ async def test_paging_finds_stored_duplicates_and_pins_made_while_the_clock_is_b
 
 def test_a_time_is_read_without_rounding() -> None:
     times = list(range(2**31 * 1000, 2**31 * 1000 + 1000))
-    assert [read_timestamp(timestamp(each), "before") for each in times] == times
+    assert [read_timestamp(format_instant(each), "before") for each in times] == times
     assert read_timestamp("1970-01-01T00:00:00.0015Z", "before") == 1.5
