@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import subprocess
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -52,8 +51,8 @@ def start(environ: Mapping[str, str]) -> bool:
     if os.geteuid() != 0 or not is_default_node(environ):
         return False
     enable()
-    _systemctl("reset-failed", UNIT)  # systemd refuses a sixth start within five minutes
-    done = _systemctl("restart", UNIT)
+    system.systemctl("reset-failed", UNIT)  # systemd refuses a sixth start within five minutes
+    done = system.systemctl("restart", UNIT)
     if done.returncode:
         raise LocalError(f"the pool's secret is saved, but the service does not start. {advice_if_stopped()}")
     return True
@@ -63,7 +62,7 @@ def enable() -> None:
     """Let the service start at every boot. Raise LocalError if systemd refuses."""
     if _show("UnitFileState") == "enabled":
         return
-    done = _systemctl("enable", UNIT)
+    done = system.systemctl("enable", UNIT)
     if done.returncode:
         raise LocalError(f"the pool's secret is saved, but the service cannot be enabled: {done.stderr.strip()}")
 
@@ -126,7 +125,7 @@ def _last_log_line(run_id: str) -> str:
 
 
 def _show(name: str, unit: str = UNIT) -> str:
-    return _systemctl("show", "--value", f"--property={name}", "--", unit).stdout.strip()
+    return system.systemctl("show", "--value", f"--property={name}", "--", unit).stdout.strip()
 
 
 def chown_to_folder_owner(folder: Path) -> None:
@@ -140,7 +139,3 @@ def chown_to_folder_owner(folder: Path) -> None:
         with suppress(OSError):
             if path.is_file() and not path.is_symlink() and path.stat().st_uid == 0:
                 os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
-
-
-def _systemctl(*arguments: str) -> subprocess.CompletedProcess[str]:
-    return system.systemctl(*arguments)

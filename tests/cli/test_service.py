@@ -37,7 +37,7 @@ def test_what_root_writes_belongs_to_the_services_user_afterwards(tmp_path: Path
 def test_a_plain_user_starts_no_service_and_gives_nothing_away(monkeypatch: pytest.MonkeyPatch) -> None:
     with as_plain_user() as folder:
         monkeypatch.setattr(systemd_service, "_SYSTEMD_RUNS", folder)
-        monkeypatch.setattr(systemd_service, "_systemctl", lambda *_: pytest.fail("systemctl was called"))
+        monkeypatch.setattr(systemd_service.system, "systemctl", lambda *_: pytest.fail("systemctl was called"))
         assert not systemd_service.start({})
         folder.chmod(0)  # so that even a look at its files would fail
         systemd_service.chown_to_folder_owner(folder)
