@@ -17,6 +17,7 @@ import typer
 from ralnode.api import NotFoundError, RefusedError, UsageError
 from ralnode.cli.advice import with_sudo
 from ralnode.cli.client import NodeClient
+from ralnode.cli.output import show_notes
 from ralnode.cli.text import clean
 from ralnode.protocol.answers import ChangePreview
 from ralnode.protocol.jsonable import from_jsonable
@@ -79,7 +80,7 @@ def confirm_risk(client: NodeClient, command: str, params: dict[str, Any], verb:
     """
     preview = partial(_ask_for_risk, client, command, params)
     found = preview()
-    _print_warnings(found)
+    show_notes(found.warnings)
     needs_consent = is_typed_by_hand() if found.unreadable_count is None else found.unreadable_count > 0
     if needs_consent and not yes:
         description = f"{verb} {clean(found.target)}"
@@ -106,21 +107,16 @@ def _confirm_again_if_worse(preview: Callable[[], ChangePreview], shown: ChangeP
         if (found.unreadable_count or 0) <= (shown.unreadable_count or 0):
             return
         typer.echo("The pool has changed meanwhile.", err=True)
-        _print_warnings(found)
+        show_notes(found.warnings)
         confirm(description, yes=False)
         shown = found
-
-
-def _print_warnings(found: ChangePreview) -> None:
-    for warning in found.warnings:
-        typer.echo(clean(warning), err=True)
 
 
 def confirm_preview(found: ChangePreview, description: str, *, yes: bool) -> None:
     """Print a preview, then ask whether to do `description`. Raise RefusedError if the preview has a refusal."""
     if found.refusal:
         way = " Add a machine or a disk, or say --one-copy." if found.one_copy_helps else ""
-        _print_warnings(found)
+        show_notes(found.warnings)
         raise RefusedError(f"{found.refusal}{way} Nothing was changed")
     for line in (*found.lines, *found.warnings):
         typer.echo(with_sudo(clean(line)), err=True)

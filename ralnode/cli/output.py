@@ -7,14 +7,14 @@ from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any
 
 import typer
 
 from ralnode.cli.context import global_options
 from ralnode.cli.legacy_locale import is_output_utf8
-from ralnode.cli.text import clean_lines
+from ralnode.cli.text import clean, clean_lines
 from ralnode.protocol.jsonable import to_jsonable
 
 if TYPE_CHECKING:
@@ -44,6 +44,12 @@ def show_json(answer: Any) -> None:
     """Print `answer` as one line of JSON."""
     text = json.dumps(to_jsonable(answer), ensure_ascii=not is_output_utf8())
     typer.echo(text.encode("utf-8", "backslashreplace").decode())
+
+
+def show_notes(lines: Iterable[str]) -> None:
+    """Print lines on standard error, with their control characters escaped."""
+    for line in lines:
+        typer.echo(clean(line), err=True)
 
 
 def can_show_progress() -> bool:

@@ -20,6 +20,7 @@ from ralnode.api.past import PastState
 from ralnode.api.tree_answers import ListingLine
 from ralnode.cli.advice import with_sudo
 from ralnode.cli.context import global_options, node_client
+from ralnode.cli.output import show_notes
 from ralnode.cli.text import argument, clean, format_time
 from ralnode.protocol.jsonable import to_jsonable
 from ralnode.text.past_text import NOT_KEPT, describe_past
@@ -77,8 +78,7 @@ def show_found(
 
 def warn_of_past(past: PastState | None) -> None:
     """Say on standard error what a past time lacks, if anything."""
-    for sentence in describe_past(past):
-        typer.echo(clean(sentence), err=True)
+    show_notes(describe_past(past))
 
 
 def show_all_below(ctx: typer.Context, path: str) -> None:

@@ -11,7 +11,7 @@ from rich.text import Text
 from ralnode.api import RefusedError
 from ralnode.cli.confirmation import Yes, confirm_preview
 from ralnode.cli.context import global_options, node_client
-from ralnode.cli.output import show
+from ralnode.cli.output import show, show_notes
 from ralnode.cli.text import clean
 from ralnode.protocol.planners import UseAnswer, UsePreview
 
@@ -41,7 +41,7 @@ def use(
     if preview.refusal:
         if global_options(ctx).json:
             raise RefusedError(f"{preview.refusal} Nothing was changed")
-        _tell(preview.refusal.splitlines())  # an error is printed as one line
+        show_notes(preview.refusal.splitlines())  # an error is printed as one line
         raise RefusedError(f"the pool cannot change to the planner {name}. Nothing was changed")
     if dry_run:
         show(ctx, preview, lambda _: _text([*preview.lines, *preview.warnings, "Nothing was changed."]))
@@ -49,13 +49,8 @@ def use(
     if preview.is_needed:
         confirm_preview(preview, f"use the planner {clean(name)} on all machines", yes=yes)
     else:
-        _tell(preview.warnings)
+        show_notes(preview.warnings)
     show(ctx, client.ask(UseAnswer, "plan_use", params), lambda answer: _text(answer.lines))
-
-
-def _tell(lines: Iterable[str]) -> None:
-    for line in lines:
-        typer.echo(clean(line), err=True)
 
 
 def _text(lines: Iterable[str]) -> Text:

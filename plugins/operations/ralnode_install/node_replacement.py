@@ -23,7 +23,7 @@ import typer
 
 from ralnode.api import ConfigError, LocalError, RefusedError
 from ralnode.api.files import sync_folder
-from ralnode.cli.text import clean
+from ralnode.cli.output import show_notes
 from ralnode.core.config.disk_host import read_host_setting
 from ralnode.core.config.host import COPY_PREFIX, is_chosen_by_owner
 from ralnode.identity.data_dir_record import FOLDER
@@ -71,8 +71,7 @@ def plan_replacement(layout: Layout, choice: Choice) -> Plan | None:
     folder = _find_node(layout, layout.config)
     if folder is None or is_locked(folder):
         return _plan_giving_up(layout, choice)
-    for warning in describe_setting_aside(layout, find_local_nodes(layout)):
-        typer.echo(clean(warning), err=True)
+    show_notes(describe_setting_aside(layout, find_local_nodes(layout)))
     if not choice.may_replace:
         raise RefusedError(
             f"the service already has a node, in {folder}. Nothing was changed. To set the nodes of all its disks aside, "

@@ -17,7 +17,7 @@ import typer
 from ralnode.api import RefusedError
 from ralnode.cli.context import global_options
 from ralnode.cli.option_checks import refuse_given
-from ralnode.cli.output import show_json
+from ralnode.cli.output import show_json, show_notes
 from ralnode.cli.path_arguments import file_path
 from ralnode.cli.text import clean
 from ralnode.internal.system.layout import Layout
@@ -83,8 +83,7 @@ def _warn_and_confirm(layout: Layout, confirm: str | None, *, dry_run: bool) -> 
         refuse_without_root("uninstalling")
     loss = find_loss(layout, nodes)
     folders = ", ".join(map(str, purged_folders(layout)))
-    for line in (f"This deletes {folders} for good.", loss.text, *describe_offsite_secrets(layout)):
-        typer.echo(clean(line), err=True)
+    show_notes((f"This deletes {folders} for good.", loss.text, *describe_offsite_secrets(layout)))
     if dry_run:
         return
     name = platform.node()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import Annotated
 
 import typer
@@ -14,7 +13,7 @@ from ralnode.cli.confirmation import Yes, confirm, is_typed_by_hand
 from ralnode.cli.console import plain
 from ralnode.cli.context import node_client
 from ralnode.cli.option_checks import refuse_together
-from ralnode.cli.output import show
+from ralnode.cli.output import show, show_notes
 from ralnode.cli.text import argument, clean
 from ralnode.protocol.moves import MovePreview
 
@@ -56,7 +55,7 @@ def command(
     if dry_run:
         show(ctx, preview, lambda found: plain(" ".join(found.notes) or "Nobody would gain or lose access."))
         return
-    _say(preview.notes)
+    show_notes(preview.notes)
     if erase_history:
         confirm(f"erase the history of {clean(old)} from all machines", " This cannot be undone", yes=yes)
     elif preview.changes_access and not yes and is_typed_by_hand():
@@ -65,14 +64,9 @@ def command(
         erase_history = bool(preview.exposed) and typer.confirm(question, err=True)
     done = client.ask(MovedAnswer, "mv", {**params, "with_rights": True, "erase_history": erase_history})
     show(ctx, done, _format)
-    _say(note for note in done.notes if note not in preview.notes)
+    show_notes(note for note in done.notes if note not in preview.notes)
     if preview.exposed and not erase_history:
-        _say([with_sudo(f"To erase that history: ralnode rm --trash {argument(done.old)}")])
-
-
-def _say(notes: Iterable[str]) -> None:
-    for note in notes:
-        typer.echo(clean(note), err=True)
+        show_notes([with_sudo(f"To erase that history: ralnode rm --trash {argument(done.old)}")])
 
 
 def _format(done: MovedAnswer) -> Text:
