@@ -8,10 +8,11 @@ from __future__ import annotations
 import errno
 import os
 from collections.abc import Callable, Sequence
+from itertools import batched
 from pathlib import Path
 
 from ralnode.api import LocalError, NotFoundError, UsageError
-from ralnode.cli.upload_frames import batches
+from ralnode.cli.upload_frames import BATCH_ITEMS
 from ralnode.localfs.excludes import is_data_folder
 from ralnode.localfs.model import DIRECTORY, FILE, Item
 from ralnode.localfs.pool_mounts import POOL_MOUNT_TYPES
@@ -49,7 +50,7 @@ class Originals:
 
     def remove(self, stored_roots: Callable[[Sequence[Item]], Sequence[str | None]]) -> None:
         """Remove the files that are unchanged and that the pool still has, then the folders that this has emptied."""
-        for batch in batches(item for item in self._items if item.kind != DIRECTORY):
+        for batch in batched((item for item in self._items if item.kind != DIRECTORY), BATCH_ITEMS, strict=False):
             for item, root in zip(batch, stored_roots(batch), strict=True):
                 self._attempt(item, root if item.kind == FILE else "")
         for item in reversed(self._items):

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
-from itertools import count, islice
+from itertools import batched, count
 from typing import Any
 
 from ralnode.api import LocalError
 from ralnode.cli.client import NodeClient
-from ralnode.cli.upload_frames import Offsets, batches
+from ralnode.cli.upload_frames import BATCH_ITEMS, Offsets
 from ralnode.dag import cid as cids
 from ralnode.dag.car import CarReader
 from ralnode.dag.profile import V1_2025, choose
@@ -20,8 +20,8 @@ from ralnode.localfs.model import FILE, Item, Stamp
 
 def measure(client: NodeClient, params: Mapping[str, Any], blocks: Iterable[HashedBlock]) -> dict[str, int]:
     """Ask the node about all blocks, and return the parameters that tell it the result along with the upload."""
-    tally, left = Tally(), iter(blocks)
-    while some := list(islice(left, MEASURED_BLOCKS_MAX)):
+    tally = Tally()
+    for some in batched(blocks, MEASURED_BLOCKS_MAX, strict=False):
         request = {"blocks": [[each.short_key, each.size_bytes] for each in some]}
         tally.add(some, client.post("/v1/add-blocks", params, request)["new_bytes"])
     return tally.measurement._asdict()
@@ -37,7 +37,7 @@ def file_blocks(
     overrides = {name: params.get(name) for name in ("chunk_size", "max_links", "raw_leaves")}
     profile = choose(params.get("profile") or V1_2025.name, **overrides)
     hasher, numbers, large_files = Hasher(profile, link=False), count(), set[Stamp]()
-    for batch in batches(items):
+    for batch in batched(items, BATCH_ITEMS, strict=False):
         files = [item for item in batch if item.kind == FILE]
         for item, offset in zip(files, offsets_of(files) if files else (), strict=True):
             number, size_bytes = next(numbers), item.stamp.size_bytes

@@ -10,7 +10,7 @@ import os
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict, replace
-from itertools import compress
+from itertools import batched, compress
 from pathlib import Path
 from typing import Any
 
@@ -20,11 +20,11 @@ from ralnode.cli.client import NodeClient
 from ralnode.cli.context import node_client
 from ralnode.cli.progress import Meter, read_results
 from ralnode.cli.upload_frames import (
+    BATCH_ITEMS,
     LENT_BYTES_MIN,
     SMALL_BYTES_MAX,
     Offsets,
     UploadTotals,
-    batches,
     count_upload,
     pack,
 )
@@ -132,12 +132,13 @@ class Sender:
         if not self._is_known:
             trusted = (item for item in items if item.is_stamp_trusted)
             samples = {item.path[:-1]: item for item in trusted if item.stamp.size_bytes < SMALL_BYTES_MAX}
-            answers = map(self._ask, batches(samples.values()))
+            answers = map(self._ask, batched(samples.values(), BATCH_ITEMS, strict=False))
             self._is_known = any(answer["knows_folders"] for answer in answers)
         are_asked = [
             item.is_stamp_trusted and (self._is_known or item.stamp.size_bytes >= SMALL_BYTES_MAX) for item in items
         ]
-        found = (offset for batch in batches(compress(items, are_asked)) for offset in self._ask(batch)["offsets"])
+        batches = batched(compress(items, are_asked), BATCH_ITEMS, strict=False)
+        found = (offset for batch in batches for offset in self._ask(batch)["offsets"])
         return [int(next(found)) if is_asked else 0 for is_asked in are_asked]
 
     def _ask(self, items: Sequence[Item], **more: bool) -> Any:

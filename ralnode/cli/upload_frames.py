@@ -6,11 +6,11 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from io import FileIO
-from itertools import islice
+from itertools import batched
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -65,9 +65,8 @@ def count_upload(
 ) -> UploadTotals:
     """Count the tree without reading its files. Raise LocalError or UsageError for an entry that cannot be added."""
     content = here = entries = 0
-    for batch in batches(
-        with_lineage(scan(top, hidden=hidden, selection=selection), needs_births=False), _COUNT_BATCH_ITEMS
-    ):
+    items = with_lineage(scan(top, hidden=hidden, selection=selection), needs_births=False)
+    for batch in batched(items, _COUNT_BATCH_ITEMS, strict=False):
         files = [item for item in batch if item.kind == FILE]
         content += sum(item.stamp.size_bytes for item in files)
         here += sum(offsets_of(files)) if files else 0
@@ -92,7 +91,8 @@ def pack(
     into `xattr_bytes_max`.
     """
     small, small_bytes_max = _Gathered(), min(lent_bytes_min, SMALL_BYTES_MAX)
-    for batch in batches(with_lineage(scan(top, hidden=hidden, selection=selection))):
+    items = with_lineage(scan(top, hidden=hidden, selection=selection))
+    for batch in batched(items, BATCH_ITEMS, strict=False):
         files = [item for item in batch if item.kind == FILE]
         offsets = iter(offsets_of(files) if files else ())
         for item in batch:
@@ -171,13 +171,6 @@ def _end(selection: Selection | None) -> Iterator[bytes]:
             paths.clear()
         paths += path
     yield encode(Frame(Tag.END, bytes(paths)))
-
-
-def batches(items: Iterable[Item], count: int = BATCH_ITEMS) -> Iterator[list[Item]]:
-    """Group items into lists, by default one for each request to the node."""
-    remaining = iter(items)
-    while batch := list(islice(remaining, count)):
-        yield batch
 
 
 def _item(item: Item, offset: int, lend: Lend, lent_bytes_min: int) -> Iterator[bytes]:
