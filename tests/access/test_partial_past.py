@@ -110,6 +110,14 @@ async def test_a_partial_past_is_restored_only_with_a_tick(house, teen):
     assert (await teen.get(f"/content/{APP}/data")).body == f"old {APP}/data".encode()
 
 
+async def test_a_program_restores_a_partial_past_with_partial(house, teen):
+    then = await lose_versions(house, f"{APP}/logs/<b>wal")
+    await house.put(f"{APP}/data", b"new")
+    request = {"path": APP, "time": then, "partial": True}
+    assert (await teen.send("/api/v1/actions/undelete", request, Origin=teen.origin)).status == 200
+    assert (await teen.get(f"/content/{APP}/data")).body == f"old {APP}/data".encode()
+
+
 @pytest.mark.parametrize(("answer", "later_status"), [("trash_later", 404), ("partial", 200)])
 async def test_a_restore_beside_later_files_asks_what_becomes_of_them(house, teen, answer, later_status):
     then = await last_change(house, APP)

@@ -147,6 +147,20 @@ async def test_exempt_writes_wait_for_no_second_copy(tmp_path):
         assert [each.calls for each in freezes] == [[], [], []]
 
 
+async def test_a_laptop_waits_for_one_storing_machine(tmp_path):
+    async with pool(tmp_path, {}, {}) as (laptop, nas):
+        await laptop.admin.set_laptop(True, one_copy=True)
+        await until(lambda: nas.engine.node(laptop.identity.id).laptop)
+        await until(lambda: nas.engine.active_features == laptop.engine.active_features)
+        frozen = Freeze(nas, [Method.STORE_BLOCKS])
+        writing = asyncio.create_task(put(laptop, "photo", os.urandom(3 * MIB)))
+        with watching(writing):
+            await until(lambda: frozen.calls)
+        frozen.thaw()
+        await writing
+        assert await whole_holders([nas], laptop, "photo")
+
+
 async def test_the_nearest_peer_takes_the_awaited_copy(tmp_path):
     zones = [{"node.zone": zone} for zone in ("home", "home", "parents")]
     async with pool(tmp_path, *zones) as (writer, near, far):

@@ -7,7 +7,7 @@ import pytest
 from pools.home_nodes import Home, add, know_each_other, whole
 from waits import LIMIT_SECONDS, until
 
-from ralnode.api import Content, StorageFullError, UnavailableError
+from ralnode.api import Content, Health, StorageFullError, UnavailableError
 
 pytestmark = pytest.mark.slow
 MB = 1_000_000
@@ -96,6 +96,20 @@ async def test_a_pool_that_a_join_has_left_short_still_takes_files_and_says_so(s
     await until(lambda: len(large.engine.active_plan.holders) == 2 and not large.writes.room.is_degraded())
     await put(large, "after", 5)
     await until(lambda: "no room" in large.status().sentence)
+
+
+async def test_a_pool_that_a_forget_has_left_short_still_takes_files_and_says_so(tmp_path, monkeypatch):
+    monkeypatch.setattr("ralnode.engine.health.pool_status._CERTAIN_SECONDS", 0.5)
+    home = Home(tmp_path)
+    async with home.node("large", "80 MB") as large, home.node("small", "20 MB") as small:
+        async with home.node("gone", "80 MB") as gone:
+            await until(lambda: know_each_other(large, small, gone) and len(large.engine.active_plan.holders) == 3)
+            await put(large, "before", 30)
+        await until(lambda: len(large.engine.live()) == 2)
+        await large.admin.forget(gone.identity.id)
+        await until(lambda: len(large.engine.active_plan.holders) == 2 and not large.writes.room.is_degraded())
+        await put(large, "after", 5)
+        await until(lambda: large.status().health is Health.NO_ROOM)
 
 
 async def test_sync_publishes_nothing_that_was_not_copied_and_covers_copies_and_moves(tmp_path, monkeypatch):
