@@ -18,7 +18,7 @@ async def test_a_file_that_one_node_stores_is_read_through_another(start_pool, t
 def test_a_file_outlives_the_process_that_stored_it(spawn_pool):
     (nas,) = spawn_pool("nas", capacity="200 MB")
     (desk,) = spawn_pool("desk", capacity="50 MB")
-    nas.add("letter", b"Dear Anna", "--wait")  # only this flag promises the second copy
+    nas.add("letter", b"Dear Anna")
     nas.kill()
 
     assert desk.run("cat", "letter") == b"Dear Anna"
