@@ -1,5 +1,5 @@
 """The sentences about a past moment that is not whole, which the node and the command line share.
-They have no final point, since they may end in a path.
+They have no full stop, since they may end in a path.
 """
 
 from __future__ import annotations

@@ -49,7 +49,7 @@ def command(
         case ["add" | "remove" as action, reference] if "@" in reference.strip("@"):
             path, _, name = reference.rpartition("@")
             raise UsageError(
-                f"give the folder and the name apart: ralnode snapshot {action} {argument(path)} {argument(name)}"
+                f"give the folder and the name as two arguments: ralnode snapshot {action} {argument(path)} {argument(name)}"
             )
         case _:
             raise UsageError("say one of: add FOLDER NAME, list, remove FOLDER NAME")
@@ -81,4 +81,4 @@ def _format_list(answer: SnapshotsAnswer, path: str = "") -> RenderableType:
 
 def _format_removed(answer: SnapshotAnswer) -> RenderableType:
     line = answer.snapshot
-    return plain(f"removed the snapshot {line.reference}; only it held {format_size(line.own_bytes)}")
+    return plain(f"removed the snapshot {line.reference}; it held {format_size(line.own_bytes)} that nothing else has")
