@@ -105,7 +105,7 @@ def decode(block: bytes) -> Node:
     at, links_ended = 0, False
     while at < len(block):
         tag = block[at]
-        start, end = _field(block, at + 1)
+        start, end = varint.delimited_field(block, at + 1)
         at = end
         if tag == _LINKS and not links_ended:
             links.append(_decode_link(block, start, end))
@@ -140,14 +140,6 @@ def decode_packed(block: bytes) -> PackedLinks | None:
     return PackedLinks(packed, columns[0].cids.shape[1], np.concatenate([run.tsizes for run in columns]), data)
 
 
-def _field(block: bytes, at: int) -> tuple[int, int]:
-    """Return the start and end of a length-delimited field whose length is at `at`."""
-    length, start = varint.decode(block, at)
-    if start + length > len(block):
-        raise DagError("a dag-pb field is cut off")
-    return start, start + length
-
-
 def _decode_link(block: bytes, at: int, end: int) -> Link:
     cid = name = tsize = None
     while at < end:
@@ -155,7 +147,7 @@ def _decode_link(block: bytes, at: int, end: int) -> Link:
         if tag == _TSIZE and tsize is None:
             tsize, at = varint.decode(block, at + 1)
             continue
-        start, at = _field(block, at + 1)
+        start, at = varint.delimited_field(block, at + 1)
         if tag == _HASH and cid is None:
             cid, cid_end = cids.read(block, start)
             if cid_end != at:
@@ -212,5 +204,5 @@ def _only_data(block: bytes, at: int) -> bytes | None:
         return b""
     if block[at] != _DATA:
         return None
-    start, end = _field(block, at + 1)
+    start, end = varint.delimited_field(block, at + 1)
     return block[start:end] if end == len(block) else None

@@ -93,7 +93,7 @@ def decode(message: bytes) -> Data:
         elif tag == 0x20:
             at = _blocksizes(message, at, sizes)
         elif tag in (0x12, 0x22, 0x42):
-            start, at = _field(message, at + 1)
+            start, at = varint.delimited_field(message, at + 1)
             if tag == 0x12:
                 content = message[start:at]
             elif tag == 0x22:
@@ -125,13 +125,6 @@ def _time_ms(mtime: bytes) -> int:
     seconds, at = varint.decode(mtime, 1)
     nanoseconds = int.from_bytes(mtime[at + 1 : at + 5], "little") if mtime[at : at + 1] == b"\x15" else 0
     return seconds * 1000 + min(nanoseconds // 1_000_000, 999) if seconds <= SECONDS_MAX else 0
-
-
-def _field(message: bytes, at: int) -> tuple[int, int]:
-    length, start = varint.decode(message, at)
-    if start + length > len(message):
-        raise DagError("a UnixFS field is cut off")
-    return start, start + length
 
 
 def _blocksizes(message: bytes, at: int, sizes: array[int]) -> int:

@@ -53,3 +53,11 @@ def decode_shortest(buffer: bytes | bytearray | memoryview, offset: int) -> tupl
     if end - offset > 1 and not buffer[end - 1]:
         raise DagError("a varint is not in its shortest form")
     return value, end
+
+
+def delimited_field(message: bytes, offset: int) -> tuple[int, int]:
+    """Return the start and end of the protobuf field whose length is at `offset`. Raises DagError if it is cut off."""
+    length, start = decode(message, offset)
+    if start + length > len(message):
+        raise DagError("a protobuf field is cut off")
+    return start, start + length
