@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 import sys
 from collections.abc import MutableMapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from ralnode.api.errors import LocalError
+from ralnode.api.errors import LocalError, UnavailableError
 
 QUERY_SECONDS_MAX: Final = 30.0
 """The longest wait for systemd to answer a query. It is a little more than systemctl's own limit for one call."""
@@ -38,6 +39,13 @@ def systemctl(*arguments: str) -> subprocess.CompletedProcess[str]:
             f"systemd has not answered `systemctl {arguments[0]}` within {QUERY_SECONDS_MAX:.0f} s. Try again; if that "
             "does not help, restart this machine"
         ) from None
+
+
+def find_fusermount() -> str:
+    """Return the program that mounts and unmounts FUSE file systems. Raise UnavailableError if it is not installed."""
+    if found := shutil.which("fusermount3") or shutil.which("fusermount"):
+        return found
+    raise UnavailableError("this needs FUSE. Nothing was changed. On Debian and Ubuntu: sudo apt install fuse3")
 
 
 def program() -> list[str]:

@@ -14,10 +14,10 @@ from rich.console import Group, RenderableType
 
 from ralnode.api import NotFoundError, RefusedError, UnavailableError, UsageError
 from ralnode.cli.advice import with_sudo
+from ralnode.cli.system import find_fusermount
 from ralnode.cliapi.node import node_client
 from ralnode.cliapi.terminal import global_options, grid, plain, refuse_given, show
 from ralnode.text.policy_text import parse_setting
-from ralnode_command_mount.fuse import device
 from ralnode_smb import enabling, folders, helper, machine, other_shares, samba, sharing, state
 from ralnode_smb.messages import SmbAccounts
 from ralnode_smb.places import Places
@@ -284,7 +284,7 @@ def _require_root(doing: str) -> None:
 
 def _check_machine() -> None:
     samba.check_installed(PLACES.samba_config)
-    device.fusermount()
+    find_fusermount()
     if not PLACES.has_systemd:
         raise UnavailableError("a share needs systemd, which is not running on this machine. Nothing was changed")
 

@@ -245,10 +245,3 @@ def _parse_objects(line: bytes) -> list[dict[str, Any]]:
     except ValueError:
         return []
     return [each for each in (value if isinstance(value, list) else [value]) if isinstance(each, dict)]
-
-
-def find_fusermount() -> str:
-    """Return the program that mounts and unmounts FUSE file systems. Raise UnavailableError if it is not installed."""
-    if found := shutil.which("fusermount3") or shutil.which("fusermount"):
-        return found
-    raise UnavailableError("this needs FUSE. Nothing was changed. On Debian and Ubuntu: sudo apt install fuse3")

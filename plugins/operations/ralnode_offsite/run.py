@@ -213,7 +213,7 @@ def _mounted(ralnode: Sequence[str], folder: Path, lock: int) -> Iterator[None]:
     early. If this process is killed, the mount process sees its input end, and holds the lock until it has cleaned up.
     """
     if os.path.ismount(folder):  # a mount can outlive a run that was killed
-        system.run([restic.find_fusermount(), "-u", "-z", folder])
+        system.run([system.find_fusermount(), "-u", "-z", folder])
     # Settings for restic's own use of rclone must neither change the owners in the mount nor make it refuse.
     environ = {name: value for name, value in os.environ.items() if not name.startswith("RCLONE_")}
     command = [*ralnode, "mount", str(folder), "--read-only", "--for-backup"]

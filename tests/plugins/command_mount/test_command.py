@@ -6,6 +6,7 @@ import pytest
 from mounting.mounts import Mount, needs_fuse
 
 from ralnode.api import LocalError, NotFoundError, RefusedError, UnavailableError
+from ralnode.cli.system import find_fusermount
 from ralnode_command_mount.command import _find_socket
 from ralnode_command_mount.fuse import device
 from ralnode_command_mount.unit import quoted
@@ -20,7 +21,7 @@ def test_a_node_that_serves_no_mounts_is_named_with_its_reason():
 def test_a_missing_fuse3_is_named_with_its_package(monkeypatch, tmp_path):
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(UnavailableError, match="sudo apt install fuse3"):
-        device.fusermount()
+        find_fusermount()
 
 
 @pytest.mark.slow

@@ -15,10 +15,10 @@ from interop.restic_keys import PASSWORD, make_repository
 from ralnode.api import RefusedError, UsageError
 from ralnode.api.offsite import OffsiteStatus
 from ralnode.cli.main import main
+from ralnode.cli.system import find_fusermount
 from ralnode.internal.system.devices import Mount
 from ralnode.internal.system.layout import Layout
 from ralnode.internal.system.unit_copy import Output
-from ralnode_offsite import restic
 from ralnode_offsite.setup import command, credentials, repository
 from ralnode_offsite.variables import SetupFiles, hide_secrets, read_settings
 
@@ -137,7 +137,7 @@ def test_a_bad_place_is_refused(machine, tmp_path, place, reason):
 
 @needs_restic
 def test_a_machine_without_fuse_is_refused(machine, capsys, monkeypatch):
-    monkeypatch.setattr(command, "find_fusermount", restic.find_fusermount)
+    monkeypatch.setattr(command, "find_fusermount", find_fusermount)
     monkeypatch.setattr(shutil, "which", lambda name: None if "fusermount" in name else name)
     assert machine.set_up("--yes") != 0
     assert "apt install fuse3" in capsys.readouterr().err

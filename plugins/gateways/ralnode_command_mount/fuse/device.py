@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import errno
 import os
-import shutil
 import socket
 import subprocess
 from collections.abc import Sequence
@@ -12,19 +11,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from ralnode.api import LocalError, RefusedError, UnavailableError
+from ralnode.api import LocalError, RefusedError
+from ralnode.cli.system import find_fusermount
 from ralnode.cliapi import process
 
 _APPARMOR_PROFILE: Final = Path("/etc/apparmor.d/fusermount3")
-
-
-def fusermount() -> str:
-    """Return the path of the program that mounts. Raise UnavailableError if it is not installed."""
-    if found := shutil.which("fusermount3") or shutil.which("fusermount"):
-        return found
-    raise UnavailableError(
-        "this needs fuse3, which this machine does not have. On Debian and Ubuntu: sudo apt install fuse3. Nothing was changed"
-    )
 
 
 def prepare_mount_point(folder: Path) -> None:
@@ -48,7 +39,7 @@ def mount(folder: Path, options: Sequence[str]) -> int:
     with ours:
         with theirs:
             environment = process.environment() | {"_FUSE_COMMFD": str(theirs.fileno())}
-            command = [fusermount(), "-o", ",".join(options), "--", str(folder)]
+            command = [find_fusermount(), "-o", ",".join(options), "--", str(folder)]
             done = subprocess.run(
                 command, env=environment, pass_fds=[theirs.fileno()], capture_output=True, text=True, check=False
             )
@@ -84,4 +75,4 @@ def _explain(refusal: str) -> str:
 
 def unmount(folder: Path) -> None:
     """Unmount lazily, which works even while programs have files open there. It does nothing if nothing is mounted."""
-    process.run([fusermount(), "-u", "-z", folder])
+    process.run([find_fusermount(), "-u", "-z", folder])

@@ -128,7 +128,7 @@ def open_snapshots() -> Iterator[Path]:
 
     The mount is detached as soon as it is open. So it ends with this process, even after a kill, and restic with it.
     """
-    fusermount = restic.find_fusermount()
+    fusermount = system.find_fusermount()
     with ExitStack() as stack:
         try:
             with _mount_point(fusermount) as folder:

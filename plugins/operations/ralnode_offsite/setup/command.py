@@ -17,10 +17,11 @@ from ralnode.cli.confirmation import confirm
 from ralnode.cli.context import node_client
 from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import show
+from ralnode.cli.system import find_fusermount
 from ralnode.internal.system import units
 from ralnode.internal.system.layout import Layout
 from ralnode.util.quantities import format_duration
-from ralnode_offsite.restic import check_installed, find_fusermount
+from ralnode_offsite.restic import check_installed
 from ralnode_offsite.setup.credentials import gather, save
 from ralnode_offsite.setup.repository import UNIT, allow_folder, local_folder, open_or_create, unit_settings
 from ralnode_offsite.variables import SetupFiles
