@@ -13,7 +13,7 @@ from ralnode.util.phrases import listed
 
 
 def name_snapshots(client: NodeClient, path: str) -> str:
-    """Return a sentence without a final point that names the snapshots which have a path, or "" if none is known."""
+    """Return a sentence without a full stop that names the snapshots which have a path, or "" if none is known."""
     try:
         references = client.ask(ChangePreview, "preview", {"action": "remove", "path": path, "now": True}).snapshots
     except RalnodeError:  # A hint must not hide the outcome of the command itself.
