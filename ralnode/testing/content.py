@@ -1,4 +1,4 @@
-"""Makes deterministic file content for tests, and builds the real DAGs of files and folders into a dictionary.
+"""Makes deterministic file content for tests, and builds the real DAGs of files into a dictionary.
 
 The content is the key stream that the test vectors of IPIP-499 use.
 """
@@ -6,21 +6,16 @@ The content is the key stream that the test vectors of IPIP-499 use.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from typing import TypeAlias
 
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms
 
 from ralnode.api.model import Block
-from ralnode.dag.build import Built, FileBuilder, make_leaf, make_symlink
+from ralnode.dag.build import Built, FileBuilder, make_leaf
 from ralnode.dag.profile import V1_2025, Profile
-from ralnode.dag.tree import TreeBuilder
 
 Blocks: TypeAlias = dict[bytes, bytes]
-Tree: TypeAlias = Mapping[str, bytes | None]
-"""A folder as a map from path to content. None is a directory, and a path that ends in `@` is a symlink to its
-content.
-"""
 
 
 def key_stream(seed: str, size_bytes: int, chunk_bytes: int = 1 << 20) -> Iterator[bytes]:
@@ -46,23 +41,6 @@ def build_file(into: Blocks, data: bytes, profile: Profile = V1_2025) -> Built:
     for start in range(0, max(1, len(data)), profile.chunk_bytes):
         leaf, block = make_leaf(profile, data[start : start + profile.chunk_bytes])
         store(into, [block, *builder.add(leaf)])
-    built, last = builder.finish()
-    store(into, last)
-    return built
-
-
-def build_tree(into: Blocks, tree: Tree, profile: Profile = V1_2025) -> Built:
-    """Build a folder's DAG, put its blocks into `into`, and return its root."""
-    builder = TreeBuilder(profile)
-    for path, data in sorted(tree.items(), key=lambda item: item[0].split("/")):
-        names = tuple(name.encode() for name in path.removesuffix("@").split("/"))
-        if data is None:
-            store(into, builder.add_directory(names))
-        elif path.endswith("@"):
-            built, block = make_symlink(profile, data)
-            store(into, [block, *builder.add(names, built)])
-        else:
-            store(into, builder.add(names, build_file(into, data, profile)))
     built, last = builder.finish()
     store(into, last)
     return built

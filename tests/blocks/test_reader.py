@@ -9,6 +9,7 @@ import numpy as np
 import pytest
 from names.described import describe
 from names.named_files import Machine
+from samples.folder_dags import build_tree
 from waits import LIMIT_SECONDS
 
 from ralnode.api import (
@@ -41,7 +42,7 @@ from ralnode.engine.replication.have import HaveResponse, decode_request, encode
 from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.service.folder_dags import FolderDags
 from ralnode.namespace.write.batch import WriteBatch
-from ralnode.testing.content import build_file, build_tree, content
+from ralnode.testing.content import build_file, content
 from ralnode.testing.memory_storage import MemoryStorage
 
 ME, ANN, BOB = b"m" * 32, b"a" * 32, b"b" * 32

@@ -3,6 +3,7 @@ from __future__ import annotations
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from samples.folder_dags import build_tree
 
 from ralnode.api.limits import BLOCK_BYTES_MAX, KIB, MIB
 from ralnode.dag import cid as cids
@@ -16,7 +17,7 @@ from ralnode.dag.profile import V0_2015, V1_2025, HamtRule, Profile
 from ralnode.dag.tree import DEPTH_MAX, TreeBuilder
 from ralnode.dag.unixfs import Kind
 from ralnode.dag.walk import enumerate_dag, run
-from ralnode.testing.content import build_file, build_tree, content
+from ralnode.testing.content import build_file, content
 
 TINY = Profile("tiny", chunk_bytes=4, max_links=3, hamt_fanout=16, hamt_threshold_bytes=200)
 

@@ -6,13 +6,14 @@ import cbor2
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from samples.folder_dags import build_tree
 
 from ralnode.api.limits import BLOCK_BYTES_MAX
 from ralnode.api.model import Block
 from ralnode.dag import car, varint
 from ralnode.dag import cid as cids
 from ralnode.dag.errors import DagError
-from ralnode.testing.content import Blocks, build_tree, content
+from ralnode.testing.content import Blocks, content
 
 TREE = {"a": content("a", 3000), "b": b"", "c/d": b"x"}
 

@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import cbor2
 import pytest
+from samples.folder_dags import build_tree
 
 from ralnode.api.limits import READ_DEPTH_MAX
 from ralnode.dag import carplan, pb
@@ -10,7 +11,7 @@ from ralnode.dag.carplan import Emit, plan_car
 from ralnode.dag.errors import DagError, MissingBlockError
 from ralnode.dag.profile import Profile
 from ralnode.dag.trustless import ByteRange, Format, GatewayRequest, Scope
-from ralnode.testing.content import Blocks, build_file, build_tree, content
+from ralnode.testing.content import Blocks, build_file, content
 
 SMALL = Profile("small", chunk_bytes=1000, max_links=3)
 SMALL_V0 = Profile("small-v0", chunk_bytes=1000, max_links=3, raw_leaves=False, cid_version=0)

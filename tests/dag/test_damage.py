@@ -8,6 +8,7 @@ from collections.abc import Callable, Generator
 from typing import Any
 
 import pytest
+from samples.folder_dags import build_tree
 
 from ralnode.dag import cid as cids
 from ralnode.dag.errors import DagError
@@ -17,7 +18,7 @@ from ralnode.dag.node import leaf_content, open_node
 from ralnode.dag.path import resolve
 from ralnode.dag.profile import Profile
 from ralnode.dag.walk import Bounds, Need, enumerate_dag
-from ralnode.testing.content import Blocks, build_tree, content
+from ralnode.testing.content import Blocks, content
 
 RAW = Profile("raw", chunk_bytes=16, max_links=4, hamt_fanout=16, hamt_threshold_bytes=300)
 WRAPPED = Profile(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 
 import pytest
+from samples.folder_dags import build_tree
 
 from ralnode.dag import cid as cids
 from ralnode.dag import hamt, pb, unixfs
@@ -17,7 +18,7 @@ from ralnode.dag.pb import Link
 from ralnode.dag.profile import V0_2015, V1_2025, Profile
 from ralnode.dag.unixfs import Kind
 from ralnode.dag.walk import Need, run
-from ralnode.testing.content import Blocks, build_file, build_tree, content
+from ralnode.testing.content import Blocks, build_file, content
 
 TINY = Profile("tiny", chunk_bytes=7, max_links=3, hamt_fanout=16, hamt_threshold_bytes=100)
 TINY_V0 = Profile(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from samples.folder_dags import build_tree
 
 from ralnode.api.limits import GIB, KIB, MIB
 from ralnode.dag import cid as cids
@@ -10,7 +11,7 @@ from ralnode.dag.build import FileBuilder, make_leaf, make_symlink
 from ralnode.dag.directory import build_directory
 from ralnode.dag.pb import Link
 from ralnode.dag.profile import POC_TOOL, V0_2015, V1_2025, Profile
-from ralnode.testing.content import build_file, build_tree, content, key_stream
+from ralnode.testing.content import build_file, content, key_stream
 
 _ALPHABET = b"abcdefghijklmnopqrstuvwxyz01234567890-_"
 

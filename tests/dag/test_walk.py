@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 import pytest
+from samples.folder_dags import build_tree
 
 from ralnode.api.limits import DAG_DEPTH_MAX, KIB, MIB
 from ralnode.api.model import Block
@@ -16,7 +17,7 @@ from ralnode.dag.interior import InteriorVerifier
 from ralnode.dag.pb import Link
 from ralnode.dag.profile import POC_TOOL, V0_2015, V1_2025, Profile
 from ralnode.dag.walk import Bounds, Dag, enumerate_dag, run
-from ralnode.testing.content import Blocks, build_file, build_tree, content
+from ralnode.testing.content import Blocks, build_file, content
 
 TINY = Profile("tiny", chunk_bytes=4, max_links=3, hamt_fanout=16, hamt_threshold_bytes=200)
 TINY_V0 = Profile(

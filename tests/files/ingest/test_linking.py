@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from names.described import leaves_of, root_of
+from samples.folder_dags import build_tree
 
 from ralnode.api import Held, LocalError, UsageError
 from ralnode.api.limits import MIB
@@ -18,7 +19,7 @@ from ralnode.files.ingest.part_sources import batched, linked_work
 from ralnode.files.ingest.resume import Checkpoints
 from ralnode.localfs.hashing import Hasher, Part, Span
 from ralnode.localfs.model import PassedFile
-from ralnode.testing.content import build_file, build_tree, content
+from ralnode.testing.content import build_file, content
 from ralnode.testing.memory_storage import MemoryStorage
 
 LINK = AddOptions(link=True)

@@ -9,6 +9,7 @@ from pathlib import Path
 import cbor2
 import pytest
 from names.described import root_of
+from samples.folder_dags import build_tree
 
 from ralnode.api import Block, Held, StorageError, UsageError
 from ralnode.api.limits import MIB
@@ -20,7 +21,7 @@ from ralnode.files.ingest.ingest import uploaded_totals
 from ralnode.files.ingest.resume import Checkpoints, forget_stale_checkpoints
 from ralnode.localfs import dag_assembly
 from ralnode.localfs.model import FILE, Item, Stamp
-from ralnode.testing.content import build_file, build_tree, content, key_stream
+from ralnode.testing.content import build_file, content, key_stream
 from ralnode.testing.memory_storage import MemoryStorage
 
 BIG = 90 * MIB
