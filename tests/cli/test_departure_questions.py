@@ -39,7 +39,6 @@ def type_in(monkeypatch):
             command=command, ask=lambda answer, *request: confirmation.from_jsonable(answer, command(*request))
         )
         monkeypatch.setattr(module, "node_client", lambda _: client)
-        monkeypatch.setattr(stop, "refuse_together", lambda *_: None)
         monkeypatch.setattr(typer, "confirm", lambda text, **_: questions.append(text) or answers[len(questions) - 1])
         app = typer.Typer()
         app.callback()(lambda: monkeypatch.setattr(sys.stdin, "isatty", lambda: answers is not None))

@@ -34,7 +34,6 @@ def without_a_node(tmp_path, monkeypatch):
         ("verify --pause --resume", "--resume"),
         ("verify --resume --limit 1MB", "--limit"),
         ("drain --undo --state", "--state"),
-        ("stop --wait --node attic", "--wait"),
         ("plugins --plugins-dir . --node attic", "--node"),
         pytest.param("backup --data . --node attic", "--node", marks=pytest.mark.needs_plugin("backup")),
         pytest.param(

@@ -6,15 +6,16 @@ import os
 import select
 import sys
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import Annotated, Final
 
 import typer
 
-from ralnode.api import LocalError
+from ralnode.api import LocalError, UnavailableError
+from ralnode.cli.client import NodeClient
 from ralnode.cli.confirmation import Yes, confirm_risk
 from ralnode.cli.context import global_options, node_client
-from ralnode.cli.option_checks import refuse_together
 from ralnode.cli.output import show_json
 from ralnode.cli.text import clean
 from ralnode.protocol.answers import StopAnswer
@@ -33,7 +34,10 @@ def command(
             "--away", metavar="MINUTES", help="It will be back within this time: do not replace its copies until then."
         ),
     ] = None,
-    wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait until it has stopped.")] = True,
+    wait: Annotated[
+        bool,
+        typer.Option("--wait/--no-wait", help="Wait until it has stopped; with --node, until it no longer answers."),
+    ] = True,
     yes: Yes = False,
 ) -> None:
     """Other machines replace its copies after ten minutes, if they can. They start after one minute if a file has only
@@ -45,19 +49,31 @@ def command(
       ralnode stop --away 30           for a reboot or a new disk
       ralnode stop --node attic
     """
-    if wait:
-        refuse_together(ctx, "--wait", "--node")
     client = node_client(ctx)
     confirm_risk(client, "preview", {"action": "stop"}, "stop", yes=yes or not (sys.stdin and sys.stdin.isatty()))
     answer = client.ask(StopAnswer, "stop", {} if away is None else {"away_minutes": away})
     is_here = not global_options(ctx).node
     if wait and is_here:
         wait_until_gone(answer.pid)
+    elif wait:
+        _wait_until_silent(client)
     if global_options(ctx).json:
         show_json(answer)
         return
     promise = f"; the pool expects it back within {format_duration(answer.away_seconds)}" if answer.away_seconds else ""
     typer.echo(f"{clean(answer.node)} {'stopped' if wait and is_here else 'is stopping'}{promise}")
+
+
+def _wait_until_silent(client: NodeClient) -> None:
+    """Wait until another machine's node no longer answers. Until then, the next command would count its copies.
+
+    A node that still answers at the deadline may have been started again, so that is no error.
+    """
+    deadline = time.monotonic() + GONE_SECONDS_MAX
+    with suppress(UnavailableError):
+        while time.monotonic() < deadline:
+            client.command("nodes")
+            time.sleep(_POLL_SECONDS)
 
 
 def wait_until_gone(pid: int) -> None:
