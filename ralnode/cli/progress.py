@@ -70,6 +70,13 @@ class Meter:
         if self._progress:
             self._progress.console.print(clean(text))
 
+    def tell(self, text: str) -> None:
+        """Print a line on standard error, also if no bar is shown."""
+        if self._progress:
+            self.say(text)
+        else:
+            typer.echo(clean(text), err=True)
+
 
 def _new_progress() -> Progress:
     from rich import progress as rich

@@ -29,6 +29,7 @@ from ralnode.cli.upload import Sender
 from ralnode.dag.profile import V1_2025
 from ralnode.localfs.excludes import IGNORE_FILE, Excludes
 from ralnode.protocol.adds import AddedAnswer, CopiesAnswer, SkippedFile
+from ralnode.util.phrases import listed
 from ralnode.util.quantities import format_size
 
 _POLL_SECONDS: Final = 0.5
@@ -248,6 +249,7 @@ def await_copies(
     A move that asks for no number of copies is content with one copy in a pool that has one storing member.
     """
     total_bytes = left_bytes = stuck = 0
+    has_named_absent = False
     with Meter(ctx, f"copying {added.path}", None) as meter:
         while True:
             try:
@@ -262,6 +264,9 @@ def await_copies(
             status, top = client.ask(api.ClusterStatus, "status"), added.path.partition("/")[0]
             health = next((entry.health for entry in status.entries if entry.name == top), None)
             wanted = max(least, found.wanted_copies)
+            if not has_named_absent and (absence := _describe_absence(status, wanted)):
+                meter.tell(absence)
+                has_named_absent = True
             is_lost = health is api.Health.UNAVAILABLE and not found.copies
             is_short = (
                 is_lost
@@ -280,6 +285,18 @@ def await_copies(
             what = f"copying {added.path}" if status.deficit_bytes else status.sentence
             meter.at(total_bytes - status.deficit_bytes, total_bytes, what)
             time.sleep(_POLL_SECONDS)
+
+
+def _describe_absence(status: api.ClusterStatus, wanted_copies: int) -> str:
+    """Name the offline machines if the copies need one of them, or return an empty string. After `stop --away`, the
+    wait for such a machine can last hours.
+    """
+    names = sorted(node.name for node in status.storing_nodes if node.repair_in_seconds)
+    online_count = _count_expected(status) - len(names)
+    if not names or online_count >= wanted_copies:
+        return ""
+    verb = "is" if len(names) == 1 else "are"
+    return f"waiting for {listed(names)}, which {verb} offline. You can press Ctrl-C, and repeat the command later"
 
 
 def _count_expected(status: api.ClusterStatus) -> int:
