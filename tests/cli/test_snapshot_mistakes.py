@@ -45,3 +45,22 @@ def test_a_misplaced_reference_to_a_snapshot_is_explained(nas):
     assert "renamed has no snapshots; list all:" in nas.run("snapshot", "list", "renamed").decode()
     assert "but there is app@before" in fails(nas, NotFoundError, "undelete", "renamed@before")
     assert "app@" not in fails(nas, NotFoundError, "undelete", "renamed@other")
+
+
+def test_a_snapshot_is_not_taken_for_a_mistyped_name_or_time(nas):
+    for command in (["show"], ["ls", "--cid"], ["export"]):
+        assert "app@before is a snapshot" in fails(nas, UsageError, *command, "app@before")
+
+
+def test_rm_of_a_snapshot_does_not_suggest_its_folder(nas):
+    for options in ([], ["--now", "--yes"]):
+        refusal = fails(nas, UsageError, "rm", "app@before", *options)
+        assert "ralnode snapshot remove" in refusal and "did you mean" not in refusal
+    fails(nas, NotFoundError, "rm", "app@other")
+    nas.add("app@before", b"a file of that very name")
+    nas.run("rm", "app@before")
+    assert nas.read("app@before") == {"db": b"old"}
+
+
+def test_the_whole_pool_is_refused_a_snapshot_with_the_reason(nas):
+    assert "the whole pool cannot have a snapshot" in fails(nas, UsageError, "snapshot", "add", "/", "all")

@@ -21,6 +21,7 @@ from ralnode.control.uploads import AddQuery, resolve_options, stream_add
 from ralnode.core.config.parsing import parse_query
 from ralnode.dag import cid
 from ralnode.files.ingest.model import Added, Report
+from ralnode.files.tree.snapshots import refuse_snapshot
 from ralnode.internal.extension import NodeAccess, NodeExtension
 from ralnode.protocol.frames import MEDIA_TYPE, Frame, Tag, TransferEntry
 from ralnode_import.car_export import car_of
@@ -54,6 +55,7 @@ class ImportExtension(NodeExtension):
     async def _export(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:
         """Send a CARv1 as the frames of one file. The ENTRY frame names the root of the CAR."""
         node, reference = self.node, parse_query(ExportQuery, query, "export").ref
+        await refuse_snapshot(node.namespace, reference)
         found = await node.api.open(reference)
         root = found.cid or await node.folders.cid_of(await node.namespace.reader.resolve(reference.strip("/")))
         await answer.begin(MEDIA_TYPE)

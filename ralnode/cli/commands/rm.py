@@ -19,7 +19,7 @@ from ralnode.cli.confirmation import Yes, confirm
 from ralnode.cli.console import plain
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
-from ralnode.cli.snapshot_hints import name_snapshots
+from ralnode.cli.snapshot_hints import explaining_snapshots, name_snapshots
 from ralnode.cli.text import argument, clean, count
 from ralnode.protocol.answers import ChangePreview
 from ralnode.protocol.uploads import UploadsAnswer
@@ -79,6 +79,11 @@ def command(
         return
     if not paths:
         raise UsageError("say which files or folders to remove, or --trash")
+    with explaining_snapshots(client, paths):
+        _remove(ctx, client, paths, now=now, yes=yes)
+
+
+def _remove(ctx: typer.Context, client: NodeClient, paths: list[str], *, now: bool, yes: bool) -> None:
     deletion_times: dict[str, int] = {}
     snapshots: list[str] = []
     if now:

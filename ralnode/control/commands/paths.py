@@ -14,7 +14,7 @@ from dataclasses import replace
 from functools import partial, wraps
 from typing import Any, Final
 
-from ralnode.api import UsageError, tree_answers
+from ralnode.api import tree_answers
 from ralnode.api.damaged import DamagedPage
 from ralnode.api.finding import FoundPage, UsagePage
 from ralnode.api.tree_answers import RemovedAnswer
@@ -23,7 +23,7 @@ from ralnode.control.commands.declaration import command
 from ralnode.control.commands.uploads import uploads
 from ralnode.dag import cid
 from ralnode.files.tree.node_tree import NodeTree
-from ralnode.files.tree.snapshots import find_in_snapshot
+from ralnode.files.tree.snapshots import find_in_snapshot, refuse_snapshot
 from ralnode.files.write.sync import wait_until_known
 from ralnode.internal.possible_copies import possible_copies
 from ralnode.protocol import adds, listings, parameters
@@ -74,6 +74,7 @@ async def copies(node: ControlAccess, params: parameters.PathParams) -> adds.Cop
 @command("cid", from_page=True, needs_names=True)
 async def cid_of(node: ControlAccess, params: parameters.PathParams) -> listings.CidAnswer:
     """Return the CID of a path. A folder's CID is computed on demand, and equals the one that `ipfs add` gives."""
+    await refuse_snapshot(node.namespace, params.path)
     path = await node.namespace.reader.resolve(params.path.strip("/"))
     found = await node.namespace.reader.open(path)
     return listings.CidAnswer(params.path, cid.to_text(found.cid or await node.folders.cid_of(path)))
@@ -98,7 +99,7 @@ async def walk(node: ControlAccess, params: parameters.WalkParams) -> FoundPage:
 
 @command("usage", from_page=True, needs_names=True)
 async def usage(node: ControlAccess, params: parameters.UsageParams) -> UsagePage:
-    await _refuse_snapshot(node, params.path)
+    await refuse_snapshot(node.namespace, params.path)
     page = await node.tree.usage(params.path, params.depth, params.start)
     if params.start or page.time_unix_ms is not None:
         return page
@@ -110,9 +111,10 @@ async def damaged(tree: NodeTree, params: parameters.DamagedParams) -> DamagedPa
     return await tree.damaged(params.path.strip("/"), params.start, params.limit, names_snapshots=True)
 
 
-@tree_command("show")
-async def show(tree: NodeTree, params: parameters.PathParams) -> tree_answers.FileAnswer:
-    return await tree.describe(params.path.strip("/"))
+@command("show", from_page=True, needs_names=True)
+async def show(node: ControlAccess, params: parameters.PathParams) -> tree_answers.FileAnswer:
+    await refuse_snapshot(node.namespace, params.path)
+    return await node.tree.describe(params.path.strip("/"))
 
 
 @command("rm", from_page=True, needs_names=True)
@@ -137,17 +139,8 @@ async def undelete(node: ControlAccess, params: parameters.UndeleteParams) -> tr
 
 @command("log", from_page=True, needs_names=True)
 async def log(node: ControlAccess, params: parameters.PathParams) -> tree_answers.LogAnswer:
-    await _refuse_snapshot(node, params.path)
+    await refuse_snapshot(node.namespace, params.path)
     return await node.tree.history(params.path.strip("/"))
-
-
-async def _refuse_snapshot(node: ControlAccess, reference: str) -> None:
-    """Raise UsageError for `PATH@NAME`, which the tree would reject as a mistyped time."""
-    if found := await find_in_snapshot(node.namespace, reference):
-        raise UsageError(
-            f"{found.snapshot.reference} is a snapshot, which only ls, find, cat, get and undelete take. "
-            "Its size: ralnode snapshot list"
-        )
 
 
 @tree_command("trash")

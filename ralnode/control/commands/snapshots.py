@@ -22,7 +22,7 @@ from ralnode.core.clock import clock
 from ralnode.core.times import parse_time
 from ralnode.engine.cluster.features import SNAPSHOTS
 from ralnode.engine.pool_view import PoolView
-from ralnode.files.tree.access import check_given
+from ralnode.files.tree.access import check_not_hidden
 from ralnode.files.tree.snapshots import find_in_snapshot
 from ralnode.files.write.sync import wait_until_known
 from ralnode.namespace.query.queries import ReadTransaction
@@ -53,7 +53,9 @@ async def add(node: ControlAccess, params: SnapshotParams) -> SnapshotAnswer:
     _check_all_upgraded(node.engine)
     doubt = await wait_for_files(node)  # a program may just have written through another machine
     folder = await namespace.reader.resolve(params.path.strip("/"))
-    check_given(folder)
+    if not folder:
+        raise UsageError("the whole pool cannot have a snapshot. Nothing was changed. Add one for each folder")
+    check_not_hidden(folder)
     await namespace.expander.expand_above(folder, must_exist=True)
     await namespace.stat(folder)
     await namespace.read(lambda txn: changes.check_addable(txn.table, folder, name))

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 from unicodedata import normalize
 
-from ralnode.api import NotFoundError, Reading
+from ralnode.api import NotFoundError, Reading, UsageError
 from ralnode.api.finding import FolderSize, FoundPage, Search
 from ralnode.api.past import EXAMPLE_PATHS_MAX
 from ralnode.api.tree_answers import BroughtBackAnswer
@@ -77,6 +77,15 @@ async def find_in_snapshot(namespace: NamespaceAccess, reference: str) -> Snapsh
         return None
     others = f"but there is {listed(namesakes)}" if namesakes else f"which has {listed(known)}"
     raise NotFoundError(f"{name[:80]!r} is neither a time nor a snapshot of {path[:200]!r}, {others}")
+
+
+async def refuse_snapshot(namespace: NamespaceAccess, reference: str) -> None:
+    """Raise UsageError for `PATH@NAME`, which the tree would reject as a mistyped name or time. Only admins may be told."""
+    if found := await find_in_snapshot(namespace, reference):
+        raise UsageError(
+            f"{found.snapshot.reference} is a snapshot, which you can list, search, read with cat or get, and undelete. "
+            "Its size: ralnode snapshot list"
+        )
 
 
 def _look_up(table: Table, path: str, name: str) -> _Names:
