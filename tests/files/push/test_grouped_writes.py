@@ -29,6 +29,8 @@ async def nodes(tmp_path, monkeypatch):
     monkeypatch.setattr(Fetches, "begin_fetch", lambda *_: None)
     # On a loaded machine, an owner would be replaced for being slow.
     monkeypatch.setattr("ralnode.files.push.recipients.Recipients.is_late", lambda *_: False)
+    # A peer may refuse the push of the setting below, and would then be tried last for a while.
+    monkeypatch.setattr("ralnode.files.push.recipients.Recipients.is_passed_over", lambda *_: False)
     home, patient = Home(tmp_path), {"node.second_copy_wait_seconds": "30"}
     async with AsyncExitStack() as stack:
         found = [await stack.enter_async_context(home.node(name, "200 MB", **patient)) for name in "abcd"]
