@@ -1,6 +1,7 @@
 """A write is answered once its new blocks, and then its name, are on two machines, or no second machine can take it."""
 
 import asyncio
+import gc
 import os
 
 import pytest
@@ -76,6 +77,19 @@ async def test_a_large_file_travels_once_and_its_writer_waits_while_the_peer_is_
         await writer.tree.put("film", [await staging])
         assert await whole_holders([peer], writer, "film")
         assert sent_bytes(writer) < 41 * MIB
+
+
+async def test_preloaded_blocks_are_freed_without_a_garbage_collection(tmp_path):
+    async with pool(tmp_path, {}, {}) as (writer, _):
+        content = os.urandom(8 * MIB)
+        gc.collect()
+        gc.disable()
+        try:
+            await put(writer, "film", content)
+            kept = [each for each in gc.get_objects() if isinstance(each, push.Push)]
+        finally:
+            gc.enable()
+        assert not kept
 
 
 @SIZES
