@@ -33,7 +33,6 @@ from ralnode.dag.drive import drive
 from ralnode.dag.walk import Dag, enumerate_dag
 from ralnode.engine.blockmap.block_rows import ABSENT
 from ralnode.engine.blockmap.key_sets import NO_KEYS, Flags
-from ralnode.files.push.group_guess import guessed_groups
 from ralnode.files.push.preloader import Preloader
 from ralnode.files.push.push import Push
 from ralnode.files.push.targets import Placement
@@ -263,8 +262,7 @@ class WriteTransaction:
         await self._ensure_writer().add(blocks, stored)
         policy = self.destination.policy
         if policy.sync or not self._options.has_original:
-            groups = guessed_groups(keys, files, self._writes.pusher.targets.grouped_bytes_max)
-            await self.preloader.send(blocks, groups, Placement(policy.copies, policy.priority), is_sync=policy.sync)
+            await self.preloader.send(blocks, files, policy)
 
     async def _count_against_quota(self, blocks: Sequence[Block]) -> None:
         """Count arriving blocks, and raise QuotaError once a file of unknown size has outgrown its quota."""
@@ -277,6 +275,8 @@ class WriteTransaction:
 
     async def flush(self, *, waits: bool = True) -> None:
         """Hand all blocks that were put to the store. With `waits`, return only once they are durable."""
+        if waits:
+            self.preloader.flush()  # the peer then stores the last blocks while this machine does
         if self._writer is not None:
             await (self._writer.finish() if waits else self._writer.begin())
 

@@ -16,8 +16,9 @@ from ralnode.blocks.peer_calls import Method
 from ralnode.dag import cid as cids
 from ralnode.engine.cluster.fault_boundary import UNFORESEEN
 from ralnode.files.ingest import ingest
-from ralnode.files.push import push, receiver, recipients
+from ralnode.files.push import preloader, push, receiver, recipients
 from ralnode.namespace.service.peer_sync import NamespaceSync
+from ralnode.namespace.write.add_rules import AddTarget
 
 pytestmark = pytest.mark.usefixtures("no_fetches")
 SIZES = pytest.mark.parametrize("size_bytes", [KIB, 3 * MIB])
@@ -77,6 +78,25 @@ async def test_a_large_file_travels_once_and_its_writer_waits_while_the_peer_is_
         await writer.tree.put("film", [await staging])
         assert await whole_holders([peer], writer, "film")
         assert sent_bytes(writer) < 41 * MIB
+
+
+async def test_the_leaves_of_a_photo_travel_in_one_preload(tmp_path, monkeypatch):
+    monkeypatch.setattr(preloader, "_GATHER_SECONDS", NEVER_SECONDS)
+    monkeypatch.setattr(recipients.Recipients, "window_bytes", lambda *_: 100 * MIB)
+    async with pool(tmp_path, {}, {}) as (writer, peer):
+        await put(writer, "photo", os.urandom(3 * MIB))
+        assert writer.pusher.recipients.counts[Method.PRELOAD_BLOCKS] == 1
+        assert await whole_holders([peer], writer, "photo")
+
+
+async def test_a_write_that_pauses_sends_what_it_has_gathered(tmp_path):
+    async with pool(tmp_path, {}, {}) as (writer, peer):
+        content = os.urandom(100 * KIB)
+        block = Block(cids.make(cids.RAW, content), content)
+        async with await writer.writes.begin(AddTarget("film")) as transaction:
+            await transaction.put([block])
+            await until(lambda: not writer.pusher.preloading_bytes)
+            assert await peer.storage.get_many([block.key]) == [content]
 
 
 async def test_preloaded_blocks_are_freed_without_a_garbage_collection(tmp_path):
