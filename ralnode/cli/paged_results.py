@@ -14,18 +14,20 @@ from typing import Any
 import typer
 
 from ralnode.api import PeerError
+from ralnode.api.damaged import DamagedPage
 from ralnode.api.finding import FoundPage, Search, UsagePage
 from ralnode.api.past import PastState
 from ralnode.api.tree_answers import ListingLine
 from ralnode.cli.advice import with_sudo
 from ralnode.cli.context import global_options, node_client
+from ralnode.cli.output import show_notes
 from ralnode.cli.text import argument, clean, format_time
 from ralnode.protocol.jsonable import to_jsonable
 from ralnode.text.past_text import NOT_KEPT, describe_past
 from ralnode.util.quantities import format_size
 
 
-def pages[Page: (FoundPage, UsagePage)](
+def pages[Page: (DamagedPage, FoundPage, UsagePage)](
     ctx: typer.Context, answer: type[Page], name: str, params: Mapping[str, Any]
 ) -> Iterator[Page]:
     """Send the control command `name` once for each page, and yield the pages."""
@@ -76,8 +78,7 @@ def show_found(
 
 def warn_of_past(past: PastState | None) -> None:
     """Say on standard error what a past time lacks, if anything."""
-    for sentence in describe_past(past):
-        typer.echo(clean(sentence), err=True)
+    show_notes(describe_past(past))
 
 
 def show_all_below(ctx: typer.Context, path: str) -> None:

@@ -11,7 +11,7 @@ import pytest
 from page.forms import forms_to
 from page.nodes import page_of
 
-from ralnode_ui_web.text_format import instant
+from ralnode.util.wall_clock import format_instant
 
 pytestmark = pytest.mark.slow
 
@@ -20,7 +20,7 @@ APP = "home/teen/app"
 
 async def last_change(house, path):
     """Return the time of the latest version at or below a path, as it follows an `@`."""
-    return instant((await house.tree.history(path)).versions[0].born_unix_ms)
+    return format_instant((await house.tree.history(path)).versions[0].born_unix_ms)
 
 
 async def lose_versions(house, *paths):
@@ -107,6 +107,14 @@ async def test_a_partial_past_is_restored_only_with_a_tick(house, teen):
     (fields,) = forms_to("/actions/undelete", question)
     assert fields["trash_later"] == "yes"
     assert (await teen.post("/actions/undelete", {**fields, "partial": "yes"})).status == 303
+    assert (await teen.get(f"/content/{APP}/data")).body == f"old {APP}/data".encode()
+
+
+async def test_a_program_restores_a_partial_past_with_partial(house, teen):
+    then = await lose_versions(house, f"{APP}/logs/<b>wal")
+    await house.put(f"{APP}/data", b"new")
+    request = {"path": APP, "time": then, "partial": True}
+    assert (await teen.send("/api/v1/actions/undelete", request, Origin=teen.origin)).status == 200
     assert (await teen.get(f"/content/{APP}/data")).body == f"old {APP}/data".encode()
 
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 from unicodedata import normalize
 
-from ralnode.api import NotFoundError, Reading
+from ralnode.api import NotFoundError, Reading, UsageError
 from ralnode.api.finding import FolderSize, FoundPage, Search
 from ralnode.api.past import EXAMPLE_PATHS_MAX
 from ralnode.api.tree_answers import BroughtBackAnswer
@@ -77,6 +77,15 @@ async def find_in_snapshot(namespace: NamespaceAccess, reference: str) -> Snapsh
         return None
     others = f"but there is {listed(namesakes)}" if namesakes else f"which has {listed(known)}"
     raise NotFoundError(f"{name[:80]!r} is neither a time nor a snapshot of {path[:200]!r}, {others}")
+
+
+async def refuse_snapshot(namespace: NamespaceAccess, reference: str) -> None:
+    """Raise UsageError for `PATH@NAME`, which the tree would reject as a mistyped name or time. Only admins may be told."""
+    if found := await find_in_snapshot(namespace, reference):
+        raise UsageError(
+            f"{found.snapshot.reference} is a snapshot, which you can list, search, read with cat or get, and undelete. "
+            "Its size: ralnode snapshot list"
+        )
 
 
 def _look_up(table: Table, path: str, name: str) -> _Names:
@@ -149,6 +158,7 @@ class SnapshotPath:
     async def restore(self, *, partial: bool, may_discard: bool) -> BroughtBackAnswer:
         """Make the path as it is in the snapshot; see `restore_snapshot`."""
         namespace = self.namespace
+        unasked = await namespace.prepare_restore(partial=partial)
         files = await self._files_to_restore()
         await namespace.prepare(self.path)
         unreadable = await namespace.replacements.unreadable_among(lambda _txn: files.rows)
@@ -167,7 +177,7 @@ class SnapshotPath:
             refuse_unreadable(unreadable)
             raise self._not_found_error("nothing that can be restored")
         await namespace.copies.confirm([row.content.root for row in done.rows if row.content.root])
-        return restore_answer(self.path, done, unreadable, RENAME_ADVICE, trash_later=True)
+        return restore_answer(self.path, done, unreadable, unasked, RENAME_ADVICE, trash_later=True)
 
     async def _files_to_restore(self) -> SnapshotFiles:
         await self.namespace.expander.expand_above(self.snapshot.copy_of(self.path), must_exist=True)

@@ -1,6 +1,7 @@
 """A write is answered once its new blocks, and then its name, are on two machines, or no second machine can take it."""
 
 import asyncio
+import gc
 import os
 
 import pytest
@@ -15,8 +16,9 @@ from ralnode.blocks.peer_calls import Method
 from ralnode.dag import cid as cids
 from ralnode.engine.cluster.fault_boundary import UNFORESEEN
 from ralnode.files.ingest import ingest
-from ralnode.files.push import push, receiver, recipients
+from ralnode.files.push import preloader, push, receiver, recipients
 from ralnode.namespace.service.peer_sync import NamespaceSync
+from ralnode.namespace.write.add_rules import AddTarget
 
 pytestmark = pytest.mark.usefixtures("no_fetches")
 SIZES = pytest.mark.parametrize("size_bytes", [KIB, 3 * MIB])
@@ -76,6 +78,38 @@ async def test_a_large_file_travels_once_and_its_writer_waits_while_the_peer_is_
         await writer.tree.put("film", [await staging])
         assert await whole_holders([peer], writer, "film")
         assert sent_bytes(writer) < 41 * MIB
+
+
+async def test_the_leaves_of_a_photo_travel_in_one_preload(tmp_path, monkeypatch):
+    monkeypatch.setattr(preloader, "_GATHER_SECONDS", NEVER_SECONDS)
+    monkeypatch.setattr(recipients.Recipients, "window_bytes", lambda *_: 100 * MIB)
+    async with pool(tmp_path, {}, {}) as (writer, peer):
+        await put(writer, "photo", os.urandom(3 * MIB))
+        assert writer.pusher.recipients.counts[Method.PRELOAD_BLOCKS] == 1
+        assert await whole_holders([peer], writer, "photo")
+
+
+async def test_a_write_that_pauses_sends_what_it_has_gathered(tmp_path):
+    async with pool(tmp_path, {}, {}) as (writer, peer):
+        content = os.urandom(100 * KIB)
+        block = Block(cids.make(cids.RAW, content), content)
+        async with await writer.writes.begin(AddTarget("film")) as transaction:
+            await transaction.put([block])
+            await until(lambda: not writer.pusher.preloading_bytes)
+            assert await peer.storage.get_many([block.key]) == [content]
+
+
+async def test_preloaded_blocks_are_freed_without_a_garbage_collection(tmp_path):
+    async with pool(tmp_path, {}, {}) as (writer, _):
+        content = os.urandom(8 * MIB)
+        gc.collect()
+        gc.disable()
+        try:
+            await put(writer, "film", content)
+            kept = [each for each in gc.get_objects() if isinstance(each, push.Push)]
+        finally:
+            gc.enable()
+        assert not kept
 
 
 @SIZES
@@ -145,6 +179,20 @@ async def test_exempt_writes_wait_for_no_second_copy(tmp_path):
         await put(hasty, "note", b"note")
         await hasty.tree.move("note", "letter")
         assert [each.calls for each in freezes] == [[], [], []]
+
+
+async def test_a_laptop_waits_for_one_storing_machine(tmp_path):
+    async with pool(tmp_path, {}, {}) as (laptop, nas):
+        await laptop.admin.set_laptop(True, one_copy=True)
+        await until(lambda: nas.engine.node(laptop.identity.id).laptop)
+        await until(lambda: nas.engine.active_features == laptop.engine.active_features)
+        frozen = Freeze(nas, [Method.STORE_BLOCKS])
+        writing = asyncio.create_task(put(laptop, "photo", os.urandom(3 * MIB)))
+        with watching(writing):
+            await until(lambda: frozen.calls)
+        frozen.thaw()
+        await writing
+        assert await whole_holders([nas], laptop, "photo")
 
 
 async def test_the_nearest_peer_takes_the_awaited_copy(tmp_path):
