@@ -214,10 +214,10 @@ class ConfinedTree:
         found = await self._tree.history(await self.check_reference(path), limit)
         versions = []
         for line in found.versions:
-            path = next(filter(self._may_read, (line.path, line.present_path or line.path)), None)
-            if path is not None:
+            readable = next(filter(self._may_read, (line.path, line.present_path or line.path)), None)
+            if readable is not None:
                 other = line.other if self._may_read(line.other) else ""  # it was moved in or out
-                versions.append(replace(line, path=path, other=other, present_path=""))
+                versions.append(replace(line, path=readable, other=other, present_path=""))
         return replace(found, versions=tuple(versions))
 
     @_redacting
