@@ -12,7 +12,8 @@ from ralnode.api.access import User
 from ralnode.namespace.model.rows import DAY_MS, HOUR_MS
 from ralnode.namespace.model.users import user_grant, write_user
 from ralnode.namespace.renames import heard_moves
-from ralnode.namespace.renames.heard_moves import follow, mark_now
+from ralnode.namespace.renames.heard_moves import mark_now
+from ralnode.namespace.renames.present_names import follow
 
 
 @pytest.fixture

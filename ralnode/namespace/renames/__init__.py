@@ -5,7 +5,7 @@ A row's path never changes, so a move ends the old rows and writes new ones. A f
 records. Without a record, everything stays behind.
 
 Read records.py first. folder_move.py writes a record, once rights.py has judged the move, and links.py takes shared links
-along. followed_rows.py finds a folder's history under its earlier names, and versions.py finds a file's. heard_moves.py
-leads running writers to the new name. late_changes.py does so for a machine that was away, with late_writes.py,
-late_deletions.py and late_settings.py. bookmarks.py leads the writers that outlast a restart.
+along. followed_rows.py finds a folder's history under its earlier names, and versions.py finds a file's. present_names.py
+and running_adds.py lead running writers to the new name, through heard_moves.py. late_changes.py does so for a machine
+that was away, with late_writes.py, late_deletions.py and late_settings.py. bookmarks.py leads watched folders.
 """

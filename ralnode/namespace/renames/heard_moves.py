@@ -1,14 +1,14 @@
-"""Leads a running writer to the present name of its folder.
+"""Remembers the moves that running writers follow; see present_names.py and running_adds.py.
 
 A node remembers the moves that it has made or heard of (late_changes.py), in the order of their arrival. The dates of
 the records would not do, since a move on another machine may be older than a write that began before it arrived.
 
-A writer notes `mark_now` when it begins, and calls `follow` in each change that it commits. After a restart nothing is
-remembered, so a writer stays under the old name.
+The latest arrivals are also saved in the `meta` table, because a file that is open in a mount outlasts a restart.
 """
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -21,6 +21,9 @@ if TYPE_CHECKING:
 
 _MOVES_MAX: Final = 10_000
 """The most moves that are remembered. They take about 5 MB."""
+_SAVED_MAX: Final = 64
+"""The most arrivals that outlast a restart. They take about 2 kB, which each move writes again."""
+_META_KEY: Final = "heard_moves"
 
 
 class _Arrival(NamedTuple):
@@ -43,10 +46,14 @@ class HeardMoves:
         before = self._entries
         table.undo_log.add(lambda: self._replace(before))
         self._replace((*before[1 - _MOVES_MAX :], _Arrival(move, clock_ms, wall_ms())))
+        saved = _read_saved(table)
+        saved.append([clock_ms, move.time_ms, move.id.number])
+        table.set_value(_META_KEY, json.dumps(saved[-_SAVED_MAX:]))
 
-    def forget_all(self) -> None:
+    def forget_all(self, table: Table) -> None:
         """Forget the moves, because the table's clock has been set back."""
         self._replace(())
+        table.set_value(_META_KEY, "[]")
 
     def _replace(self, entries: tuple[_Arrival, ...]) -> None:
         self._entries = entries
@@ -70,16 +77,25 @@ class HeardMoves:
             mark = min(mark, arrival.clock_ms - 1)
         return mark
 
+    def keys_before_start(self, table: Table, after_ms: int) -> list[tuple[int, int]]:
+        """List the time and the number of each record that arrived after a mark, but before the node started."""
+        entries = self._entries
+        start_ms = entries[0].clock_ms if entries else mark_now(table) + 1
+        if after_ms + 1 >= start_ms:
+            return []
+        saved = _read_saved(table)
+        return [(time_ms, number) for clock_ms, time_ms, number in saved if after_ms < clock_ms < start_ms]
+
+
+def _read_saved(table: Table) -> list[list[int]]:
+    saved: list[list[int]] = json.loads(table.value(_META_KEY, "[]"))
+    return saved
+
 
 def mark_now(table: Table) -> int:
     """Return the mark for `follow` of a writer that sees its path as this transaction does."""
     clock_ms: int = table.value("clock")
     return clock_ms
-
-
-def follow(table: Table, path: str, mark: int) -> str:
-    """Return a path after the moves of it, and of the folders above it, that have arrived since a mark."""
-    return follow_moves(table, path, table.heard_moves.between(mark, mark_now(table)))
 
 
 def follow_moves(table: Table, path: str, moves: Iterable[Move]) -> str:

@@ -57,7 +57,7 @@ def redate(batch: WriteBatch, now_ms: int, limit_ms: int, nodes: Set[NodeId]) ->
     (latest_ms,) = db.execute(f"SELECT max(max(born, iif(ended < {NEVER}, ended, 0))) FROM rows").fetchone()
     batch.rows.clock = max(now_ms, latest_ms or 0)
     table.set_value("clock", batch.rows.clock)
-    table.heard_moves.forget_all()
+    table.heard_moves.forget_all(table)
 
 
 def _exempt_from_thinning(batch: WriteBatch, where: str) -> None:

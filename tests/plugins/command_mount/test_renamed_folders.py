@@ -161,6 +161,22 @@ def test_a_confined_mount_follows_its_own_folder_also_after_a_restart_but_no_mov
 
 
 @needs_fuse
+def test_an_open_file_follows_the_renames_from_before_and_after_a_crash_of_the_node():
+    with Pool() as pool:
+        node = pool.machine("attic").start()
+        put(node, "top/a/first")
+        rename(node, "top/a", "top/earlier")
+        put(node, "top/a/second")
+        with Mount(node) as mount, opened(mount / "top/a/letter", "wb") as letter:
+            rename(node, "top/a", "top/b")
+            node.kill()
+            node.start()
+            rename(node, "top/b", "top/c")
+            write_synced(letter, 0, b"mine")
+        assert node.read("top") == {"earlier/first": b"text", "c/second": b"text", "c/letter": b"mine"}
+
+
+@needs_fuse
 def test_a_mount_for_smb_goes_on_writing_in_its_renamed_folder(home, name):
     node, old, new = home.here.node, f"{name}/family", f"{name}/Household"
     put(node, f"{old}/first")

@@ -16,7 +16,8 @@ from typing import cast
 from ralnode.api.paths import check_path
 from ralnode.namespace.model.rows import NEVER, split
 from ralnode.namespace.model.table import Table, within
-from ralnode.namespace.renames.heard_moves import follow, follow_moves, mark_now
+from ralnode.namespace.renames.heard_moves import follow_moves, mark_now
+from ralnode.namespace.renames.present_names import follow
 from ralnode.namespace.renames.records import Followers, Move, moves_in
 from ralnode.util.folders import is_within, joined, moved_path
 from ralnode_command_mount.messages import Anchor, Commit, Locate, Located, Make, Rename, Reserve, SetAttributes
