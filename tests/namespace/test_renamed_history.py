@@ -12,6 +12,7 @@ from ralnode.api.past import MixedRestoreError
 from ralnode.namespace.model.rows import DAY_MS, HOUR_MS, NEVER, Content, Kind, decode_facts, encode_facts
 from ralnode.namespace.model.users import user_grant, write_user
 from ralnode.namespace.query.moments import FollowedPast
+from ralnode.namespace.renames import records
 from ralnode.namespace.renames.records import RECORD_PATH, moves_in
 from ralnode.namespace.snapshots import catalogue, changes
 from ralnode.namespace.snapshots.erasure import erase_everywhere
@@ -408,6 +409,14 @@ def test_a_record_lasts_a_day_for_a_young_folder_and_otherwise_as_long_as_it_may
     node.pool.now += 1001 * DAY_MS
     node.expire(node.pool.now)
     assert not moves_in(node.table).all
+
+
+def test_a_move_decodes_no_record_that_ends_before_its_own(node, monkeypatch):
+    for name in "ba":
+        write(node, f"{name}/f", "one", "two")
+    node.move("a", "x")
+    monkeypatch.setattr(records, "move_in", pytest.fail)
+    node.move("b", "y")
 
 
 @pytest.mark.parametrize(

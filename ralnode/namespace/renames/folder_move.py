@@ -13,7 +13,7 @@ from ralnode.namespace.model.shared_links import delete_disallowed_links
 from ralnode.namespace.model.table import within
 from ralnode.namespace.renames.bookmarks import move_bookmarks
 from ralnode.namespace.renames.links import MovingLinks
-from ralnode.namespace.renames.records import RECORD_PATH, Followers, Move, moves_since, record_facts, witness_mark
+from ralnode.namespace.renames.records import RECORD_PATH, Followers, Move, moves_outlasting, record_facts, witness_mark
 from ralnode.namespace.renames.rights import MoveEffect, move_rights
 from ralnode.namespace.renames.wastebaskets import is_in_wastebasket
 from ralnode.namespace.snapshots.catalogue import MOVED, all_snapshots
@@ -94,14 +94,14 @@ class FolderMove:
         query = f"SELECT min(r.born), max({trash_until}) FROM rows r WHERE {where}"
         first_ms, trash_until_ms = self._table.db.execute(query, values).fetchone()
         dates = [batch.endings.kept_until(RECORD_PATH), trash_until_ms]
-        # The history that earlier moves have brought into this folder needs this record too.
-        for move in moves_since(self._table, first_ms):
-            is_related = is_within(move.new, self._old) or is_within(self._old, move.new)
-            dates.append(move.until_ms if is_related else 0)
         # Build tools rename many young folders, whose records must not pile up.
         if trash_until_ms or first_ms < batch.clock - HOUR_MS:
             dates.append(batch.clock + _RECORD_MS)
             dates += [batch.endings.kept_until(self._old + tail) for tail in self._tails]
+        # The history that earlier moves have brought into this folder needs this record too.
+        for move in moves_outlasting(self._table, first_ms, max(dates)):
+            is_related = is_within(move.new, self._old) or is_within(self._old, move.new)
+            dates.append(move.until_ms if is_related else 0)
         return int(max(dates))
 
     def _may_lead_writers(self) -> bool:

@@ -193,9 +193,13 @@ def moves_in(table: Table) -> Moves:
     return table.move_cache.moves
 
 
-def moves_since(table: Table, time_ms: int) -> list[Move]:
-    """Read the records from a time on. A move calls this instead of `moves_in`, whose cache each move outdates."""
-    keys = table.db.execute(f"SELECT r.writer, r.number {_OF_RENAMES} AND r.born >= ?", (time_ms,)).fetchall()
+def moves_outlasting(table: Table, since_ms: int, until_ms: int) -> list[Move]:
+    """Read the records from one time on that last beyond another.
+
+    A move calls this instead of `moves_in`, whose cache each move outdates.
+    """
+    query = f"SELECT r.writer, r.number {_OF_RENAMES} AND r.born >= ? AND +r.until > ?"
+    keys = table.db.execute(query, (since_ms, until_ms)).fetchall()
     return [move for key in keys if (move := move_in(table.by_key(key)))]
 
 
