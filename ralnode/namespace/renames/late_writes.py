@@ -67,11 +67,14 @@ def _plan(batch: WriteBatch, heard: Sequence[Move], was_known: Callable[[Dot], b
     rows = {row.id: row for move in heard for row in _own_rows(batch, move.old, was_known)}
     writes: list[_LateWrite] = []
     staying: list[str] = []
+    moves = Moves(heard)
     for row in sorted(rows.values(), key=lambda row: (row.path, -row.born)):
-        target = follow_moves(batch.table, row.path, heard)
+        carrying = [move for move, _ in moves.steps(row.path, 0)]
+        target = follow_moves(batch.table, row.path, carrying)
+        has_returned = moves.carry(row.path, 0) == row.path
         if target != row.path and _can_take_file(batch, target):
             writes.append(_LateWrite(row, target))
-        elif row.content.kind is not Kind.FOLDER and not _has_returned(row.path, heard):
+        elif row.content.kind is not Kind.FOLDER and not has_returned:
             staying.append(row.path)
     if staying:
         batch.touched.notes.append(
@@ -80,11 +83,6 @@ def _plan(batch: WriteBatch, heard: Sequence[Move], was_known: Callable[[Dot], b
         )
     needed = {folder for path in staying for folder in folders_above(path)}
     return [write for write in writes if write.row.path not in needed]
-
-
-def _has_returned(path: str, heard: Sequence[Move]) -> bool:
-    """Tell whether the moves have led a path back to itself."""
-    return Moves(heard).carry(path, 0) == path
 
 
 def _can_take_file(batch: WriteBatch, path: str) -> bool:
