@@ -115,13 +115,18 @@ def _deleted_among(table: Table, moves: Moves, present: str, versions: Sequence[
     next_born_ms = NEVER
     has_successor = False
     later_roots: set[bytes] = set()
+    births_beside: dict[bytes, int] | None = None  # read when it is first needed
     for life in sorted(lives, key=lambda each: (each.ended, each.born), reverse=True):
         version = by_key.get(life.key)
         if version and version.has_content and life.ended != NEVER and not version.is_moved:
             is_replaced = has_successor and (
                 life.was_rewritten or version.is_held or next_born_ms <= life.ended + SAVE_PAUSE_MS
             )
-            is_back = life.root in later_roots or ((has_successor or is_in_use) and _is_back_beside(table, names, life))
+            is_back = life.root in later_roots
+            if (has_successor or is_in_use) and not (is_replaced or is_back):
+                if births_beside is None:
+                    births_beside = _births_beside(table, names)
+                is_back = births_beside.get(life.root, 0) > life.ended
             if not (is_replaced or is_back or _was_expanded(table, version)):
                 yield DeletedFile(life.key, present, life.ended, version.size_bytes, version.until_ms, life.parent)
         next_born_ms = min(next_born_ms, life.born)
@@ -130,11 +135,16 @@ def _deleted_among(table: Table, moves: Moves, present: str, versions: Sequence[
             later_roots.add(life.root)
 
 
-def _is_back_beside(table: Table, paths: Iterable[str], deleted: Life) -> bool:
-    """Tell whether a file has been brought back under a numbered name, because its own was in use."""
-    numbered = (each for path in paths for each in takewhile(table.has_rows_at, islice(numbered_paths(path), 1, None)))
-    lives = (life for path in numbered for life in lives_at(table, path))
-    return any(life.root == deleted.root and life.born > deleted.ended for life in lives)
+def _births_beside(table: Table, paths: Iterable[str]) -> dict[bytes, int]:
+    """Return when each content last began under a numbered form of these paths. A deleted file comes back under such a
+    name if its own is in use.
+    """
+    births: dict[bytes, int] = {}
+    for path in paths:
+        for numbered in takewhile(table.has_rows_at, islice(numbered_paths(path), 1, None)):
+            for life in lives_at(table, numbered):
+                births[life.root] = max(life.born, births.get(life.root, 0))
+    return births
 
 
 def _was_expanded(table: Table, version: _Version) -> bool:
