@@ -68,8 +68,8 @@ def restore(node, path, *arguments):
     return node.change(lambda batch: restore_deleted(batch, path, *arguments))
 
 
-def grant(node, name, *folders):
-    user = User(name, name, user_grant(folders, (), is_admin=False), "hash")
+def grant(node, name, *folders, may_write=False):
+    user = User(name, name, user_grant(folders, folders if may_write else (), is_admin=False), "hash")
     node.change(lambda batch: write_user(batch, user))
 
 
@@ -108,6 +108,15 @@ def test_a_file_whose_name_a_folder_has_taken_comes_back_beside_it(node):
     assert trash(node) == ["x/f"]
     restore(node, "x/f")
     assert (files(node), trash(node)) == ({"x/f/inner": "one", "x/f (2)": "gone"}, [])
+
+
+def test_no_file_comes_back_beside_a_granted_folder(node):
+    write(node, "home/kid", "gone")
+    delete(node, "home/kid")
+    write(node, "home/kid/f", "one")
+    grant(node, "kid", "home/kid", may_write=True)
+    assert restore(node, "home/kid").taken == ["home/kid"]
+    assert files(node) == {"home/kid/f": "one"}
 
 
 def test_each_deleted_file_of_one_name_is_an_item_of_its_own(node):

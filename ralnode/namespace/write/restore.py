@@ -19,6 +19,7 @@ from ralnode.namespace.model.folders import IMPLIED, implied_facts
 from ralnode.namespace.model.mount_marks import mark_of
 from ralnode.namespace.model.rows import NEVER, Content, Kind, Row, decode_facts, decode_mtime, folders_above, split
 from ralnode.namespace.model.table import Table, within
+from ralnode.namespace.model.users import users_in
 from ralnode.namespace.query.horizons import Horizons
 from ralnode.namespace.query.moments import read_state
 from ralnode.namespace.query.queries import ReadTransaction
@@ -83,18 +84,23 @@ def restore_deleted(batch: WriteBatch, path: str, until_ms: int = NEVER) -> Rest
 def _sort_out(table: Table, deleted: Sequence[Row]) -> tuple[list[Row], list[Row], set[str]]:
     """Return the rows that get their own paths back, those whose paths are in use, and the files that block the others.
     If two rows conflict, the one deleted later wins.
+
+    No file comes back beside a granted folder, since a user of that folder may not write in its parent.
     """
     files, folders, beside, taken = dict[str, Row](), set[str](), list[Row](), set[str]()
+    granted = {folder for user in users_in(table).values() for folder in user.grant.write}
     for row in sorted(deleted, key=lambda row: (row.ended, row.path), reverse=True):
         above = [each for each in folders_above(row.path) if each not in folders]
         blocking_files = (each for each in above if each in files or table.kind_at(each) not in (None, Kind.FOLDER))
         if file := next(blocking_files, ""):
             taken.add(file)
-        elif row.path in folders or table.exists(row.path):
-            beside.append(row)
-        else:
+        elif row.path not in folders and not table.exists(row.path):
             files[row.path] = row
             folders.update(above)
+        elif row.path in granted:
+            taken.add(row.path)
+        else:
+            beside.append(row)
     return [files[each] for each in sorted(files)], beside, taken
 
 
