@@ -15,7 +15,7 @@ from ralnode.namespace.query.moments import FollowedPast
 from ralnode.namespace.renames import records
 from ralnode.namespace.renames.records import RECORD_PATH, moves_in
 from ralnode.namespace.snapshots import catalogue, changes
-from ralnode.namespace.snapshots.erasure import erase_everywhere
+from ralnode.namespace.snapshots.erasure import erase_everywhere, snapshots_reached
 from ralnode.namespace.write import lineage
 from ralnode.namespace.write.erase_deleted import erase_deleted
 from ralnode.namespace.write.restore import restore_as_of, restore_deleted
@@ -482,6 +482,20 @@ def test_an_erase_reaches_a_snapshot_that_has_followed(node, snapshot):
     node.move("top/app", "notes")
     node.change(partial(erase_everywhere, path="notes/log"))
     assert snapshot_paths(node, "notes") == ["notes/data/db"]
+
+
+@pytest.mark.parametrize("erased", ["top/app/state", "top/app/state/db"])
+@pytest.mark.parametrize("is_set_aside", [False, True])
+def test_an_erase_reaches_the_old_version_that_a_snapshot_has_in_a_renamed_subfolder(
+    node, snapshot, erased, is_set_aside
+):
+    write(node, "top/app/data/db", "three")
+    node.move("top/app/data", "top/app/state")
+    if is_set_aside:
+        write(node, "top/app/data/db", "one")
+    assert bool(node.change(partial(snapshots_reached, path=erased))) or is_set_aside
+    node.change(partial(erase_everywhere, path=erased))
+    assert ("top/app/data/db" in snapshot_paths(node, "top/app")) == is_set_aside
 
 
 def test_a_snapshot_that_is_removed_while_its_folder_is_renamed_stays_removed(pool, node, snapshot):

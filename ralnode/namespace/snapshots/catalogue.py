@@ -55,7 +55,7 @@ class Snapshot:
     first_folder: str = ""
     """The path that the folder had when the snapshot was made, if it has been moved since."""
     part: str = ""
-    """The path of `folder` within the copy, from its slash on. Only `find_snapshot` sets it, for a renamed subfolder."""
+    """The path of `folder` within the copy, from its slash on. Only `with_renamed_part` sets it, for a renamed subfolder."""
 
     @property
     def unique_name(self) -> str:
@@ -170,11 +170,13 @@ def find_snapshot(table: Table, path: str, name: str) -> Snapshot | None:
     if len(nearest) > 1:
         choices = join_words([f"{each.name} (made on {each.machine})" for each in nearest], " or ")
         raise RefusedError(f"{folder} has several snapshots called {name}. Nothing was changed. Choose {choices}")
-    return _with_renamed_part(table, nearest[0], path)
+    return with_renamed_part(table, nearest[0], path)
 
 
-def _with_renamed_part(table: Table, snapshot: Snapshot, path: str) -> Snapshot:
+def with_renamed_part(table: Table, snapshot: Snapshot, path: str) -> Snapshot:
     """Return a snapshot narrowed to a path, if it has that path only under the name of the time."""
+    if not is_within(path, snapshot.folder):
+        return snapshot
     first_folder = snapshot.first_folder or snapshot.folder
     earlier = moves_in(table).name_at(path, snapshot.created_ms)
     if _holds(table, snapshot.copy_of(path)) or not is_below(earlier, first_folder):
@@ -186,7 +188,7 @@ def _with_renamed_part(table: Table, snapshot: Snapshot, path: str) -> Snapshot:
 def snapshots_holding(table: Table, path: str) -> list[Snapshot]:
     """List the snapshots that have something at or below a path. "" is the whole pool."""
     overlapping = [each for each in all_snapshots(table) if each.overlaps(path)]
-    return [each for each in overlapping if _holds(table, each.copy_of(path))]
+    return [each for each in overlapping if _holds(table, with_renamed_part(table, each, path).copy_of(path))]
 
 
 def _holds(table: Table, hidden_path: str) -> bool:

@@ -19,6 +19,7 @@ from ralnode.namespace.snapshots.catalogue import (
     copies_within,
     snapshots_holding,
     with_references,
+    with_renamed_part,
 )
 from ralnode.namespace.snapshots.changes import end_snapshot
 from ralnode.namespace.write.batch import WriteBatch
@@ -127,7 +128,8 @@ def _former_roots(table: Table) -> dict[str, set[bytes]]:
 
 def _copies_to_erase(table: Table, snapshot: Snapshot, path: str, former_roots: dict[str, set[bytes]]) -> list[Row]:
     rows = {row.path: row for row in _copies_under_former_names(table, snapshot, former_roots)}
-    for row in copies_within(table, snapshot, path) if snapshot.overlaps(path) else ():
+    part = with_renamed_part(table, snapshot, path)
+    for row in copies_within(table, part, path) if snapshot.overlaps(path) else ():
         if row.facts != ERASED and not table.exists(snapshot.original_of(row.path)):
             rows[row.path] = row
     return list(rows.values())
