@@ -44,8 +44,8 @@ def rows_to_erase(table: Table, path: str) -> tuple[str, dict[str, str]]:
     that folder. Its old name reaches it only as long as that name has no rows of its own.
     """
     where, values = with_followed(table, path)
-    has_lost_rows = any(is_within(move.old, path) or is_within(path, move.old) for move in moves_in(table).all)
-    if not path or not has_lost_rows:
+    has_moved_folder = any(is_within(move.old, path) or is_within(path, move.old) for move in moves_in(table).all)
+    if not path or not has_moved_folder:
         return where, values
     own = f"{where} AND {LEADS_IN}"
     has_own_rows = table.db.execute(f"SELECT 1 FROM rows r WHERE {own} LIMIT 1", values).fetchone() is not None
