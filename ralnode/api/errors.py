@@ -50,6 +50,8 @@ class NotFoundError(RalnodeError):
     """A source, block, node or path does not exist in this cluster."""
 
     exit_code = 66
+    present_path = ""
+    """The path to which a missing file or folder has moved. The message omits it, since not everybody may learn it."""
 
 
 class UnavailableError(RalnodeError):

@@ -37,6 +37,7 @@ from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import Kind, Row, decode_facts, decode_mtime, folders_above, split
 from ralnode.namespace.query.moments import read_state
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
+from ralnode.namespace.renames.whereabouts import present_path_of
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.service.path_resolver import dag_path, resolve_in_dag, resolve_path
 from ralnode.text.past_text import name_nearest
@@ -173,10 +174,14 @@ class Reader:
             raise UnavailableError(str(error).replace(cids.to_text(cids.to_key(root)), text)) from error
 
     async def not_found_error(self, reference: str) -> NotFoundError:
-        """Return the error for a path that does not exist. It suggests a similar name from the deepest folder that
-        does.
+        """Return the error for a path that does not exist. It has the present path of what was moved away, or else
+        suggests a similar name from the deepest folder that exists.
         """
         path = await self.resolve(reference.strip("/"))
+        if present_path := await self._namespace_db.read(lambda txn: present_path_of(txn.table, path)):
+            error = NotFoundError(f"no file or folder is called {reference[:200]!r}")
+            error.present_path = present_path
+            return error
         for missing in (*folders_above(path), path):
             if await self._namespace_db.read(partial(ReadTransaction.stat, path=missing)) is None:
                 break

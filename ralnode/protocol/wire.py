@@ -20,7 +20,10 @@ def error_table(error: Exception) -> dict[str, Any]:
     """Return the JSON form of an error: its message as `error`, its `exit_code`, and its nearest public `class`."""
     code = getattr(error, "exit_code", 1)
     public = next((each for each in type(error).__mro__ if each.__module__ == errors.__name__), type(error))
-    return {"error": str(error) or type(error).__name__, "exit_code": code, "class": public.__name__}
+    message = str(error) or type(error).__name__
+    if isinstance(error, errors.NotFoundError) and error.present_path:  # only admins and peers get this form
+        message += f". It is now {error.present_path!r}"
+    return {"error": message, "exit_code": code, "class": public.__name__}
 
 
 def is_error(table: Any) -> bool:

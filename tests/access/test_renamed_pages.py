@@ -88,3 +88,20 @@ async def test_a_deleted_file_whose_name_is_in_use_comes_back_once_beside_it(hou
     assert (await teen.post("/actions/undelete", again)).status == 409
     assert [each.path for each in await house.tree.list("family")] == ["family/note (2).txt", "family/note.txt"]
     assert (await teen.get("/content/family/note%20(2).txt")).text == "older"
+
+
+async def test_a_bookmark_leads_to_the_new_name_only_who_may_read_both(house):
+    admin = await house.add_user("parent", admin=True)
+    teen = await house.add_user("teen", write=["family"])
+    for path in ("family/trip/plan", "family/diary", "private/gift"):
+        await house.put(path, path.encode())
+    await house.tree.rename("family/trip", "family/rome")
+    await house.tree.rename("family/diary", "private/secret")
+    await house.tree.rename("private/gift", "family/parcel")
+
+    assert (await teen.get("/files/family/trip")).headers["location"] == "/files/family/rome"
+    assert (await teen.get("/files/family/trip/plan")).headers["location"] == "/files/family/rome/plan"
+    assert (await admin.get("/files/family/diary")).headers["location"] == "/files/private/secret"
+    for path in ("family/diary", "private/gift"):
+        page = await teen.get(f"/files/{path}")
+        assert page.status == 404 and not re.search("private/secret|parcel", page.text)

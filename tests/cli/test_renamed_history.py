@@ -50,3 +50,18 @@ def test_an_erase_names_the_file_that_keeps_its_versions(node):
     cli.ok("mv", "drafts/plan", "drafts/plan~")
     add(cli, "drafts", "plan", "second")
     assert "also belong to drafts/plan." in cli.ok("rm", "--now", "--yes", "drafts/plan~").out
+
+
+def test_an_old_name_leads_to_the_present_one(node):
+    cli = node.cli
+    (cli.home / "trip").mkdir()
+    for name in ("map", "ticket"):
+        (cli.home / "trip" / name).write_text(name)
+    cli.ok("add", "trip")
+    cli.ok("mv", "trip", "rome")
+    cli.ok("mv", "rome/map", "rome/streets")
+    cli.ok("rm", "rome/ticket")
+    for command in ("ls", "du", "show", "rm"):
+        assert "'trip'. It is now 'rome'" in cli(command, "trip").err
+    assert "It is now 'rome/streets'" in cli("cat", "trip/map").err
+    assert "It is now" not in cli("cat", "trip/ticket").err

@@ -46,7 +46,10 @@ def _redacting[**P, T](
         try:
             return await method(tree, *arguments, **keywords)
         except RalnodeError as error:
-            raise tree.grant.redact(error) from None
+            redacted = tree.grant.redact(error)
+            if isinstance(error, NotFoundError) and isinstance(redacted, NotFoundError):
+                redacted.present_path = error.present_path if tree.grant.may_read(error.present_path) else ""
+            raise redacted from None
 
     return redacting
 

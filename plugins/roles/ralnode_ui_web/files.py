@@ -66,7 +66,13 @@ class Files(Views):
             return await show_moments(request, self._replies, query)
         if query.at:
             return await self._past(request, query)
-        found = await node_of(request).tree.browse(query.path, limit=1)
+        try:
+            found = await node_of(request).tree.browse(query.path, limit=1)
+        except NotFoundError as error:
+            if is_refresh or not error.present_path:
+                raise
+            request.state.who.flash(f"{query.path} is now {error.present_path}.")
+            return go_to(address("files", error.present_path))
         if not found.is_folder:
             return await self._file(request, query)
         shows_deleted = query.text and query.page <= 1 and not is_refresh and not found.is_fixed

@@ -8,4 +8,5 @@ Read records.py first. folder_move.py writes a record, once rights.py has judged
 along. followed_rows.py finds a folder's history under its earlier names, and versions.py finds a file's. present_names.py
 and running_adds.py lead running writers to the new name, through heard_moves.py. late_changes.py does so for a machine
 that was away, with late_writes.py, late_deletions.py and late_settings.py. bookmarks.py leads watched folders.
+whereabouts.py leads a person from an earlier name to the present one.
 """
