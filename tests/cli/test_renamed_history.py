@@ -64,4 +64,6 @@ def test_an_old_name_leads_to_the_present_one(node):
     for command in ("ls", "du", "show", "rm"):
         assert "'trip'. It is now 'rome'" in cli(command, "trip").err
     assert "It is now 'rome/streets'" in cli("cat", "trip/map").err
+    assert "does not undo a move" in cli.ok("log", "trip/map").out
+    assert "does not undo a move" not in cli.ok("log", "rome/streets").out
     assert "It is now" not in cli("cat", "trip/ticket").err

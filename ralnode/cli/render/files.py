@@ -143,6 +143,8 @@ def log(answer: LogAnswer) -> RenderableType:
         )
     if latest_count >= _CHANGES_ANSWERED:
         hint = with_sudo(f"That moment may have more changes. To see all files: ralnode ls -R {name}\n{hint}")
+    if answer.versions[0].other and not answer.versions[0].machine:
+        hint += "\nThat does not undo a move: the files would exist under both names."
     if any(line.is_held for line in shown):
         hint += "\nA held version stays, however old, until a later one has its copies."
     return Group(rows, Text(), Text(hint, style="dim"))
