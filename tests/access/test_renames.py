@@ -171,6 +171,16 @@ async def test_rights_follow_a_folder_that_is_renamed_back(family):
     assert await folders(family) == UNCHANGED
 
 
+async def test_a_key_that_stays_behind_does_not_keep_the_rights_of_users_from_following_back(family):
+    await family.put("family/trip/plan")
+    await family.key("tablet", "read", folder="family/trip")
+    await family.tree.rename("family/trip", "family/rome")
+    await family.run("mv", old="family", new="home", with_rights=True)
+    await family.tree.rename("home", "family")
+    assert (await family.teen.get("/content/family/rome/plan")).status == 200
+    assert family.node.program_keys.all()["tablet"].folder == "home/trip"
+
+
 async def test_rights_do_not_follow_back_to_a_name_that_another_folder_has_had_meanwhile(family):
     await family.run("mv", old="family", new="home", with_rights=True)
     await family.put("family/secret")

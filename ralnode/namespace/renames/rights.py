@@ -115,15 +115,17 @@ def effect_of(
 ) -> MoveEffect:
     """Return the effect of a move that is yet to be made. Both paths are in their stored spelling."""
     # An admin's earlier folders count again if the admin becomes a member.
-    grants = [each.grant for each in grantees] + [user.kept for user in users_in(table).values()]
+    kept_grants = [user.kept for user in users_in(table).values()]
+    grants = [each.grant for each in grantees] + kept_grants
     attached = [each for each in grantees if each.folders_within(old)]
     has_rights = any(is_within(folder, old) for folder in _folders_of(grants))
     obstacle = ""
     if is_folder_at(table, old) and has_rights:
-        obstacle = _obstacle(table, grants, old, new) if followers else "they were to be left"
+        takes_keys = followers is Followers.EVERYBODY
+        following = [each for each in attached if takes_keys or each.kind == "user"]
+        moving_grants = [each.grant for each in following] + kept_grants
+        obstacle = _obstacle(table, grants, moving_grants, old, new) if followers else "they were to be left"
         if not obstacle:
-            takes_keys = followers is Followers.EVERYBODY
-            following = [each for each in attached if takes_keys or each.kind == "user"]
             left = _changes(table, [each for each in attached if each not in following], old, new)
             return MoveEffect(
                 old,
@@ -143,13 +145,14 @@ def _folders_of(grants: Sequence[Grant]) -> list[str]:
     return [folder for grant in grants for folder in (*grant.read, *grant.write)]
 
 
-def _obstacle(table: Table, grants: Sequence[Grant], old: str, new: str) -> str:
+def _obstacle(table: Table, grants: Sequence[Grant], moving_grants: Sequence[Grant], old: str, new: str) -> str:
     if split(old)[0] != split(new)[0]:
         return "it moves to another folder"
     granted = {folder for folder in _folders_of(grants) if is_within(folder, old)}
+    moving = {old, *granted.intersection(_folders_of(moving_grants))}  # a key that stays opens nothing at the new name
     # A lookup of the past also finds a name in another Unicode form.
     for name in {new, spelling.resolve(table, new, with_trash=True)} - {old}:
-        if any(_has_foreign_history(table, moved_path(folder, old, name), folder) for folder in {old, *granted}):
+        if any(_has_foreign_history(table, moved_path(folder, old, name), folder) for folder in moving):
             return f"the name {new} has a history of its own"
     for folder in _folders_of(grants):
         if folder in granted:
