@@ -22,7 +22,8 @@ _POLL_SECONDS: Final = 5.0
 _REMARKS: Final = (
     "A user has a right on a folder that does not exist.",
     "`ralnode user list` and the page's list of users show it.",
-    "Bring the folder back, or run `ralnode user set NAME --revoke FOLDER`.",
+    "If the folder was moved, give the right on its new name.",
+    "Otherwise bring it back, or run `ralnode user set NAME --revoke FOLDER`.",
 )
 """They name no user and no folder, since the status also goes into notifications and to the system's service manager."""
 

@@ -181,6 +181,12 @@ async def test_a_key_that_stays_behind_does_not_keep_the_rights_of_users_from_fo
     assert family.node.program_keys.all()["tablet"].folder == "home/trip"
 
 
+async def test_an_event_says_why_rights_did_not_follow(family):
+    await family.tree.rename("family", "papers/family")
+    events = "\n".join(each.text for each in family.node.status().events)
+    assert "the rights on family did not follow it to papers/family, because it moves to another folder" in events
+
+
 async def test_rights_do_not_follow_back_to_a_name_that_another_folder_has_had_meanwhile(family):
     await family.run("mv", old="family", new="home", with_rights=True)
     await family.put("family/secret")

@@ -50,6 +50,9 @@ class FolderMove:
             self._move_snapshots()
         if self._effect.takes_rights:
             move_rights(self._batch, self._old, self._new, with_keys=self._effect.takes_keys)
+        elif obstacle := self._effect.obstacle:  # a mount, SMB and WebDAV cannot tell the renamer
+            note = f"the rights on {self._old} did not follow it to {self._new}, because {obstacle}"
+            self._batch.touched.notes.append(note)
         self._links.finish()
         if self._effect.takes_rights:
             delete_disallowed_links(self._batch)  # those that stayed at a path which their owner's right has left
