@@ -67,3 +67,19 @@ def test_an_old_name_leads_to_the_present_one(node):
     assert "does not undo a move" in cli.ok("log", "trip/map").out
     assert "does not undo a move" not in cli.ok("log", "rome/streets").out
     assert "It is now" not in cli("cat", "trip/ticket").err
+
+
+def test_undelete_names_the_present_folder_and_ignores_moves_before_its_time(node):
+    cli = node.cli
+    (cli.home / "lake").mkdir()
+    (cli.home / "lake" / "boat").write_text("boat")
+    cli.ok("add", "lake", "--to", "summer/first")
+    for old, new in (("summer", "autumn"), ("autumn/first", "summer"), ("summer/lake", "summer/pond")):
+        cli.ok("mv", old, new)
+    cli.ok("snapshot", "add", "summer", "june")
+    cli.ok("mv", "summer/pond", "summer/sea")
+    refusal = cli("undelete", "summer/pond").err
+    assert "'summer/pond' was renamed, not deleted. It is now 'summer/sea'." in refusal
+    assert "@TIME. An earlier state" in refusal
+    cli.ok("mv", "summer", "winter")
+    assert "It is now 'winter/sea'" in cli("ls", "summer/pond").err

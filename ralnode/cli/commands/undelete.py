@@ -76,7 +76,7 @@ def _restore(client: NodeClient, path: str, options: Mapping[str, bool], *, yes:
         return client.ask(BroughtBackAnswer, "undelete", {"path": path, **options})
     except RefusedError as error:
         if "@" not in path and (hint := name_snapshots(client, path)):
-            raise type(error)(f"{error}\n{hint}") from error
+            raise type(error)(f"{error}. {hint}") from error
         preview = _preview_of_snapshot(client, path)
         if preview is None or not preview.discarded_count:
             raise

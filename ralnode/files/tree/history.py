@@ -29,6 +29,8 @@ from ralnode.namespace.query.moments import rows_at
 from ralnode.namespace.query.queries import ReadTransaction, Version
 from ralnode.namespace.renames.followed_rows import stored_path_at
 from ralnode.namespace.renames.records import moves_in
+from ralnode.namespace.renames.versions import lives_at
+from ralnode.namespace.renames.whereabouts import present_path_of
 from ralnode.namespace.snapshots.catalogue import all_snapshots, snapshots_holding
 from ralnode.namespace.snapshots.erasure import Erasure, erase_everywhere, erase_in_snapshots
 from ralnode.namespace.write.batch import WriteBatch
@@ -234,8 +236,7 @@ class History:
         if await self._namespace.read(partial(ReadTransaction.stat, path=path)):
             return RefusedError(f"nothing was deleted in {path!r}. {advice}")
         if await self._namespace.read(lambda txn: totals.version_totals(txn.table, path)[0]):
-            present = await self._namespace.read(lambda txn: moves_in(txn.table).carry(path, 0))
-            followed = f" Its deleted files are now under {present!r}." if present != path and is_admin else ""
+            followed = await self._namespace.read(lambda txn: _describe_move(txn.table, path)) if is_admin else ""
             return RefusedError(f"{path!r} was renamed, not deleted.{followed} {advice}")
         return RefusedError(f"nothing that was called {path!r} is in the trash. What is there: ralnode ls --deleted")
 
@@ -261,6 +262,15 @@ class History:
         name_count, name_bytes = await self._namespace.former_names.free(path, emptied_ms)
         remains = (*answer.snapshot_notes, *await self._finish_erase(path))
         return replace(answer, name_count=name_count, name_bytes=name_bytes, remains=remains)
+
+
+def _describe_move(table: Table, path: str) -> str:
+    """Return a sentence, after a space, on where a missing path or its deleted file is now, or "" if that is unknown."""
+    if present := present_path_of(table, path):
+        return f" It is now {present!r}."
+    lives = lives_at(table, path)
+    in_trash = moves_in(table).carry(path, lives[-1].ended) if lives else path
+    return f" Its deleted files are now under {in_trash!r}." if in_trash != path else ""
 
 
 def _describe_spared(sharing_files: Sequence[str]) -> list[str]:

@@ -19,7 +19,9 @@ def present_path_of(table: Table, missing: str) -> str:
         return next((life.path for life in versions if life.ended == NEVER), "")
     moves = moves_in(table)
     for move in reversed(moves.all):
-        if is_within(missing, move.old):
-            present = moves.carry(missing, move.time_ms)
-            return present if table.exists(present) else ""
+        if not is_within(missing, move.old):
+            continue
+        present = moves.carry(missing, move.time_ms)
+        if table.exists(present):  # otherwise the folder may have left before this move of its parent
+            return present
     return ""
