@@ -237,6 +237,34 @@ def test_a_deletion_in_a_folder_that_moved_without_a_record_is_reported(pool, is
     assert_files(pool, family__album="ab", family__album__sub="c")
 
 
+@pytest.mark.parametrize("is_erased_first", [True, False])
+def test_a_machine_that_moved_a_file_without_a_record_reports_its_erasure_elsewhere(pool, is_erased_first):
+    attic, laptop = pool.nodes
+    steps = [lambda: move_to_other_readers(attic), lambda: laptop.erase("album/a")]
+    for step in reversed(steps) if is_erased_first else steps:
+        step()
+        pool.now += HOUR_MS
+    assert "had been moved here. Erase them again: family/album/a" in notes_on_return(attic, laptop)
+
+
+def test_an_erasure_that_knew_of_the_move_is_not_reported(pool):
+    attic, laptop = pool.nodes
+    move_to_other_readers(attic)
+    pool.meet()
+    pool.now += HOUR_MS
+    laptop.erase("album")
+    assert notes_on_return(attic, laptop) == ""
+
+
+def test_an_erasure_that_a_record_leads_to_its_file_is_left_to_the_machine_that_erased(pool):
+    attic, laptop = pool.nodes
+    attic.move("album", "photos")
+    pool.now += HOUR_MS
+    laptop.erase("album/a")
+    assert notes_on_return(attic, laptop) == ""
+    assert "Erase them again: photos/a" in notes_on_return(laptop, attic)
+
+
 def test_an_old_deletion_does_not_end_a_file_that_was_brought_back_before_the_move(pool):
     attic, laptop = pool.nodes
     laptop.delete("album/a")

@@ -16,7 +16,7 @@ from ralnode.namespace.model.encodings import HIDDEN, HIDDEN_ROW
 from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, Writer, folders_above, node_of, split
 from ralnode.namespace.model.table import within
 from ralnode.namespace.query.totals import shown_totals
-from ralnode.namespace.renames.records import Move, Moves
+from ralnode.namespace.renames.records import Move, Moves, moves_in
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.util.folders import is_within, joined
 from ralnode.util.phrases import counted, listed
@@ -59,9 +59,14 @@ class LateDeletions:
         self._removed_folders = {folder for folder in folders if not self._table.exists(folder)}
         self._ended_twice: dict[str, tuple[Row, Root]] = {}
         """By path, a row that had ended here and that the other side has ended too, with its content there."""
+        self._erased_there: list[Row] = []
+        """The rows that the other side has erased before it heard that they had ended here."""
 
     def take(self, mine: Row, theirs: Row, changes: Sequence[tuple[Writer, int]]) -> None:
         """Note a row that had ended here, before it is joined with the sender's copy."""
+        is_erased_there = bool(mine.content.root) and not theirs.content.root and not theirs.was_evicted
+        if is_erased_there and theirs.ended != mine.ended and len(self._erased_there) < _ENDED_TWICE_MAX:
+            self._erased_there.append(mine)
         is_only_shortened = theirs.ended == mine.ended and theirs.until < mine.until
         if not theirs.content.root or mine.was_rewritten or is_only_shortened or mine.path.startswith(HIDDEN):
             return
@@ -109,6 +114,25 @@ class LateDeletions:
         self._report(deleted, "removed here also left a folder that another machine had moved")
         self._report(erased, "erased here had been moved by another machine, and went to the trash. Erase them again")
         self._report(returned, "removed here came back, because another machine had moved their folder")
+        self._report(self._moved_before_erasure(), "erased on another machine had been moved here. Erase them again")
+
+    def _moved_before_erasure(self) -> list[str]:
+        """List the files that a move without a record has saved from an erasure on the other side. That side cannot
+        find them once this node has merged the erasure, since neither knows the old row's content any more.
+        """
+        moved = f"+r.born = :time AND +r.ended = {NEVER} AND NOT {HIDDEN_ROW}"
+        paths: list[str] = []
+        for root, ended_ms in self._ends_without_record():
+            paths += [row.path for row in self._table.with_root(root, moved, time=ended_ms)]
+        return paths
+
+    def _ends_without_record(self) -> set[tuple[Root, int]]:
+        """Return the contents and ends of the rows that were erased there, unless a record leads that side to them."""
+        if not self._erased_there:
+            return set()
+        moves = moves_in(self._table)
+        rows = [row for row in self._erased_there if moves.carry(row.path, row.ended) == row.path]
+        return {(row.content.root, row.ended) for row in rows if not row.path.startswith(HIDDEN)}
 
     def _returned_without_record(self) -> Iterator[str]:
         """Yield the paths under which this merge has brought the contents of files that this node had deleted."""
