@@ -8,7 +8,6 @@ asks a peer.
 from __future__ import annotations
 
 import asyncio
-from collections import OrderedDict
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from contextlib import aclosing, suppress
 from functools import partial
@@ -17,6 +16,7 @@ from typing import Final, TypeAlias
 from weakref import WeakValueDictionary
 
 import numpy as np
+from cachetools import LRUCache
 
 from ralnode.api import Block, NotFoundError, Root, Source, Storage
 from ralnode.api.limits import BLOCK_BYTES_MAX, KIB, MIB
@@ -54,52 +54,6 @@ takes 400 MiB.
 """
 
 
-class DagCache:
-    """An LRU cache of DAGs, limited by the memory that they take.
-
-    The most recent DAG stays even if it exceeds the limit, so that a reader that asks group by group need not walk it
-    each time. Such a DAG is dropped after `idle_seconds` without use.
-    """
-
-    def __init__(self, size_bytes_max: int, idle_seconds: float = IDLE_SECONDS) -> None:
-        self._size_bytes_max = size_bytes_max
-        self._idle_seconds = idle_seconds
-        self._timer: asyncio.TimerHandle | None = None
-        self._dags: OrderedDict[Root, Dag] = OrderedDict()
-        self.size_bytes = 0
-
-    def get(self, root: Root) -> Dag | None:
-        dag = self._dags.get(root)
-        if dag is not None:
-            self._dags.move_to_end(root)
-            self._restart_idle_timer()
-        return dag
-
-    def put(self, root: Root, dag: Dag) -> None:
-        self.forget(root)
-        self._dags[root] = dag
-        self.size_bytes += _memory_bytes(dag)
-        while self.size_bytes > self._size_bytes_max and len(self._dags) > 1:
-            self.forget(next(iter(self._dags)))
-        self._restart_idle_timer()
-
-    def forget(self, root: Root) -> None:
-        dag = self._dags.pop(root, None)
-        if dag is not None:
-            self.size_bytes -= _memory_bytes(dag)
-
-    def _restart_idle_timer(self) -> None:
-        """Restart the timer that drops an oversized DAG, if the cache holds one."""
-        if self.size_bytes > self._size_bytes_max:
-            if self._timer is not None:
-                self._timer.cancel()
-            self._timer = asyncio.get_running_loop().call_later(self._idle_seconds, self._drop_oversize)
-
-    def _drop_oversize(self) -> None:
-        while self.size_bytes > self._size_bytes_max:
-            self.forget(next(iter(self._dags)))
-
-
 def _memory_bytes(dag: Dag) -> int:
     return dag.leaves.memory_bytes + dag.interior.memory_bytes + 512
 
@@ -109,7 +63,9 @@ class DagIndex:
 
     def __init__(self, storage: Storage, cache_bytes: int = CACHE_BYTES) -> None:
         self._storage = storage
-        self._cache = DagCache(cache_bytes)
+        self._cache = LRUCache[Root, Dag](cache_bytes, lambda dag: min(_memory_bytes(dag), cache_bytes))
+        """A larger DAG counts as the whole cache and stays, so that a reader that asks group by group walks it once."""
+        self._idle_timer: asyncio.TimerHandle | None = None
         self._locks: WeakValueDictionary[Root, asyncio.Lock] = WeakValueDictionary()
         """A lock for each root that is in use, so that two tasks do not walk the same DAG at once."""
 
@@ -125,7 +81,11 @@ class DagIndex:
             dag = self._cache.get(source.root)
             if dag is None:
                 dag = await self._walk(source.root, bounds_of(source))
-                self._cache.put(source.root, dag)
+                self._cache[source.root] = dag
+            if _memory_bytes(dag) > self._cache.maxsize:
+                if self._idle_timer is not None:
+                    self._idle_timer.cancel()
+                self._idle_timer = asyncio.get_running_loop().call_later(IDLE_SECONDS, self.forget, source.root)
             return dag
 
     async def has_interior(self, source: Source) -> bool:
@@ -190,7 +150,7 @@ class DagIndex:
 
     def forget(self, root: Root) -> None:
         """Drop a DAG from the cache, because its content is gone or its blocks have changed."""
-        self._cache.forget(root)
+        self._cache.pop(root, None)
 
     async def interior(self, source: Source) -> AsyncIterator[Sequence[Block]]:
         """Yield all interior nodes in batches, depth first and each once. Raise NotFoundError if one is not in the

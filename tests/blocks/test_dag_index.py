@@ -12,17 +12,18 @@ from pathlib import Path
 import pytest
 from names.described import describe
 from samples.folder_dags import build_tree
+from waits import until
 
 from ralnode.api import Block, FileSlice, NotFoundError, Source
 from ralnode.api.limits import KIB, MIB, PUT_BATCH_BYTES
 from ralnode.blocks.block_listing import list_files
-from ralnode.blocks.dag_index import DagCache, DagIndex, portions
+from ralnode.blocks.dag_index import DagIndex, portions
 from ralnode.blocks.read_groups import find_blocks
 from ralnode.dag import cid as cids
 from ralnode.dag.errors import DagError
 from ralnode.dag.flat import flat_leaves
 from ralnode.dag.profile import V0_2015, V1_2025, Profile
-from ralnode.dag.walk import Dag, enumerate_dag, run
+from ralnode.dag.walk import enumerate_dag, run
 from ralnode.engine.blockmap.block_rows import ABSENT, COPY, LINKED
 from ralnode.testing.content import Blocks, build_file, content
 from ralnode.testing.memory_storage import MemoryStorage
@@ -258,28 +259,27 @@ async def test_cache_is_bounded_and_keeps_the_last() -> None:
         source = await described(build_file(blocks, content(f"{number}", 16 * 200), TINY).cid, blocks)
         await put(storage, blocks)
         await index.leaf_keys(source)
-        assert index._cache.size_bytes <= 40 * KIB
+        assert index._cache.currsize <= 40 * KIB
     reads = storage.reads
     await index.leaf_keys(source)
     assert storage.reads == reads
 
 
-async def test_dag_larger_than_the_cache_stays_only_while_it_is_used() -> None:
-    cache = DagCache(1000, idle_seconds=0)
-    large, small = Dag(), Dag()
-    for number in range(100):
-        large.leaves.append(cids.make(cids.RAW, b"%d" % number), 1)
-    cache.put(b"small", small)
-    cache.put(b"large", large)
-    assert cache.get(b"large") is large
-    assert cache.get(b"small") is None
+async def test_dag_larger_than_the_cache_stays_only_while_it_is_used(storage, monkeypatch) -> None:
+    monkeypatch.setattr("ralnode.blocks.dag_index.IDLE_SECONDS", 0)
+    blocks: Blocks = {}
+    small = await described(build_file(blocks, content("small", 32), TINY).cid, blocks)
+    large = await described(build_file(blocks, content("large", 16 * 200), TINY).cid, blocks)
+    await put(storage, blocks)
+    index = DagIndex(storage, cache_bytes=2 * KIB)
+    await index.dag(small)
+    assert await index.dag(large) is await index.dag(large)
+    assert list(index._cache) == [large.root]
+    await until(lambda: not index._cache, seconds=10)
+    kept = await index.dag(small)
     await asyncio.sleep(0)
     await asyncio.sleep(0)
-    assert cache.get(b"large") is None
-    assert cache.size_bytes == 0
-    cache.put(b"small", small)
-    await asyncio.sleep(0)
-    assert cache.get(b"small") is small
+    assert await index.dag(small) is kept
 
 
 async def test_plain_files_are_listed_from_their_roots_as_a_walk_lists_them(storage) -> None:
