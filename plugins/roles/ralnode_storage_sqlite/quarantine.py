@@ -13,6 +13,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from ralnode.api import BlockKey, StorageError
+from ralnode.util.pauses import doubling_pauses
 from ralnode_storage_sqlite.changes import ROWS_PER_CHANGE, UpdateIndex
 from ralnode_storage_sqlite.index import Place, pieces
 from ralnode_storage_sqlite.losses import Losses
@@ -58,7 +59,8 @@ class Quarantine:
 
     async def run(self) -> None:
         """Try all blocks at the start, soon after each new loss, and then at growing intervals, until cancelled."""
-        pause_seconds, retry_due = RETRY_SECONDS_MIN, self._losses.retry_due
+        retry_due = self._losses.retry_due
+        pauses = doubling_pauses(2 * RETRY_SECONDS_MIN, _RETRY_SECONDS_MAX)
         while True:
             retry_due.clear()
             began, is_done = time.monotonic(), False
@@ -66,12 +68,14 @@ class Quarantine:
                 is_done = not (await self.retry()).remaining and not self._losses.has_banned
             self._was_tried.set()
             await asyncio.sleep(_REST_FACTOR * (time.monotonic() - began))
-            limit_seconds = _LINKED_RETRY_SECONDS_MAX if self._losses.unreachable else _RETRY_SECONDS_MAX
-            pause_seconds = min(2 * pause_seconds, limit_seconds)
+            pause_seconds = next(pauses)
+            if self._losses.unreachable and pause_seconds > _LINKED_RETRY_SECONDS_MAX:
+                pauses = doubling_pauses(_LINKED_RETRY_SECONDS_MAX, _RETRY_SECONDS_MAX)
+                pause_seconds = next(pauses)
             with suppress(TimeoutError):
                 async with asyncio.timeout(None if is_done else pause_seconds):
                     await retry_due.wait()
-                pause_seconds = RETRY_SECONDS_MIN
+                pauses = doubling_pauses(2 * RETRY_SECONDS_MIN, _RETRY_SECONDS_MAX)
                 await asyncio.sleep(RETRY_SECONDS_MIN)
 
     async def wait_for_first_attempt(self) -> None:

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from ralnode.api import Instant, NodeInfo, Usage, limits
+from ralnode.util.pauses import doubling_pauses
 
 SWAP_BYTES_MIN: Final = 4 * limits.MIB
 """The least space that is held back from the offer. Without room for one spare block, two full nodes could never
@@ -73,7 +74,7 @@ class SpaceOffer:
         self._is_limited = False
         """Whether a refusal has shown that less fits than the store's figures say."""
         self._closed_until: float | None = None
-        self._closed_seconds = _CLOSED_SECONDS[0]
+        self._closed_pauses = doubling_pauses(*_CLOSED_SECONDS)
         self._closed_last = float("-inf")
         self._last_unrestricted_offer: tuple[int, int] | None = None
         """The last capacity and offer, unless a failure, a refusal or a full disk restricted that offer."""
@@ -141,10 +142,10 @@ class SpaceOffer:
         if self._refusing is not None and now_seconds >= self._refusing[0] + REFUSAL_SECONDS and intake.can_be_spared():
             self._refusing, self._is_limited = None, True
             if now_seconds > self._closed_last + _BACKOFF_RESET_SECONDS:
-                self._closed_seconds = _CLOSED_SECONDS[0]
+                self._closed_pauses = doubling_pauses(*_CLOSED_SECONDS)
             is_explained = intake.free_bytes < SWAP_BYTES_MIN  # then the figures also tell when it is over
-            self._closed_until = now_seconds + (0.0 if is_explained else self._closed_seconds)
-            self._closed_seconds = min(2 * self._closed_seconds, _CLOSED_SECONDS[1])
+            closed_seconds = next(self._closed_pauses)
+            self._closed_until = now_seconds + (0.0 if is_explained else closed_seconds)
         if self._closed_until is not None:
             self._closed_last = now_seconds
             if now_seconds < self._closed_until or intake.free_bytes < SWAP_BYTES_MIN:
