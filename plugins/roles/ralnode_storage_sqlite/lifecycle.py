@@ -130,9 +130,9 @@ async def open_store(
     from threads with lines about slow steps.
     """
 
-    def announce(line: str) -> None:
-        log.info("%s", line)
-        progress(line)
+    def announce(step: str, hint: str = "") -> None:
+        log.info("%s", step + hint)
+        progress(step if account.faults.reopening else step + hint)  # the hint is for somebody who waits for a start
 
     threads = Threads(options.read_threads, log, timeout_seconds)
     index = Index(store_dir.index, threads, account.faults)

@@ -71,7 +71,7 @@ def recover(store_dir: StoreDir, disk: Disk, log: Logger, announce: Announce, ch
         if not segment_ids(store_dir.segments):
             store_dir.check_disk_is_there(cause.reason)
         log.warning("%s: all segments are read again, every block that verifies is kept", cause.reason)
-        announce(f"{cause.reason}: reading all blocks again; you can interrupt it; the next start begins again")
+        announce(f"{cause.reason}: reading all blocks again", "; you can interrupt it; the next start begins again")
         rebuild = Rebuild(store_dir, disk, log, _throttled_progress("reading all blocks again", announce))
         count = rebuild.run(is_old_damaged=cause.is_damage)
         announce(f"the index is new, with {count} blocks")

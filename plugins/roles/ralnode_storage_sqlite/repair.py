@@ -78,6 +78,6 @@ class IndexRepair:
 
     def _note_progress(self, line: str) -> None:
         """Show in the status how far the rebuild is, or end it. This runs in the thread of the rebuild."""
-        self._faults.reopening = f"index.db is being rebuilt: {line.partition(';')[0]}"
+        self._faults.reopening = f"index.db is being rebuilt: {line}"
         if self._stopping.is_set():
             raise StorageError("the store is closing")

@@ -14,7 +14,7 @@ import sqlite3
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple, Protocol
 
 from ralnode.disk.database import database_uri
 from ralnode.disk.disk_errors import is_full
@@ -73,7 +73,8 @@ class Generation(NamedTuple):
         return cls(meta.get("lineage", ""), meta.get("removals", 0))
 
 
-Announce: TypeAlias = Callable[[str], None]
+class Announce(Protocol):
+    def __call__(self, step: str, hint: str = "", /) -> None: ...
 
 
 def _create(connection: sqlite3.Connection) -> None:
@@ -198,7 +199,7 @@ SCHEMA: Final = Schema(
 )
 
 
-def prepare(connection: sqlite3.Connection, path: Path, announce: Announce = lambda _line: None) -> None:
+def prepare(connection: sqlite3.Connection, path: Path, announce: Callable[[str], None] = lambda _line: None) -> None:
     """Create or upgrade the tables. Raises StorageError if they are newer, or the disk is too full to upgrade them."""
     migrate(connection, path, SCHEMA, announce)
 
