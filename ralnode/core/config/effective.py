@@ -18,9 +18,9 @@ from typing import Any, Final, get_type_hints
 from ralnode.api import ConfigError
 from ralnode.core.config import disk_host
 from ralnode.core.config.host import last_setting
-from ralnode.core.config.parsing import as_written, convert, convert_text, field_of, parse, requote, suggest, with_line
+from ralnode.core.config.parsing import as_written, convert, convert_text, field_of, parse, suggest, with_line
 from ralnode.core.config.retired_settings import translate_settings
-from ralnode.core.config.schema import NodeOptions, UseOptions
+from ralnode.core.config.schema import NodeOptions, OptionError, UseOptions
 from ralnode.core.config.toml_file import Line, key_lines, parse_toml
 from ralnode.core.plugins.roles import ROLES
 from ralnode.text.decoding import UndecodableError, decode_text
@@ -141,9 +141,9 @@ def _is_instance(file: Path) -> bool:
 def _node_options(layers: _Layers) -> NodeOptions:
     try:
         return NodeOptions(**layers.values["node"])
-    except ValueError as error:
-        key = f"node.{str(error).partition(' ')[0]}"  # each message begins with its key
-        place, message = layers.places.get(key), requote(str(error), layers.written.get(key, ""))
+    except OptionError as error:
+        place, written = layers.places.get(f"node.{error.key}"), layers.written.get(f"node.{error.key}")
+        message = f"{written}: {error.reason}" if written and error.number is not None else str(error)
         raise ConfigError(f"[node] {message}" + (f" ({place})" if place else "")) from error
 
 

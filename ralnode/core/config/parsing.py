@@ -86,18 +86,15 @@ def parse[T](cls: type[T], table: Mapping[str, Any], where: str, lines: Mapping[
     except (TypeError, ValueError) as error:
         message = str(error)
         if lines and (key := keys.get(message.partition(" ")[0], "")):
-            where, message = with_line(where, lines, key), requote(message, as_written(lines, key, table[key]))
+            # A plugin's ValueError is only text. A leading `field = number` is respelled as the user wrote it.
+            where, written = with_line(where, lines, key), as_written(lines, key, table[key])
+            message = re.sub(r"^\w+ = [\d.,]+(?=: )", lambda _found: written, message)
         raise ConfigError(f"{where}: {message}") from error
 
 
 def as_written(lines: Mapping[str, Line] | None, key: str, value: Any) -> str:
     """Return `key = value` for a message, in the file's own spelling if its line can be quoted."""
     return (lines[key].setting() if lines and key in lines else "") or f"{key} = {value!r}"
-
-
-def requote(message: str, written: str) -> str:
-    """Replace a message's leading `field = number` with the setting as the user wrote it, if that is known."""
-    return re.sub(r"^\w+ = [\d.,]+(?=: )", lambda found: written or found[0], message)
 
 
 def with_line(where: str, lines: Mapping[str, Line] | None, key: str) -> str:

@@ -102,18 +102,25 @@ class NodeOptions:
         for key in ("name", "group", "zone", "host"):
             _check_label(key, getattr(self, key))
         if self.capacity_bytes is not None and self.capacity_bytes < limits.CAPACITY_BYTES_MIN:
-            raise ValueError(
-                f"capacity_bytes = {self.capacity_bytes}: less than {limits.CAPACITY_BYTES_MIN:,} (10 MB) is too small. "
-                "A number alone counts bytes; add a unit, as in 500GB"
-            )
+            reason = f"less than {limits.CAPACITY_BYTES_MIN:,} (10 MB) is too small"
+            advice = "A number alone counts bytes; add a unit, as in 500GB"
+            raise OptionError("capacity_bytes", f"{reason}. {advice}", self.capacity_bytes)
         if not 1 <= self.copies <= limits.COPIES_MAX:
-            raise ValueError(f"copies = {self.copies}: from 1 to {limits.COPIES_MAX} copies can be kept")
+            raise OptionError("copies", f"from 1 to {limits.COPIES_MAX} copies can be kept", self.copies)
         if self.disk_timeout_seconds <= 0:
-            raise ValueError("disk_timeout must be longer than 0 seconds, or every disk would count as failed")
+            raise OptionError("disk_timeout", "must be longer than 0 seconds, or every disk would count as failed")
         if self.tls_key and not self.tls_certificate:
-            raise ValueError("tls_key is set and tls_certificate is not: set both, or neither")
+            raise OptionError("tls_key", "is set and tls_certificate is not: set both, or neither")
         if not self.group:
-            raise ValueError("group must not be empty")
+            raise OptionError("group", "must not be empty")
+
+
+class OptionError(ValueError):
+    """A value in `[node]` is refused. `number` is that value, if the message quotes it as a number."""
+
+    def __init__(self, key: str, reason: str, number: int | None = None) -> None:
+        self.key, self.reason, self.number = key, reason, number
+        super().__init__(f"{key} {reason}" if number is None else f"{key} = {number}: {reason}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,7 +146,6 @@ def _check_label(key: str, value: str) -> None:
     """Raise ValueError unless `value` is safe to show on other people's terminals and short enough for a node
     record.
     """
-    if len(value.encode()) > limits.NAME_BYTES_MAX // 4 or not value.isprintable() or value != value.strip():
-        raise ValueError(
-            f"{key} = {value!r}: must be printable, at most {limits.NAME_BYTES_MAX // 4} bytes, without spaces around it"
-        )
+    if not value.isprintable() or len(value.encode()) > limits.NAME_BYTES_MAX // 4 or value != value.strip():
+        rule = f"must be printable, at most {limits.NAME_BYTES_MAX // 4} bytes, without spaces around it"
+        raise OptionError(key, f"= {value!r}: {rule}")
