@@ -91,11 +91,7 @@ def problem_statement(node: NodeStatus, problem: Problem) -> str:
     if problem.missed_changes:
         return whole
     is_short = fits(problem.text, _CAUSE_WORDS_MAX) and fits(whole, _USUAL_WORDS, _USUAL_CHARS)
-    return whole if is_short else _without_text(node, problem)
-
-
-def _without_text(node: NodeStatus, problem: Problem) -> str:
-    return node.headline(replace(problem, text=""))
+    return whole if is_short else node.headline(replace(problem, text=""))
 
 
 def problem_remedy(node: NodeStatus, problem: Problem) -> str:
@@ -124,7 +120,7 @@ def causes(status: ClusterStatus) -> Iterator[str]:
     for node in status.nodes:
         for problem in node.primary_problems:
             whole = node.headline(problem)
-            bare = _without_text(node, problem)
+            bare = node.headline(replace(problem, text=""))
             if whole == bare or whole in told:
                 continue
             if bare in told:
