@@ -23,6 +23,8 @@ from ralnode_doctor.finding import Target, bad, ok, warning
 SKEW_SECONDS_WARN: Final = 30.0
 PEERS_MAX: Final = 4
 _REMEDY: Final = "set the clock, best with a time server: timedatectl set-ntp true"
+_REMEDY_ON_BOTH: Final = f"on both machines: {_REMEDY}"
+_REMEDY_OR_CONFIRM: Final = f"{_REMEDY}; if it is right: ralnode clock --confirm"
 
 
 def check(target: Target) -> Iterator[Finding]:
@@ -37,18 +39,10 @@ def check(target: Target) -> Iterator[Finding]:
     faults.sort(key=lambda each: each.level is not Level.BAD)
     if faults:
         found = "; ".join(each.found.removesuffix(".") for each in faults)
-        yield Finding(faults[0].level, "clock", found, _joined_remedies(faults))
-
-
-def _joined_remedies(faults: list[Finding]) -> str:
-    """Join the faults' remedies, without those that another one repeats or contains."""
-    remedies = dict.fromkeys(each.remedy for each in faults)
-    kept = []
-    for remedy in remedies:
-        others = remedies.keys() - {remedy}
-        if not any(remedy in other for other in others):
-            kept.append(remedy)
-    return "; ".join(kept)
+        remedies = dict.fromkeys(each.remedy for each in faults)
+        if _REMEDY_ON_BOTH in remedies or _REMEDY_OR_CONFIRM in remedies:  # both include the plain remedy
+            remedies.pop(_REMEDY, None)
+        yield Finding(faults[0].level, "clock", found, "; ".join(remedies))
 
 
 def _time_server() -> Iterator[Finding]:
@@ -83,7 +77,7 @@ def _own_clock(target: Target) -> Iterator[Finding]:
         if time() * 1000 < EARLIEST_MS:
             yield bad("clock", f"this machine's clock says {strftime('%Y-%m-%d')}", _REMEDY)
     elif answer.sentence:
-        remedy = f"{_REMEDY}; if it is right: ralnode clock --confirm" if answer.can_confirm else _REMEDY
+        remedy = _REMEDY_OR_CONFIRM if answer.can_confirm else _REMEDY
         yield (bad if answer.state == "wrong" else warning)("clock", clean(answer.sentence), remedy)
 
 
@@ -92,9 +86,7 @@ def skew(name: str, seconds: float) -> Finding:
     text = f"{name}'s clock is {format_duration(abs(seconds))} {'ahead' if seconds > 0 else 'behind'}"
     if abs(seconds) * 1000 > CLOCK_AHEAD_MS_MAX / 2:
         limit = format_duration(CLOCK_AHEAD_MS_MAX / 1000)
-        return bad(
-            "clock", f"{text}; changes dated more than {limit} ahead are refused", f"on both machines: {_REMEDY}"
-        )
+        return bad("clock", f"{text}; changes dated more than {limit} ahead are refused", _REMEDY_ON_BOTH)
     if abs(seconds) > SKEW_SECONDS_WARN:
-        return warning("clock", text, f"on both machines: {_REMEDY}")
+        return warning("clock", text, _REMEDY_ON_BOTH)
     return ok("clock", f"the same time as on {name}")

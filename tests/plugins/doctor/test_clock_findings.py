@@ -72,6 +72,7 @@ def test_a_small_skew_against_all_peers_is_one_warning():
     (found,) = faults((node("attic"), node("cellar"), node("desk")), cellar=50, desk=50)
     assert found.level is Level.WARNING
     assert all(word in found.found for word in ("time server", "cellar", "desk"))
+    assert found.remedy.count("set-ntp") == 1 and found.remedy.startswith("on both machines")
 
 
 def test_changes_that_wait_for_the_clock_are_not_reported():
