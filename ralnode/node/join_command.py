@@ -11,13 +11,15 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
 import typer
 from rich.text import Text
 
 from ralnode.api import RefusedError, UnavailableError
+from ralnode.cli import systemd_service
 from ralnode.cli.advice import with_sudo
+from ralnode.cli.client import NodeClient
 from ralnode.cli.commands.capacity import parse_capacity
 from ralnode.cli.commands.storage import FULL_ACCESS
 from ralnode.cli.context import data_dir, global_options, load_config, node_client
@@ -31,6 +33,8 @@ from ralnode.util.phrases import join_words
 from ralnode.util.quantities import format_size
 
 if TYPE_CHECKING:
+    from ralnode.core.config.schema import NodeOptions
+    from ralnode.identity.join_code import JoinCode
     from ralnode.node.joining.leaving_steps import Invocation
 
 _SIZE_UNIT: Final = re.compile(r"[kmgtp]i?b?", re.IGNORECASE)
@@ -55,6 +59,19 @@ class Joined:
     """The sentences that say why the running node has reached no member, and what to check."""
     has_left_pool: bool = False
     """Whether the node has left an empty pool of its own."""
+
+
+class _Request(NamedTuple):
+    """The checked arguments of the command, and the node that they are about."""
+
+    code: JoinCode
+    options: NodeOptions
+    capacity_bytes: int | None
+    invocation: Invocation
+    client: NodeClient
+    again: bool
+    is_laptop: bool
+    no_encrypt: bool
 
 
 def command(
@@ -111,50 +128,76 @@ def command(
       ralnode join --no-storage
       ralnode join --again    after ralnode rotate on another machine
     """
-    from ralnode.cli import systemd_service
     from ralnode.internal.join_code_input import read_join_code
-    from ralnode.internal.pool_encryption import check_joining
     from ralnode.node.joining import running_node
 
     refuse_given(ctx, "--node", because="run this on the machine that is to join")
     words = [word for word in code or () if word not in ("sudo", "ralnode", "join")]
     words, capacity = _with_unit_of_capacity(words, capacity)
     found = read_join_code(words)
-    folder = data_dir(ctx)
     options = load_config(ctx).node
     capacity_bytes = _checked_capacity(capacity) if capacity else None
     invocation = _describe_invocation(ctx, capacity, as_laptop=no_storage, no_encrypt=no_encrypt)
-    client = node_client(ctx)
-    state, has_left, encryption_warning = "told", False, ""
-    if running_node.pass_addresses_if_same_secret(client, found, invocation, as_laptop=no_storage):
-        if capacity_bytes:
-            client.command("capacity", {"capacity_bytes": capacity_bytes})
-        if invocation.is_service and os.geteuid() == 0:
-            systemd_service.enable()
+    request = _Request(found, options, capacity_bytes, invocation, node_client(ctx), again, no_storage, no_encrypt)
+    if running_node.pass_addresses_if_same_secret(request.client, found, invocation, as_laptop=no_storage):
+        joined = _update_member(request)
     else:
-        if invocation.is_service:
-            _check_service_folder(ctx)
-        if not (again or no_encrypt):
-            # This refusal comes first, because it tells the owner how to save the node's files.
-            running_node.check_may_leave(client, invocation, again=False, as_laptop=no_storage)
-            encryption_warning = check_joining(folder, found, options, is_laptop=no_storage)
-        has_left = running_node.change_secret(client, found, invocation, again=again, as_laptop=no_storage)
-        if capacity_bytes:
-            _store_capacity(folder, capacity_bytes, options.capacity_bytes)
-        state = "stored"
-        if not (run or invocation.global_options) and systemd_service.start(os.environ):
-            state = "started"
-            running_node.check_inviter_is_no_clone(client, found)
-    at_terminal = sys.stdout.isatty() and not global_options(ctx).json
-    runs = state == "stored" and (at_terminal if run is None else run)
-    laptop_warning = f"A laptop keeps no copies for others. {FULL_ACCESS}" if no_storage else ""
-    warning = " ".join(filter(None, (laptop_warning, encryption_warning)))
-    room = None if state == "stored" else ask_room(client)
+        joined = _enter_pool(ctx, request, may_start_service=not run)
+    _report_and_run(ctx, joined, run=run)
+
+
+def _update_member(request: _Request) -> Joined:
+    """Apply the request to a running node that has the pool's secret already."""
+    if request.capacity_bytes:
+        request.client.command("capacity", {"capacity_bytes": request.capacity_bytes})
+    if request.invocation.is_service and os.geteuid() == 0:
+        systemd_service.enable()
+    return _find_outcome(request, "told")
+
+
+def _enter_pool(ctx: typer.Context, request: _Request, *, may_start_service: bool) -> Joined:
+    """Check that the node may join, give it the pool's secret and its capacity, and start the service."""
+    from ralnode.internal.pool_encryption import check_joining
+    from ralnode.node.joining import running_node
+
+    client, code, invocation, is_laptop = request.client, request.code, request.invocation, request.is_laptop
+    if invocation.is_service:
+        _check_service_folder(ctx)
+    warning = ""
+    if not (request.again or request.no_encrypt):
+        # This refusal comes first, because it tells the owner how to save the node's files.
+        running_node.check_may_leave(client, invocation, again=False, as_laptop=is_laptop)
+        warning = check_joining(invocation.folder, code, request.options, is_laptop=is_laptop)
+    has_left = running_node.change_secret(client, code, invocation, again=request.again, as_laptop=is_laptop)
+    if request.capacity_bytes:
+        _store_capacity(invocation.folder, request.capacity_bytes, request.options.capacity_bytes)
+    state = "stored"
+    if may_start_service and not invocation.global_options and systemd_service.start(os.environ):
+        state = "started"
+        running_node.check_inviter_is_no_clone(client, code)
+    return _find_outcome(request, state, warning, has_left_pool=has_left)
+
+
+def _find_outcome(request: _Request, state: str, warning: str = "", *, has_left_pool: bool = False) -> Joined:
+    """Find out how much room the node has. If it runs, also wait for it to reach other members."""
+    from ralnode.node.joining import running_node
+
+    folder = request.invocation.folder
+    if request.is_laptop:
+        warning = f"A laptop keeps no copies for others. {FULL_ACCESS} {warning}".rstrip()
+    room = None if state == "stored" else ask_room(request.client)
     if room is None:
-        room = measure_room(folder, options.disk_floor_bytes, capacity_bytes)
-    addresses = tuple(map(str, found.addresses))
-    reached, fault = ((), "") if state == "stored" else running_node.await_members(client, found)
-    joined = Joined(state, str(folder), addresses, room, warning, reached, fault, has_left)
+        room = measure_room(folder, request.options.disk_floor_bytes, request.capacity_bytes)
+    addresses = tuple(map(str, request.code.addresses))
+    reached, fault = ((), "") if state == "stored" else running_node.await_members(request.client, request.code)
+    return Joined(state, str(folder), addresses, room, warning, reached, fault, has_left_pool)
+
+
+def _report_and_run(ctx: typer.Context, joined: Joined, *, run: bool | None) -> None:
+    """Show the result. Then run a stopped node in the foreground, by default only in a terminal."""
+    if run is None:
+        run = sys.stdout.isatty() and not global_options(ctx).json
+    runs = run and joined.state == "stored"
     show(ctx, joined, partial(_format, runs=runs))
     if runs:
         from ralnode.node import run_command
@@ -184,7 +227,6 @@ def _checked_capacity(text: str) -> int:
 
 def _store_capacity(folder: Path, capacity_bytes: int, configured_bytes: int | None) -> None:
     """Save a stopped node's capacity, which then applies until the configuration names another."""
-    from ralnode.cli import systemd_service
     from ralnode.identity.data_dir import DataDir
 
     with DataDir(folder) as opened:
@@ -215,7 +257,6 @@ def _describe_invocation(ctx: typer.Context, capacity: str, *, as_laptop: bool, 
 
 def _means_service(ctx: typer.Context) -> bool:
     """Tell whether the command is about the service's node. That is so unless a user has set up a personal node."""
-    from ralnode.cli import systemd_service
     from ralnode.identity.move_marker import is_occupied, read_marker
 
     if not systemd_service.is_default_node(os.environ):
