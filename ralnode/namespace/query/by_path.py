@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ralnode.namespace.model.encodings import HIDDEN
-from ralnode.namespace.model.rows import Row
+from ralnode.namespace.model.rows import NEVER, Row
 from ralnode.namespace.model.table import Table, within
 
 
@@ -11,6 +11,14 @@ def has_history(table: Table, path: str) -> bool:
     """Tell whether any live or ended row lies at or below a path."""
     where, values = within(path)
     return bool(list(table.rows(f"{where} LIMIT 1", **values)))
+
+
+def has_live_row_since(table: Table, path: str, time_ms: int) -> bool:
+    """Tell whether a live row at or below a path was written at or after a time."""
+    where, values = within(path)
+    return bool(
+        list(table.rows(f"{where} AND +r.ended = {NEVER} AND +r.born >= :time LIMIT 1", time=time_ms, **values))
+    )
 
 
 def has_row_of_size(table: Table, path: str, size_bytes: int) -> bool:

@@ -14,8 +14,9 @@ from dataclasses import dataclass, replace
 from typing import cast
 
 from ralnode.api.paths import check_path
-from ralnode.namespace.model.rows import NEVER, split
-from ralnode.namespace.model.table import Table, within
+from ralnode.namespace.model.rows import split
+from ralnode.namespace.model.table import Table
+from ralnode.namespace.query import by_path
 from ralnode.namespace.renames.heard_moves import follow_moves, mark_now
 from ralnode.namespace.renames.present_names import follow
 from ralnode.namespace.renames.records import Followers, Move, moves_in
@@ -44,7 +45,8 @@ class RenameFollower:
 
     def may_concern(self, request: Change) -> bool:
         """Tell whether `follow` may change a request."""
-        return self.followers_min is not None or getattr(request, "anchor", None) is not None
+        has_anchor = isinstance(request, Commit | Reserve | SetAttributes) and request.anchor is not None
+        return has_anchor or self.followers_min is not None
 
     def follow[T: Change](self, table: Table, request: T) -> T:
         """Return a request with the present names of the folders in its paths."""
@@ -83,10 +85,7 @@ class RenameFollower:
         """Tell whether the mounted folder may have been renamed to `top`. The records tell that also after a restart."""
         if top == self.folder:
             return True
-        names = {self.folder}
-        for move in moves_in(table).all:
-            names |= {moved_path(name, move.old, move.new) for name in names if is_within(name, move.old)}
-        return top in names
+        return self.folder in moves_in(table).names_of(top)
 
     def _moves_with_rights(self, table: Table, folder: str) -> list[Move]:
         """List the moves that a change in a folder follows without an anchor."""
@@ -102,11 +101,7 @@ class RenameFollower:
 
 def _is_used_again(table: Table, move: Move) -> bool:
     """Tell whether a move's old name has a newer live row. It may then stand for another folder, with other readers."""
-    if not table.exists(move.old):
-        return False
-    where, values = within(move.old)
-    newer = table.rows(f"{where} AND +r.ended = {NEVER} AND +r.born >= :moved LIMIT 1", moved=move.time_ms, **values)
-    return bool(list(newer))
+    return table.exists(move.old) and by_path.has_live_row_since(table, move.old, move.time_ms)
 
 
 def _inside(top: str, folder: str) -> str:
