@@ -99,13 +99,13 @@ def test_a_long_log_leads_to_its_earlier_changes_and_restores_the_time_asked_for
     assert suggested_ms(LogAnswer("docs", lines, 2 * HOUR_MS), "undelete") == 2 * HOUR_MS
 
 
-def test_the_log_leads_to_a_version_that_lasted_a_moment_and_to_the_former_name() -> None:
+def test_the_log_leads_to_a_version_that_lasted_a_moment_and_gives_the_former_name() -> None:
     console = Console(width=300, file=io.StringIO(), record=True)
     brief = VersionLine("b", HOUR_MS + 100, HOUR_MS + 700, 9 * HOUR_MS, "renamed", 1, "attic", "", "a")
     console.print(files.log(LogAnswer("b", (brief,))))
     text = console.export_text()
     assert brief.born_unix_ms <= parse_time(text.split("undelete b@")[1].split()[0], 0) < brief.ended_unix_ms
-    assert "ralnode log a" in text
+    assert "b (was a)" in text
 
 
 def test_what_go_sends_for_no_date_can_be_shown() -> None:
