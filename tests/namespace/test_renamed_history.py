@@ -347,6 +347,17 @@ def test_a_former_parent_does_not_erase_the_history_of_a_folder_that_has_left(no
     assert (kept(node), trash(node, "x")) == ({"one", "two", "gone"}, ["x/g"])
 
 
+def test_emptying_a_folder_with_a_quota_frees_the_trash_that_still_counts_for_it(node):
+    write(node, "home/stays", "other")
+    write(node, "home/x/f", "one", "two")
+    node.move("home/x", "x")
+    node.empty_trash("home")
+    assert kept(node) == {"other", "one", "two"}
+    node.set_policy("home", {"quota_bytes": 10**6})
+    node.empty_trash("home")
+    assert kept(node) == {"other", "two"}
+
+
 def test_a_move_without_history_also_erases_the_history_that_had_followed(node, renamed):
     node.move_without_history("z/y", "w")
     assert kept(node) == {"two"}

@@ -141,7 +141,7 @@ def followed_trash_bytes(table: Table, folder: str) -> int:
 
 def note_trash(table: Table, folder: str) -> None:
     """Remember the contents of the trash at and below a path, for `freed_bytes` in the same transaction."""
-    where, values = rows_to_erase(table, folder)
+    where, values = rows_to_erase(table, folder, frees_quota=True)
     table.db.execute("DELETE FROM sizes")
     table.db.execute(
         f"INSERT INTO sizes SELECT root, max(size) FROM rows r WHERE {ENDED} AND {where} GROUP BY +root", values

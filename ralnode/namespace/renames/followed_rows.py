@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any, Final
 
+from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import Row, split
 from ralnode.namespace.model.table import SUBTREE, Table, within
 from ralnode.namespace.renames.records import moves_in
@@ -37,15 +38,17 @@ def with_followed(table: Table, path: str) -> tuple[str, dict[str, str]]:
     return _STORED_OR_FOLLOWED, {**values, "earlier_names": earlier_names}
 
 
-def rows_to_erase(table: Table, path: str) -> tuple[str, dict[str, str]]:
+def rows_to_erase(table: Table, path: str, *, frees_quota: bool = False) -> tuple[str, dict[str, str]]:
     """Return what `within` does, for the rows that an erase of a path reaches.
 
     Those are the rows whose present path is at or below `path`. The history that has left with a moved folder belongs to
-    that folder. Its old name reaches it only as long as that name has no rows of its own.
+    that folder. Its old name reaches it only as long as that name has no rows of its own. With `frees_quota`, a folder
+    with a quota always reaches it, since it still counts for that quota.
     """
     where, values = with_followed(table, path)
     has_moved_folder = any(is_within(move.old, path) or is_within(path, move.old) for move in moves_in(table).all)
-    if not path or not has_moved_folder:
+    has_quota = "quota_bytes" in Policies(table).along(path).get(path, {})
+    if not path or not has_moved_folder or (frees_quota and has_quota):
         return where, values
     own = f"{where} AND {LEADS_IN}"
     has_own_rows = table.db.execute(f"SELECT 1 FROM rows r WHERE {own} LIMIT 1", values).fetchone() is not None

@@ -377,7 +377,7 @@ class WriteBatch:
 
     def empty_trash(self, folder: str = "") -> int:
         """Erase all ended rows at and below a path, held or not. Return the number of versions erased."""
-        where, values = rows_to_erase(self.table, folder)
+        where, values = rows_to_erase(self.table, folder, frees_quota=True)
         return self.endings.blank(f"{ENDED} AND {where}", values)
 
     def thin_mount_versions(self, path: str) -> None:
