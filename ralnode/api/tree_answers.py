@@ -195,6 +195,8 @@ class MovedAnswer:
     """A sentence on how many files get fewer copies at the new path, if any do."""
     notes: tuple[str, ...] = ()
     """Sentences on what the move means for users, keys, shares and links. Only the command `mv` gives them."""
+    fewer_copies: str = ""
+    """The fact of `warning`, without its advice."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -282,8 +282,7 @@ class ConfinedTree:
     async def rename(self, old: str, new: str, *, into_folder: bool = False) -> MovedAnswer:
         old, new = await self.check_move(old, new, into_folder=into_folder)
         moved = await self._tree.rename(old, new, may_shorten_keep=False)
-        fewer_copies = moved.warning.partition(". ")[0]  # the second sentence recommends a command
-        return replace(moved, warning=fewer_copies and f"{fewer_copies}. An admin can change that.")
+        return replace(moved, warning=moved.fewer_copies and f"{moved.fewer_copies}. An admin can change that.")
 
     @_redacting
     async def remove(self, path: str) -> RemovedAnswer:

@@ -71,6 +71,7 @@ from ralnode.namespace.renames.links import move_with_links
 from ralnode.namespace.renames.rights import effect_of, grantees_in
 from ralnode.namespace.write.batch import WriteBatch, check_movable
 from ralnode.util.folders import is_within, joined
+from ralnode.util.phrases import counted
 
 _FOLDER: Final = Content(Kind.FOLDER)
 
@@ -379,7 +380,7 @@ class NodeTree:
             move(batch)
             after = _copies_at(batch, new, tails)
             fewer = [(counts[old + tail], before[tail], after[tail]) for tail in tails if after[tail] < before[tail]]
-            return MovedAnswer(old, new, _fewer_copies(new, [each for each in fewer if each[0]]))
+            return _moved_answer(old, new, [each for each in fewer if each[0]])
 
         async with self._writes.awaiting_copies(new, moved_from=old):
             return await self._namespace.change(work)
@@ -428,17 +429,16 @@ def _copies_at(batch: WriteBatch, path: str, tails: set[str]) -> dict[str, int]:
     return {tail: policies.at(own + tail, inherited).copies for tail in tails}
 
 
-def _fewer_copies(path: str, fewer: Sequence[tuple[int, int, int]]) -> str:
-    """Return the warning for files that get fewer replicas after a move to `path`. Each tuple is (file count, replicas
-    before, replicas after).
+def _moved_answer(old: str, new: str, fewer: Sequence[tuple[int, int, int]]) -> MovedAnswer:
+    """Describe a move, in which some files may get fewer replicas. Each tuple is (file count, replicas before, replicas
+    after).
     """
     if not fewer:
-        return ""
+        return MovedAnswer(old, new)
     count, had, has = sum(each[0] for each in fewer), max(each[1] for each in fewer), min(each[2] for each in fewer)
-    return (
-        f"{count:,} {'file now gets' if count == 1 else 'files now get'} {has} {'copy' if has == 1 else 'copies'} "
-        f"instead of {had}. To keep {had}: ralnode set --copies {had} {path_argument(path)}"
-    )
+    loss = f"{counted(count, 'file now gets', 'files now get')} {counted(has, 'copy', 'copies')} instead of {had}"
+    warning = f"{loss}. To keep {had}: ralnode set --copies {had} {path_argument(new)}"
+    return MovedAnswer(old, new, warning, fewer_copies=loss)
 
 
 def _make_free(batch: WriteBatch, path: str, only_if: Condition, *, is_folder: bool, replaces: bool) -> None:
