@@ -25,10 +25,12 @@ from ralnode_command_mount.messages import (
     Commit,
     FindHoles,
     Hello,
+    Locate,
     Read,
     Reclaim,
     Report,
     Reserve,
+    SetAttributes,
 )
 
 _COUNTS: Final = (
@@ -55,7 +57,7 @@ def check_values(request: Any) -> None:
     is_valid &= _is_text(request.folder if isinstance(request, Hello) else getattr(request, "start", ""))
     if hasattr(request, "attributes"):
         is_valid &= _are_attributes(request.attributes)
-    if getattr(request, "anchor", None) is not None:
+    if isinstance(request, Commit | Locate | Reserve | SetAttributes) and request.anchor is not None:
         is_valid &= _is_anchor(request.anchor)
     is_valid &= all(map(_is_leaf, getattr(request, "superseded", ())))
     if isinstance(request, FindHoles):
