@@ -22,7 +22,7 @@ def error_table(error: Exception) -> dict[str, Any]:
     public = next((each for each in type(error).__mro__ if each.__module__ == errors.__name__), type(error))
     message = str(error) or type(error).__name__
     if isinstance(error, errors.NotFoundError) and error.present_path:  # only admins and peers get this form
-        message += f". It is now {error.present_path!r}"
+        message += f". It went to {error.present_path!r}"
     return {"error": message, "exit_code": code, "class": public.__name__}
 
 

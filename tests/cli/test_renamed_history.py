@@ -62,11 +62,11 @@ def test_an_old_name_leads_to_the_present_one(node):
     cli.ok("mv", "rome/map", "rome/streets")
     cli.ok("rm", "rome/ticket")
     for command in ("ls", "du", "show", "rm"):
-        assert "'trip'. It is now 'rome'" in cli(command, "trip").err
-    assert "It is now 'rome/streets'" in cli("cat", "trip/map").err
+        assert "'trip'. It went to 'rome'" in cli(command, "trip").err
+    assert "It went to 'rome/streets'" in cli("cat", "trip/map").err
     assert "does not undo a move" in cli.ok("log", "trip/map").out
     assert "does not undo a move" not in cli.ok("log", "rome/streets").out
-    assert "It is now" not in cli("cat", "trip/ticket").err
+    assert "It went to" not in cli("cat", "trip/ticket").err
 
 
 def test_undelete_names_the_present_folder_and_ignores_moves_before_its_time(node):
@@ -79,7 +79,7 @@ def test_undelete_names_the_present_folder_and_ignores_moves_before_its_time(nod
     cli.ok("snapshot", "add", "summer", "june")
     cli.ok("mv", "summer/pond", "summer/sea")
     refusal = cli("undelete", "summer/pond").err
-    assert "'summer/pond' was renamed, not deleted. It is now 'summer/sea'." in refusal
+    assert "'summer/pond' was renamed, not deleted. It went to 'summer/sea'." in refusal
     assert "@TIME. An earlier state" in refusal
     cli.ok("mv", "summer", "winter")
-    assert "It is now 'winter/sea'" in cli("ls", "summer/pond").err
+    assert "It went to 'winter/sea'" in cli("ls", "summer/pond").err

@@ -71,7 +71,7 @@ class Files(Views):
         except NotFoundError as error:
             if is_refresh or not error.present_path:
                 raise
-            request.state.who.flash(f"{query.path} is now {error.present_path}.")
+            request.state.who.flash(f"{query.path} was renamed or moved to {error.present_path}.")
             return go_to(address("files", error.present_path))
         if not found.is_folder:
             return await self._file(request, query)

@@ -267,7 +267,7 @@ class History:
 def _describe_move(table: Table, path: str) -> str:
     """Return a sentence, after a space, on where a missing path or its deleted file is now, or "" if that is unknown."""
     if present := present_path_of(table, path):
-        return f" It is now {present!r}."
+        return f" It went to {present!r}."
     lives = lives_at(table, path)
     in_trash = moves_in(table).carry(path, lives[-1].ended) if lives else path
     return f" Its deleted files are now under {in_trash!r}." if in_trash != path else ""

@@ -203,7 +203,7 @@ def test_photos_that_a_faulty_loop_gives_one_name_can_all_be_restored(mount, nam
         (mount / name / photo).rename(mount / name / "day.jpg")
     assert {each["root"] for each in lasting(mount.node, f"{name}/day.jpg")} == roots
     assert len(roots) == len(photos)
-    with pytest.raises(RefusedError, match=f"was renamed, not deleted. Its versions: ralnode log {name}/IMG_05.jpg"):
+    with pytest.raises(RefusedError, match=f"not deleted. It went to .*day.jpg.*: ralnode log {name}/IMG_05.jpg"):
         mount.node.ask("undelete", path=f"{name}/IMG_05.jpg")
 
 
