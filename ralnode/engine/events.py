@@ -259,6 +259,9 @@ class BlocksPushed:
 class RoomAwaited:
     """A write waits until this node has handed replicas to its peers. The event is repeated while it waits."""
 
+    stalled_seconds: float = 0.0
+    """The time for which a write of this node has waited while no blocks moved."""
+
 
 @dataclass(frozen=True, slots=True)
 class WritePushed:

@@ -122,6 +122,8 @@ class Cluster:
             return
         self._observe_presence(member.id, now)
         self._adopt_drops()
+        if member.id.startswith(state.me.dropped_for_room):  # an old record must not end the node's next grace period
+            state.record_schedule.record_soon(now, 0.0)
         state.cached_machines = None
         if not member.liveness.is_live:
             state.failed_syncs.clear(member.id)
@@ -157,7 +159,7 @@ class Cluster:
         state = self._state
         for info in map(state.node_records.node_info, state.membership.live_others()):
             if info is not None and info.dropped:
-                state.eligibility.adopt_drops(info.dropped)
+                state.eligibility.adopt_drops(info.dropped, info.dropped_for_room)
 
     def _review_reachability(self, now: Instant) -> None:
         """Publish which peers this node cannot reach, and plan again if that changes which nodes are cut off."""

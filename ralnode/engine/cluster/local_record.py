@@ -82,7 +82,8 @@ class LocalRecord:
             ),
             activity=self._activity(),
             unreachable=self.unreachable(),
-            dropped=self._dropped(),
+            dropped=self._id_prefixes(state.eligibility.dropped()),
+            dropped_for_room=self._id_prefixes(state.eligibility.dropped_for_room()),
             disk_total_bytes=state.usage.disk_total_bytes,
             disk_free_bytes=published_free_bytes(state.me, state.usage),
         )
@@ -111,9 +112,8 @@ class LocalRecord:
     def unreachable(self) -> tuple[NodeId, ...]:
         return tuple(sorted(self._state.failed_syncs.lasting())[:UNREACHABLE_MAX])
 
-    def _dropped(self) -> tuple[bytes, ...]:
-        state = self._state
-        members = [node for node in state.eligibility.dropped() if state.node(node) is not None]
+    def _id_prefixes(self, dropped: list[NodeId]) -> tuple[bytes, ...]:
+        members = [node for node in dropped if self._state.node(node) is not None]
         return tuple(node[:DROPPED_ID_BYTES] for node in members[:DROPPED_MAX])
 
     def problems(self) -> Iterator[Problem]:

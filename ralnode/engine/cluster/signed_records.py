@@ -165,6 +165,8 @@ def _pack(record: Record) -> list[Any]:
     if info.is_encrypted:
         flags = [info.is_run_by_hand, True]
     dropped = [list(info.dropped)] if info.dropped else []
+    if info.dropped_for_room:
+        dropped = [list(info.dropped), list(info.dropped_for_room)]
     return [
         info.name,
         info.capacity_bytes,
@@ -209,7 +211,7 @@ def _upgraded(items: list[Any]) -> list[Any]:
     # The defaults stand for the fields from the features to the planner's report, in the order of `_pack`.
     items = fields.padded(items, "a node record", 22, [[[], []], [], ["", ""], [], None, list(NO_CHOICE), None])
     items[17] = fields.padded(items[17], "the machine", 4, [False, False])
-    items[18] = fields.padded(items[18], "the room", 4, [0, []])
+    items[18] = fields.padded(items[18], "the room", 4, [0, [], []])
     return items
 
 
@@ -218,9 +220,8 @@ def _read_node(author: NodeId, clock: int, items: list[Any]) -> Record:
     draining, away, gateway, machine, blocks, report, forgotten, sharing = items[14:22]
     features, problems, host_ids, unreachable, laptop, planner_choice, planner_report = items[22:]
     total, free, started, copied, is_run_by_hand, is_encrypted = machine
-    room, copies, cache, replaces, uploads, dropped = blocks
+    room, copies, cache, replaces, uploads, dropped, dropped_for_room = blocks
     host, boot_id = fields.array(host_ids, "the host", 2)[:2]
-    dropped = fields.array(dropped, "the dropped nodes", 0, DROPPED_MAX)
     unreachable = fields.array(unreachable, "the unreachable nodes", 0, UNREACHABLE_MAX)
     info = NodeInfo(
         id=fields.binary(author, "the author", NODE_ID_BYTES, NODE_ID_BYTES),
@@ -254,7 +255,8 @@ def _read_node(author: NodeId, clock: int, items: list[Any]) -> Record:
         laptop=None if laptop is None else _read_laptop(laptop),
         is_run_by_hand=is_run_by_hand is True,
         is_encrypted=is_encrypted is True,
-        dropped=tuple(fields.binary(each, "a dropped node", DROPPED_ID_BYTES, DROPPED_ID_BYTES) for each in dropped),
+        dropped=_read_dropped(dropped),
+        dropped_for_room=_read_dropped(dropped_for_room),
     )
     return Record(
         info,
@@ -282,6 +284,11 @@ def _read_laptop(value: Any) -> LaptopReport:
 def _read_features(value: Any) -> frozenset[str]:
     names = fields.array(value, "the features", 0, FEATURES_MAX)
     return frozenset(fields.text(name, "a feature", FEATURE_BYTES_MAX) for name in names)
+
+
+def _read_dropped(value: Any) -> tuple[bytes, ...]:
+    prefixes = fields.array(value, "the dropped nodes", 0, DROPPED_MAX)
+    return tuple(fields.binary(each, "a dropped node", DROPPED_ID_BYTES, DROPPED_ID_BYTES) for each in prefixes)
 
 
 def _read_forgotten(value: Any) -> tuple[NodeId, int]:

@@ -4,6 +4,9 @@ Gossip reports a death within seconds, but a dead node keeps its share for a gra
 data. The period is `grace_seconds`, or `grace_last_copy_seconds` when some block may have only one replica left. An
 announced absence extends it. A node that drains or leaves is dropped at once, and a laptop never takes part.
 
+A full node cannot release the blocks that are planned for an absent one. If a write waits for their room, the full node
+ends the grace period, and its record has the peers do the same.
+
 A node that replaces another is planned under the other's id, and so takes over exactly its share. Two nodes can then
 claim one id: the replaced node may return, or a second node may replace it too. One of them is planned under another id.
 """
@@ -30,6 +33,8 @@ class _Absence:
     """Whether the node has been dropped from plans. It stays out until it returns, even though the longer grace period
     applies again when its replicas have been made elsewhere.
     """
+    is_ended_for_room: bool = False
+    """Whether this node has ended the grace period for a write of its own."""
 
 
 class Eligibility:
@@ -55,13 +60,28 @@ class Eligibility:
         """Return the absent nodes whose share has moved to others, sorted by id."""
         return sorted(node for node, absence in self._absent.items() if absence.is_over)
 
-    def adopt_drops(self, id_prefixes: tuple[bytes, ...]) -> None:
+    def dropped_for_room(self) -> list[NodeId]:
+        """Return the absent nodes that `drop_for_room` has dropped, sorted by id."""
+        return sorted(node for node, absence in self._absent.items() if absence.is_ended_for_room)
+
+    def drop_for_room(self, node: NodeId) -> bool:
+        """End the grace period of an absent node for a waiting write. Return False if that changes nothing."""
+        absence = self._absent.get(node)
+        if absence is None or absence.is_ended_for_room:
+            return False
+        absence.is_over = True
+        absence.is_ended_for_room = True
+        return True
+
+    def adopt_drops(self, id_prefixes: tuple[bytes, ...], for_room: tuple[bytes, ...] = ()) -> None:
         """Drop the nodes that a live peer has dropped, unless this node has seen them since its start.
 
         A node that joins or returns cannot know for how long they have been absent, and would wait for them anew.
+        The nodes that the peer has dropped `for_room` are dropped even if this node has seen them.
         """
         for node, absence in self._absent.items():
-            if node not in self._seen and node.startswith(id_prefixes):
+            is_unseen = node not in self._seen
+            if node.startswith(for_room) or (is_unseen and node.startswith(id_prefixes)):
                 absence.is_over = True
 
     def waited(self, now: Instant) -> Mapping[NodeId, int]:

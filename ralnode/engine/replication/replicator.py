@@ -7,7 +7,7 @@ calls `schedule` at the end of each turn.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Sequence, Set
 from typing import Final
 
 from ralnode.api import Instant, NodeId, Peer, PeerError
@@ -28,6 +28,10 @@ from ralnode.util.phrases import listed
 
 _RECENT_AUTHOR_MS: Final = 600_000
 """Nodes that added a file within this time are asked for blocks first, since others may not have the blocks yet."""
+_STALLED_WRITE_SECONDS: Final = 3.0
+"""The time for which a write must stall before it ends a grace period. Blocks that are planned for online peers begin to
+move sooner, and an SMB client waits for only 20 seconds.
+"""
 
 
 class Replicator:
@@ -206,15 +210,46 @@ class Replicator:
         self._state.releaser.stored(now.seconds)
         self._state.changes |= Change.FIGURES
 
-    def room_awaited(self, _event: ev.RoomAwaited, now: Instant) -> None:
+    def room_awaited(self, event: ev.RoomAwaited, now: Instant) -> None:
         """Skip the pauses that gather plans and releases. A node that has met all storing members need not settle."""
         state = self._state
         members = [info.id for info in state.nodes() if info.takes_copies and state.is_member(info)]
         if set(members) <= set(state.planning.holders):
             self._may_release_early = True
+        if event.stalled_seconds >= _STALLED_WRITE_SECONDS:
+            self._plan_without_offline_nodes(now)
         state.planning.hurry(now)
         state.releaser.hurry(now.seconds)
         self.is_due = True
+
+    def _plan_without_offline_nodes(self, now: Instant) -> None:
+        """End the grace period of the planned nodes that are offline, if the others can take this node's blocks."""
+        state = self._state
+        offline = set(state.planning.holders) - {state.me.id, *state.membership.live_others()}
+        if not offline or not self._can_hand_over_without(offline):
+            return
+        for node in sorted(offline):
+            if state.eligibility.drop_for_room(node):
+                state.log.add(
+                    now, "info", f"a write waits for room, so the copies of {state.name(node)} are replaced now"
+                )
+                state.changes |= Change.PLAN_INPUTS
+                state.record_schedule.record_soon(now, 0.0)
+
+    def _can_hand_over_without(self, offline: Set[NodeId]) -> bool:
+        """Tell whether the rest of the plan's nodes have room for all copies, and are enough to confirm a release."""
+        state = self._state
+        plan = state.planning.active_plan
+        content = bytes_by_copies(state.table.demand)
+        if plan is None or not content:
+            return False
+        planned = zip(plan.holders, plan.view.nodes, strict=True)
+        offers = {node: each.room_bytes for node, each in planned if node not in offline}
+        machines = state.machines()
+        confirming_count = machines.count(offers.keys() - {state.me.id})
+        if confirming_count < min(state.releaser.least_copies, *content):
+            return False
+        return not RoomBalance(machines.rooms(offers), content).shortage()
 
     def blocks_gone(self, event: ev.BlocksGone, now: Instant) -> None:
         """Mark these blocks as absent, and list again the contents that have lost an interior node."""

@@ -203,7 +203,7 @@ class RoomQueue:
                 await self.spiller.publish_all(
                     is_urgent=not self.engine.table.figures().has_surplus or turn_seconds > ROOM_SECONDS
                 )
-                self.emit(RoomAwaited())
+                self.emit(RoomAwaited(stalled_seconds))
             elif not may_grow:
                 is_room_coming = await self.evictor.free_for(request, needed_bytes, self._note_eviction)
                 if not is_room_coming:

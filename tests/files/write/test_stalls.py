@@ -66,6 +66,32 @@ async def give_a_share(writer, holder, observer, folder):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("is_laptop", [False, True], ids=["storing machine", "laptop"])
+async def test_a_full_machine_passes_a_write_on_to_the_online_machines_within_the_grace_period(
+    tmp_path, monkeypatch, is_laptop
+):
+    monkeypatch.setattr("ralnode.engine.engine._SETTLING_SECONDS", 0.5)
+    home = Home(tmp_path)
+    async with (
+        home.node("attic", "300 MB", **PATIENT) as attic,
+        home.node("garage", "300 MB", **PATIENT) as garage,
+        home.node("small", "20 MB", **PATIENT) as small,
+    ):
+        async with home.node("cellar", "300 MB", **PATIENT) as cellar:
+            await until(lambda: know_each_other(attic, garage, small, cellar) and len(small.engine.nodes()) == 4)
+            if is_laptop:
+                await small.admin.set_laptop(True, one_copy=False)
+            await add(attic, tmp_path / "letter", 1000, copies=3 if is_laptop else 4)
+            await until(
+                lambda: all(node.engine.node(cellar.engine.me.id).copy_bytes for node in (attic, garage, small))
+            )
+        await until(lambda: len(small.engine.live()) == 3)
+        await add(small, tmp_path / "film", 45 * MIB)
+        assert (await small.tree.stat("film")).size_bytes == 45 * MIB
+        await until(lambda: attic.engine.active_plan.digest == small.engine.active_plan.digest)
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("is_laptop", "grace"),
     [(True, QUICK), (True, PATIENT), (False, QUICK)],
