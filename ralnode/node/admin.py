@@ -192,6 +192,7 @@ class Admin:
 
     async def _end_soon(self, end: Callable[[], None], away_seconds: float | None) -> None:
         """Announce the absence and schedule `end`. A stop that is requested meanwhile replaces a restart."""
+        self._node.catch_up.announce_stop()
         self._planned_end, delay = end, limits.STOP_DELAY_SECONDS
         if away_seconds is not None:
             await self._node.inbox.put(NodeChanged(away_until_ms=clock().unix_ms + int(away_seconds * 1000)))

@@ -65,8 +65,9 @@ def command(
 
 
 def _wait_until_silent(client: NodeClient) -> None:
-    """Wait until another machine's node no longer answers. Until then, the next command would count its copies.
+    """Wait until another machine's node no longer answers.
 
+    The last release does not say that it is stopping, so the next command would count its copies until then.
     A node that still answers at the deadline may have been started again, so that is no error.
     """
     deadline = time.monotonic() + GONE_SECONDS_MAX

@@ -2,7 +2,7 @@
 `survey_copies`, and copy_warnings.py puts the result into words.
 
 The survey asks the online nodes about every block, with the have request that all releases answer. Neither the plan nor
-the status counts, and neither does a copy on a node that is offline or does not answer.
+the status counts, and neither does a copy on a node that is offline, is about to stop or does not answer.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ import numpy as np
 
 from ralnode.api import Keys, NodeId, RalnodeError, Root
 from ralnode.api.limits import KEYS_MAX
+from ralnode.catch_up.summary import request_summary
 from ralnode.control.access import ControlAccess
 from ralnode.core.clock import clock
 from ralnode.engine.blockmap.block_rows import ABSENT, COPY
@@ -190,6 +191,7 @@ class _Survey:
         engine, table = self._engine, self._engine.table
         # A question about a made-up block drops the peers that do not answer, even if the pool has no blocks.
         found = [await self._classify(np.zeros(1, np.uint64))]
+        await self._drop_stopping_peers()
         for keys, _ in table.keys_where(lambda rows: np.ones(len(rows), bool)):
             for start in range(0, len(keys), KEYS_MAX):
                 part = await self._classify(keys[start : start + KEYS_MAX])
@@ -219,6 +221,15 @@ class _Survey:
         if count := (await self._list(unchecked_roots)).count:
             outlook.doubt = f"{engine.me.name} does not know the blocks of {counted(count, 'file')} yet"
         return outlook
+
+    async def _drop_stopping_peers(self) -> None:
+        """Stop counting on the peers that were told to stop. They go on answering for some seconds."""
+        peers = tuple(self._asked - self._leaving)
+        requests = (request_summary(self._node.transport, self._engine.peer(peer)) for peer in peers)
+        summaries = await asyncio.gather(*requests)
+        for peer, summary in zip(peers, summaries, strict=True):
+            if summary is not None and summary.is_stopping:
+                self._asked.discard(peer)
 
     async def _classify(self, keys: Keys) -> tuple[Keys, Keys, Keys]:
         """Return those of the leaving nodes' blocks that no other node could send, those that would have no replica,
