@@ -46,6 +46,10 @@ class PastState:
     """The paths below this one whose history is too short for the time; 0 if this path's own history is too short."""
     beyond_keep_paths: tuple[str, ...] = ()
     """The first of these paths."""
+    unheard_since: str = ""
+    """The time of this machine's last contact, as the status words it, if it may lack other machines' changes from
+    between then and the time that was asked about. Only commands and the page set this, and `is_whole` ignores it.
+    """
 
     @property
     def is_whole(self) -> bool:

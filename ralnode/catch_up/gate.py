@@ -6,10 +6,12 @@ import asyncio
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from datetime import datetime
 from typing import Final
 
 from ralnode.api import NodeId, RalnodeError, UnavailableError
+from ralnode.api.past import PastState
 from ralnode.api.problems import LIST_WITHHELD, NAMES_BEHIND, NAMES_IN_DOUBT, Problem
 from ralnode.catch_up import states
 from ralnode.catch_up.attempt import RETRY_SECONDS, Attempt, NodeParts
@@ -168,11 +170,20 @@ class CatchUp:
         elif unheard := self.contact.unheard_peers():
             absent = unheard - self._online
             names = tuple(sorted(info.name for info in self._engine.nodes() if info.id in absent))
-            since = f"{datetime.fromtimestamp(self.contact.unix_ms / 1000).astimezone():%Y-%m-%d %H:%M %Z}"
+            since = self._format_last_contact()
             text = f"those made on {', '.join(names) or 'other machines'} since {since}"
             yield Problem(NAMES_IN_DOUBT, text=text, machines=names, since=since)
             if self.withholds_list():
                 yield Problem(LIST_WITHHELD)
+
+    def mark_unheard(self, past: PastState) -> PastState:
+        """Return the state with `unheard_since`, if its time is after the last contact with peers that are unheard."""
+        if not self.contact.unheard_peers() or past.time_unix_ms <= self.contact.unix_ms:
+            return past
+        return replace(past, unheard_since=self._format_last_contact())
+
+    def _format_last_contact(self) -> str:
+        return f"{datetime.fromtimestamp(self.contact.unix_ms / 1000).astimezone():%Y-%m-%d %H:%M %Z}"
 
     # --- falling behind -----------------------------------------------------------------------------------------------
 

@@ -18,7 +18,14 @@ NOT_KEPT: Final = "not kept"
 
 def describe_past(past: PastState | None) -> list[str]:
     """Say what a moment lacks, and which whole ones are nearest. The present and a whole moment need no sentence."""
-    return [*_describe_lack(past), *name_nearest(past)] if past else []
+    return [*_describe_lack(past), *name_nearest(past), *describe_unheard(past)] if past else []
+
+
+def describe_unheard(past: PastState | None) -> list[str]:
+    """Warn if the moment may lack the changes of other machines. There is no sentence otherwise."""
+    if past is None or not past.unheard_since:
+        return []
+    return [f"This machine may lack changes made since {past.unheard_since}, so later states may not be whole"]
 
 
 def _describe_lack(past: PastState) -> list[str]:

@@ -29,7 +29,7 @@ from ralnode_ui_web.filelist import Query, neighbours_of, state
 from ralnode_ui_web.fragments import View
 from ralnode_ui_web.listings import locate_past, read_listing, read_page, read_query
 from ralnode_ui_web.media import TEXT, type_of
-from ralnode_ui_web.past_views import show_moments
+from ralnode_ui_web.past_views import past_warnings, show_moments
 from ralnode_ui_web.replies import Replies, Views, error_reply_of, go_to, node_of
 from ralnode_ui_web.selection_views import SelectionViews
 from ralnode_ui_web.status_views import StatusViews
@@ -63,7 +63,7 @@ class Files(Views):
             request.state.who = replace(request.state.who, session=None)
         query = await read_query(request, request.query_params)
         if "moments" in request.query_params:
-            return await show_moments(request, self._replies, query)
+            return await show_moments(request, self._node, self._replies, query)
         if query.at:
             return await self._past(request, query)
         found = await node_of(request).tree.browse(query.path, limit=1)
@@ -99,6 +99,7 @@ class Files(Views):
         return self._tab(
             request, "past.html", query, listed=await read_page(request, query, self._files_shown),
             moment=f"{clock(query.time_ms)} {zone_name(query.time_ms)}", past=first.past,
+            doubts=past_warnings(self._node, query.path, query.time_ms),
             later_count=await node_of(request).tree.count_later(query.path, query.time_ms) if query.path else 0,
         )  # fmt: skip
 

@@ -10,9 +10,11 @@ from typing import Final
 from starlette.requests import Request
 from starlette.responses import Response
 
-from ralnode.api import Reading, RefusedError
+from ralnode.api import NodeApi, Reading, RefusedError
 from ralnode.api.past import MixedRestoreError, PastState, past_of
-from ralnode.text.past_text import describe_past
+from ralnode.internal.entrances.catching_up import mark_unheard
+from ralnode.text.past_text import describe_past, describe_unheard
+from ralnode.util.wall_clock import wall_ms
 from ralnode_ui_web.filelist import Query
 from ralnode_ui_web.replies import Replies, node_of, safe_path, status_of
 from ralnode_ui_web.text_format import address, day, sentence, zone_name
@@ -41,14 +43,20 @@ def check_download(request: Request, past: PastState) -> None:
         raise PartialDownloadError(past)
 
 
-async def show_moments(request: Request, replies: Replies, query: Query) -> Response:
+def past_warnings(node: NodeApi, path: str, time_ms: int) -> list[str]:
+    """Return the sentence that a past time may lack the changes of other machines, if it may."""
+    past = mark_unheard(node, PastState(path, time_ms))
+    return describe_unheard(past)
+
+
+async def show_moments(request: Request, node: NodeApi, replies: Replies, query: Query) -> Response:
     """Show the whole moments of a folder by day, the latest first."""
     moments = await node_of(request).tree.moments(query.path)
     whole_times = [each.time_unix_ms for each in reversed(moments) if each.is_whole]
     days = [(name, list(times)) for name, times in groupby(whole_times, day)]
     return replies.page(
         request, "moments.html", tab="files", path=query.path, query=query, days=days, zone=zone_name(),
-        partial_count=len(moments) - len(whole_times),
+        partial_count=len(moments) - len(whole_times), doubts=past_warnings(node, query.path, wall_ms()),
     )  # fmt: skip
 
 

@@ -16,14 +16,14 @@ from ralnode.api.tree_answers import ListingLine
 from ralnode.cli.console import console
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.download_writer import Tally, check_target, unpack
-from ralnode.cli.output import show, show_json
+from ralnode.cli.output import show, show_json, show_notes
 from ralnode.cli.path_arguments import file_path
 from ralnode.cli.progress import Meter
 from ralnode.cli.text import clean, count, files
 from ralnode.protocol.frames import Unreadable
 from ralnode.protocol.jsonable import from_jsonable
 from ralnode.protocol.listings import PastNote
-from ralnode.text.past_text import describe_past
+from ralnode.text.past_text import describe_past, describe_unheard
 from ralnode.util.filenames import unescape_name
 from ralnode.util.quantities import format_size
 
@@ -89,6 +89,7 @@ def command(
     )
     if unreadable:
         _report_incomplete(ctx, got)
+    show_notes(describe_unheard(past))
     show(ctx, got, _format)
 
 

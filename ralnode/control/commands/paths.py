@@ -94,7 +94,8 @@ async def find(tree: NodeTree, params: parameters.FindParams) -> tree_answers.Fo
 async def walk(node: ControlAccess, params: parameters.WalkParams) -> FoundPage:
     if in_snapshot := await find_in_snapshot(node.namespace, params.path):
         return await in_snapshot.find(params, params.start)
-    return await node.tree.find(params.path, params, params.start)
+    page = await node.tree.find(params.path, params, params.start)
+    return replace(page, past=node.catch_up.mark_unheard(page.past)) if page.past else page
 
 
 @command("usage", from_page=True, needs_names=True)

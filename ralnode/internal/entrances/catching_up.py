@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Final, Protocol
 
+from ralnode.api.past import PastState
 from ralnode.api.roles import NodeApi
 from ralnode.util.optional import offers
 
@@ -28,6 +29,8 @@ class CatchUpGate(Protocol):
 
     def withholds_list(self) -> bool: ...
 
+    def mark_unheard(self, past: PastState) -> PastState: ...
+
 
 class CatchesUp(Protocol):
     """An optional extension of `NodeApi` that only a real node has."""
@@ -46,6 +49,11 @@ def listing_refusal(node: NodeApi) -> str:
     if offers(node, CatchesUp) and node.catch_up.withholds_list():
         return _WITHHELD
     return ""
+
+
+def mark_unheard(node: NodeApi, past: PastState) -> PastState:
+    """Return the state with `unheard_since`, if its time may lack the changes of other machines."""
+    return node.catch_up.mark_unheard(past) if offers(node, CatchesUp) else past
 
 
 async def wait_until_caught_up(node: NodeApi) -> None:

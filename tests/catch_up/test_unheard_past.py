@@ -1,0 +1,63 @@
+"""A machine that may lack changes does not pass off its last state as a later moment."""
+
+import asyncio
+import logging
+import tempfile
+import time
+from pathlib import Path
+
+import pytest
+from page.nodes import page_of
+from waits import until
+
+from ralnode.catch_up import states
+from ralnode.cli.main import main
+from ralnode.control.app import control_app
+from ralnode.control.server import serve_control
+from ralnode.util.wall_clock import format_instant
+
+pytestmark = pytest.mark.slow
+
+
+def now():
+    return format_instant(time.time_ns() // 1_000_000)
+
+
+async def warnings_about(node, moment, capsys):
+    """Return for each way of reading a moment whether it says that changes may be missing."""
+    page = await page_of(node)
+    texts = [(await page.get(f"/files/notes?at={moment}")).text.partition('<div class="bar">')[2]]
+    with tempfile.TemporaryDirectory(prefix="ral-", dir="/tmp") as folder:
+        socket = Path(folder, "socket")
+        commands = [
+            ["ls", f"notes@{moment}"],
+            ["ls", f"notes/one@{moment}"],
+            ["ls", "-R", f"notes@{moment}"],
+            ["get", f"notes@{moment}", "-o", f"{folder}/notes"],
+            ["get", f"notes/one@{moment}", "-o", f"{folder}/one"],
+        ]
+        async with serve_control(control_app(node, logging.getLogger("test"), lambda _: None), socket):
+            for command in commands:
+                capsys.readouterr()
+                assert await asyncio.to_thread(main, ["--socket", str(socket), *command]) == 0
+                texts.append("".join(capsys.readouterr()))
+    return ["may lack changes made since" in text for text in texts]
+
+
+async def test_only_a_moment_after_the_last_contact_is_doubted(pool, monkeypatch, capsys):
+    a, b = await pool.start_together("a", "b")
+    await pool.write(b, "one")
+    await until(lambda: "notes" in a.engine.content_set.entries)
+    earlier = now()
+    await pool.stop("b")
+    await until(lambda: not a.engine.live_others())
+    assert not any(await warnings_about(a, now(), capsys))
+
+    await pool.write(a, "two")
+    await pool.stop("a")
+    monkeypatch.setattr(states, "SEARCH_SECONDS", 0.1)
+    b = await pool.start("b")
+    await until(lambda: not b.catch_up.is_behind())
+    assert await warnings_about(b, now(), capsys) == [True] * 6
+    assert not any(await warnings_about(b, earlier, capsys))
+    assert "may lack changes made since" in (await (await page_of(b)).get("/files/notes?moments")).text
