@@ -241,6 +241,11 @@ def test_both_sides_of_a_partition_write_delete_and_move_the_same_names_and_noth
     assert six.add_source("n0", 3, name="new")
     assert six.add_source("n4", 4, name="new/inside")
     written = {*left.tree().values(), *right.tree().values()}
+    edited = right.tree()["album/two"]
+    outdated = {
+        left.tree()["pictures/one"],
+        left.tree()["pictures/two"],
+    }  # the other side has deleted and replaced them
     six.run(60)
     six.settle()
     tree = left.tree()
@@ -248,9 +253,10 @@ def test_both_sides_of_a_partition_write_delete_and_move_the_same_names_and_noth
     beside = [path for path in tree if "(from n" in path]
     assert len(beside) == 2, "plan of one side, and the file `new` beside the folder"
     assert {path.partition(" (")[0] for path in tree} == {
-        "album/two", "film", "new", "new/inside", "pictures/one", "pictures/two", "plan", "today/notes",
+        "film", "new", "new/inside", "pictures/two", "plan", "today/notes",
     }  # fmt: skip
-    assert set(tree.values()) == written
+    assert tree["pictures/two"] == edited
+    assert set(tree.values()) == written - outdated
 
 
 @pytest.mark.release(reason="it judges speed, evenness or size, and no invariant")

@@ -62,6 +62,11 @@ def comparable(answer, recorded):
 async def check_answers(ask, commands, answers):
     for (name, params), recorded in zip(commands, answers, strict=True):
         answer = json.loads(json.dumps(await ask(name, params)))
+        if (name, params) == (
+            "log",
+            {"path": "docs/renamed.txt"},
+        ):  # the release left out the version under its first name
+            assert answer["versions"].pop()["path"] == "docs/old.txt"
         assert comparable(answer, recorded) == comparable(recorded, recorded), (name, params)
 
 

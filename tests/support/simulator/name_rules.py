@@ -1,6 +1,6 @@
 """Checks the simulator's invariant S6 on the namespaces of all nodes together, for safety.py.
 
-A dot always identifies the same version, only users create live rows, no row vanishes before its expiry, and no ended
+A dot always identifies the same version, only users create live rows or have them follow a moved folder, no row vanishes before its expiry, and no ended
 row becomes live again. The checker also knows which contents some version still refers to.
 """
 
@@ -10,7 +10,9 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from ralnode.api import NodeId, Root
-from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row
+from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, decode_facts
+
+_RECORD = ".ralnode renames/move"
 
 
 class Written(NamedTuple):
@@ -27,6 +29,8 @@ class NameRules:
     def __init__(self) -> None:
         self._written: dict[Dot, Written] = {}
         self._by_users: set[Written] = set()
+        self._destinations: set[str] = set()
+        """The paths to which folders have been moved."""
         self._until: dict[Dot, int] = {}
         """The earliest expiry that any node has given each row."""
         self._expired = 0
@@ -54,6 +58,7 @@ class NameRules:
         before = self._tables.get(disk, {})
         self._tables[disk] = dict(table)
         self._expired = max(self._expired, expired)
+        self._destinations.update(decode_facts(row.facts).meta["to"] for row in table.values() if row.path == _RECORD)
         for row in table.values():
             self._until[row.id] = min(row.until, self._until.get(row.id, NEVER))
             problem = self._row_is_right(row, before.get(row.id), erased, by_user=by_user)
@@ -69,13 +74,23 @@ class NameRules:
                 return f"had {row.path!r} until now, and it is not even in the trash"
         return ""
 
+    def _has_followed(self, written: Written) -> bool:
+        """Tell whether a row is a user's file in a folder that has been moved, or the own row of a folder there or above."""
+        for folder in self._destinations:
+            is_inside = f"{written.path}/".startswith(f"{folder}/")
+            if written.kind is Kind.FOLDER and (is_inside or folder.startswith(f"{written.path}/")):
+                return True
+            if is_inside and any(each[1:] == written[1:] for each in self._by_users):
+                return True
+        return False
+
     def _row_is_right(self, row: Row, before: Row | None, erased: set[Root], *, by_user: bool) -> str:
         written = Written(row.path, row.content.kind, row.content.root)
         known = self._written.get(row.id)
         if known is None:
             if by_user:
                 self._by_users.add(written)
-            elif row.ended == NEVER and written not in self._by_users:
+            elif row.ended == NEVER and written not in self._by_users and not self._has_followed(written):
                 return f"has {row.path!r}, which no user has written"
             self._written[row.id] = known = written
         if known != written:
