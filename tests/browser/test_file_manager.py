@@ -222,10 +222,21 @@ def test_back_to_a_folder_that_has_gone_keeps_the_page_and_its_address(page, clu
     open_with("moved/one", {"a.txt": b"a"})
     page.locator(".crumbs").get_by_role("link", name="moved").click()
     shows(page, "one")
-    cluster.first.client.command("mv", {"old": "moved/one", "new": "moved/two"})
+    cluster.first.client.command("rm", {"path": "moved/one"})
     page.go_back()
     page.locator("#sheet", has_text="Not found").wait_for()
     page.wait_for_url("**/files/moved")
+    assert page.evaluate("window.isSamePage")
+
+
+def test_back_to_a_folder_that_was_renamed_shows_it_under_its_new_name(page, cluster, open_with):
+    open_with("renamed/one", {"a.txt": b"a"})
+    page.locator(".crumbs").get_by_role("link", name="renamed").click()
+    shows(page, "one")
+    cluster.first.client.command("mv", {"old": "renamed/one", "new": "renamed/two"})
+    page.go_back()
+    shows(page, "a.txt")
+    page.wait_for_url("**/files/renamed/two")
     assert page.evaluate("window.isSamePage")
 
 
