@@ -215,6 +215,22 @@ def test_a_file_that_the_other_side_has_changed_comes_back_and_is_reported(pool,
     assert_files(pool, photos="ab", photos__sub="c")
 
 
+@pytest.mark.parametrize("is_put_first", [True, False])
+def test_a_deletion_never_takes_another_file_that_met_its_file_at_one_path(pool, is_put_first):
+    attic, laptop = pool.nodes
+    steps = [lambda: laptop.put("photos/a", content("other")), lambda: attic.move("album", "photos")]
+    for step in steps if is_put_first else reversed(steps):
+        step()
+        pool.now += HOUR_MS
+    attic.pull(laptop)
+    attic.move("photos", "pictures")
+    laptop.delete("album/a")
+    laptop.pull(attic)
+    pool.meet()
+    for node in pool.nodes:
+        assert content("other") in [row.content for _, row in node.names.txn.everything()]
+
+
 def test_a_deletion_whose_proof_has_expired_is_only_reported(pool):
     attic, laptop = pool.nodes
     attic.move("album", "photos")

@@ -185,10 +185,12 @@ class LateDeletions:
             return False
         ends = [move.time_ms for move, _ in steps[1:]] + [NEVER]
         for (move, path), ended_ms in zip(steps, ends, strict=True):
-            copies = [row for row in self._table.ever_at(path) if row.born == move.time_ms and row.ended == ended_ms]
-            if not move.witnesses or not copies:
+            # If the file ever shared a path with another, the rows do not tell which of the two has gone on.
+            lives = [(row.born, row.ended) for row in self._table.ever_at(path)]
+            overlapping = [(born, ended) for born, ended in lives if born < ended_ms and ended > move.time_ms]
+            if not move.witnesses or overlapping != [(move.time_ms, ended_ms)]:
                 return False
-        return self._table.live_at(path) == copies
+        return True
 
     def _emptied_folders(self, removal: _Removal) -> list[str]:
         """List the new paths of the moved folders that this node had removed together with a file."""
