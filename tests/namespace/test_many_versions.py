@@ -14,7 +14,7 @@ from ralnode.namespace.write.add_rules import add as add_files
 from ralnode.namespace.write.version_delete import add_deletion, delete_versions
 
 PATH = "top/file"
-FEW, MANY = 15, 40
+FEW, MANY = 17, 42
 """Beyond the latest ten, which a mount keeps. Reading the other 25 even once would take at least 75 steps."""
 TOLERATED_STEPS = 40
 
