@@ -231,6 +231,19 @@ def test_a_deletion_never_takes_another_file_that_met_its_file_at_one_path(pool,
         assert content("other") in [row.content for _, row in node.names.txn.everything()]
 
 
+def test_a_late_file_does_not_replace_one_that_was_moved_away_from_its_name(pool):
+    attic, laptop = pool.nodes
+    attic.move("album", "photos")
+    laptop.move("album/a", "photos/a")
+    pool.now += HOUR_MS
+    laptop.put("album/a", content("other"))
+    laptop.pull(attic)
+    pool.meet()
+    for node in pool.nodes:
+        shown = [row.content for _, row in node.names.txn.everything()]
+        assert content("a") in shown and content("other") in shown
+
+
 def test_a_deletion_whose_proof_has_expired_is_only_reported(pool):
     attic, laptop = pool.nodes
     attic.move("album", "photos")

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence, Set
+from collections.abc import Callable, Iterator, Sequence, Set
+from functools import cache
 from typing import Final, NamedTuple
 
 from ralnode.api import RalnodeError, Root
 from ralnode.namespace.model.conflicts import resolve
-from ralnode.namespace.model.encodings import CONFLICT_COPY, until_offset_ms
+from ralnode.namespace.model.encodings import CONFLICT_COPY, HIDDEN_ROW, until_offset_ms
 from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, folders_above, node_of, split
 from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.renames.heard_moves import follow_moves
@@ -15,11 +16,13 @@ from ralnode.namespace.renames.records import Move, Moves
 from ralnode.namespace.retention.holds import held_within
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.keep_both import free_path
+from ralnode.util.folders import is_within
 from ralnode.util.phrases import counted, listed
 
 _REPLACED: Final = f"""
-    SELECT DISTINCT r.parent, r.name, r.root, iif(r.kind = {Kind.LINK:d}, r.facts, x'') FROM rows r
-    WHERE {{where}} AND +r.ended < {NEVER} AND NOT {CONFLICT_COPY} AND (+r.root != x'' OR +r.kind = {Kind.LINK:d})"""
+    SELECT r.parent, r.name, r.root, iif(r.kind = {Kind.LINK:d}, r.facts, x''), max(r.ended) FROM rows r
+    WHERE {{where}} AND +r.ended < {NEVER} AND NOT {CONFLICT_COPY} AND (+r.root != x'' OR +r.kind = {Kind.LINK:d})
+    GROUP BY +r.parent, +r.name, +r.root, 4"""
 
 type Replaced = Set[tuple[str, str, Root, bytes]]
 """The parent, name and root of some ended rows, each with the facts of a symbolic link."""
@@ -36,8 +39,21 @@ def replaced_versions(table: Table, heard: Sequence[Move]) -> Replaced:
     """Return the versions that have ended here in some moved folders. A late file may replace only one of those at its
     own path. Call this before the merge, which ends more of them and drops those that have expired elsewhere.
     """
-    places = (within(move.old) for move in heard)
-    return {row for where, values in places for row in table.db.execute(_REPLACED.format(where=where), values)}
+    return {version for move in heard for version in _replaced_within(table, move.old)}
+
+
+def _replaced_within(table: Table, folder: str) -> Iterator[tuple[str, str, Root, bytes]]:
+    """Yield a folder's ended versions, except those that have moved out of it and may be the file at the new path."""
+
+    @cache
+    def latest_birth_outside_ms(root: Root) -> int:
+        live = table.with_root(root, f"+r.ended = {NEVER} AND NOT {HIDDEN_ROW}") if root else []
+        return max((row.born for row in live if not is_within(row.path, folder)), default=0)
+
+    where, values = within(folder)
+    for parent, name, root, link_facts, ended_ms in table.db.execute(_REPLACED.format(where=where), values).fetchall():
+        if latest_birth_outside_ms(root) < ended_ms:
+            yield parent, name, root, link_facts
 
 
 def move_late_writes(
