@@ -244,6 +244,14 @@ def test_a_late_file_does_not_replace_one_that_was_moved_away_from_its_name(pool
         assert content("a") in shown and content("other") in shown
 
 
+def test_a_deletion_does_not_follow_a_folder_into_a_wastebasket(pool):
+    attic, laptop = pool.nodes
+    attic.move("album", ".Trash-1000/files/album")
+    laptop.delete("album/a")
+    assert "came back" in notes_on_return(laptop, attic)
+    assert laptop.table.exists(".Trash-1000/files/album/a")
+
+
 def test_a_deletion_whose_proof_has_expired_is_only_reported(pool):
     attic, laptop = pool.nodes
     attic.move("album", "photos")
