@@ -6,6 +6,8 @@ An NT hash signs in to SMB as it is, and is cheap to crack. The pool therefore s
 
 from __future__ import annotations
 
+import hashlib
+import re
 import struct
 import unicodedata
 from typing import Final
@@ -16,6 +18,7 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X
 
 _SUITE: Final = hpke.Suite(hpke.KEM.X25519, hpke.KDF.HKDF_SHA256, hpke.AEAD.CHACHA20_POLY1305)
 _HASH_BYTES: Final = 16
+_FINGERPRINT_DIGITS: Final = 24
 _WORD_MASK: Final = 0xFFFFFFFF
 _MD4_ROUNDS: Final = (
     (0, (3, 7, 11, 19), tuple(range(16))),
@@ -43,6 +46,15 @@ def is_public_key(text: str) -> bool:
     return True
 
 
+def fingerprint_of(public_key: str) -> str:
+    """Return the word by which the owner names a key. Its 96 bits keep anybody from making a second key for it."""
+    return hashlib.sha256(public_key.encode(errors="replace")).hexdigest()[:_FINGERPRINT_DIGITS]
+
+
+def is_fingerprint(word: str) -> bool:
+    return re.fullmatch(f"[0-9a-f]{{{_FINGERPRINT_DIGITS}}}", word) is not None
+
+
 def nt_hash(password: str) -> bytes:
     """Return the NT hash of a password, with its accents composed as keyboards type them."""
     return md4(unicodedata.normalize("NFC", password).encode("utf-16-le", "surrogatepass"))
@@ -50,8 +62,12 @@ def nt_hash(password: str) -> bytes:
 
 def seal(public_key: str, password: str, user_id: str, password_digest: str) -> str:
     """Encrypt a password's NT hash, so that it opens only with this user id and this `passwords.record_digest`."""
+    return seal_hash(public_key, nt_hash(password), user_id, password_digest)
+
+
+def seal_hash(public_key: str, opened_hash: bytes, user_id: str, password_digest: str) -> str:
     key = X25519PublicKey.from_public_bytes(bytes.fromhex(public_key))
-    return _SUITE.encrypt(nt_hash(password), key, _binding(user_id, password_digest)).hex()
+    return _SUITE.encrypt(opened_hash, key, _binding(user_id, password_digest)).hex()
 
 
 def unseal(private_key: str, sealed_hash: str, user_id: str, password_digest: str) -> bytes:

@@ -79,6 +79,20 @@ def write_hashes(batch: WriteBatch, user: User, password: str, machines: Iterabl
     delete_stale_hashes(batch)
 
 
+def write_sealed_hashes(batch: WriteBatch, public_key: str, sealed: Mapping[tuple[str, str], str]) -> list[str]:
+    """Store hashes that are sealed to a key, and given by the user's id and the password's digest.
+
+    Return the names of their users. A hash is dropped if its user or its password has gone meanwhile.
+    """
+    rows, names = {}, []
+    for user in users_in(batch.table).values():
+        if sealed_hash := sealed.get((user.id, record_digest(user.password_hash))):
+            rows[_row_name(public_key, user)] = sealed_hash
+            names.append(user.name)
+    write_settings(batch, _HASHES_OWNER, rows)
+    return sorted(names)
+
+
 def delete_stale_hashes(batch: WriteBatch) -> None:
     """Delete the hashes of former passwords, removed users and withdrawn keys."""
     stored = SmbPasswords.read(ReadTransaction(batch.table))

@@ -37,6 +37,8 @@ BUNDLED_COMMANDS: Final = {
     "smb_register": "smb",
     "smb_withdraw": "smb",
     "smb_accounts": "smb",
+    "smb_servers": "smb",
+    "smb_send": "smb",
     "smb_pull": "mount",
     "smb_serving": "smb",
     "address_show": "address",
@@ -46,6 +48,7 @@ BUNDLED_COMMANDS: Final = {
     "address_lease": "address",
     "smart.disks": "smart",
     "jobs.list": "jobs",
+    "jobs.offer": "jobs",
 }
 """The extension of each bundled control command. No third party may provide these, even while the extension is missing."""
 BUNDLED_ROUTES: Final = {

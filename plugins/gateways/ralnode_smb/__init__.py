@@ -7,7 +7,7 @@ configuration (configuration.py). sharing.py changes both together, and upgrade.
 
 `smb enable` mounts the whole pool once (enabling.py). The root helper (helper.py) then turns the pool's users into a plan
 (user_plan.py), and applies that plan to Samba (user_shares.py). other_shares.py keeps those users out of the
-administrator's own shares. node/ is the plugin's part of the node.
+administrator's own shares. sending.py passes their passwords on to another machine. node/ is the plugin's part of the node.
 """
 
 from ralnode.cliapi import ACCESS, CommandPlugin

@@ -6,23 +6,27 @@ import os
 import platform
 import shlex
 import sys
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from typing import Annotated, Final
 
 import typer
 from rich.console import Group, RenderableType
 
+from ralnode.access.nt_hashes import fingerprint_of
 from ralnode.api import NotFoundError, RefusedError, UnavailableError, UsageError
 from ralnode.cli.advice import with_sudo
+from ralnode.cli.confirmation import confirm
 from ralnode.cli.system import find_fusermount
 from ralnode.cliapi.node import node_client
-from ralnode.cliapi.terminal import global_options, grid, plain, refuse_given, show
+from ralnode.cliapi.terminal import clean, global_options, grid, plain, refuse_given, show
 from ralnode.text.policy_text import parse_setting
-from ralnode_smb import enabling, folders, helper, machine, other_shares, samba, sharing, state
-from ralnode_smb.messages import SmbAccounts
+from ralnode.util.phrases import join_words
+from ralnode_smb import enabling, folders, helper, machine, other_shares, samba, sending, sharing, state
+from ralnode_smb.messages import SendParams, Sent, Servers, SmbAccounts
 from ralnode_smb.places import Places
 from ralnode_smb.share import Share, check_name, comparable, default_name, find_account
 from ralnode_smb.units import installed_shares, is_active
+from ralnode_smb.user_plan import SIGN_IN
 
 PLACES: Final = Places()
 
@@ -71,12 +75,15 @@ def enable(
         bool | None,
         typer.Option("--encrypt/--no-encrypt", help="Refuse clients that cannot encrypt. All others encrypt anyway."),
     ] = None,
+    install_samba: Annotated[
+        bool, typer.Option("--install-samba", help="Install Samba and fuse3 with apt if they are missing.")
+    ] = False,
 ) -> None:
     """Let the pool's users open their folders over SMB.
 
-    Names, passwords and rights are those of `ralnode user`. An existing user must first sign out of the page and sign in
-    again, or get a new password. The output names those users. Needs root, systemd, Samba and fuse3. Samba's other
-    shares are closed to these users, and listed.
+    Names, passwords and rights are those of `ralnode user`. The output names the users whose password this machine
+    lacks, and says how to get it. Needs root, systemd, Samba and fuse3. Samba's other shares are closed to these users,
+    and listed.
 
     \b
     Example:
@@ -84,6 +91,8 @@ def enable(
     """
     refuse_given(ctx, "--node", because="a share is served by the node on this machine")
     _require_root("enabling")
+    if install_samba:
+        samba.install(PLACES.samba_config)
     _check_machine()
     client = node_client(ctx)
     warnings = enabling.enable(PLACES, client, requires_encryption=encrypt) + _missing_parts(PLACES)
@@ -94,11 +103,49 @@ def enable(
     show(ctx, {"users": report, "warnings": warnings}, lambda _: output)
 
 
+@app.command("send-passwords")
+def send_passwords(
+    ctx: typer.Context,
+    recipient: Annotated[
+        str, typer.Argument(metavar="MACHINE", help="The fingerprint that the other machine prints, or its name.")
+    ],
+    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask. This needs the fingerprint.")] = False,
+) -> None:
+    """Give another machine the users' SMB passwords.
+
+    Run this as root on a machine that serves the users. `smb enable` and `smb list` on the other machine print the
+    command with its fingerprint. If you give a name, compare the fingerprints before you agree, because any member can
+    take any name. Root on that machine can then sign in to SMB as these users.
+
+    \b
+    Example:
+      sudo ralnode smb send-passwords garage
+    """
+    refuse_given(ctx, "--node", because="only root on this machine can open its passwords")
+    _require_root("sending the passwords of")
+    setup = state.read_setup(PLACES)
+    if setup is None:
+        raise RefusedError("SMB is not enabled here. Nothing was changed. Run this on a machine that serves the users")
+    client = node_client(ctx)
+    server = sending.find_recipient(client.ask(Servers, "smb_servers").servers, recipient)
+    fingerprint = fingerprint_of(server.public_key)
+    if recipient != fingerprint and (yes or not sys.stdin.isatty()):
+        raise UsageError(
+            "a script must give the fingerprint, because any member can take any name. Nothing was changed. "
+            "Use the command that `sudo ralnode smb list` prints on that machine, and add --yes"
+        )
+    check = "" if recipient == fingerprint else " `sudo ralnode smb list` there must show that fingerprint."
+    confirm(f"give the users' SMB passwords to {clean(server.name)} ({fingerprint})", check, yes=yes)
+    resealed = sending.reseal(client.ask(SmbAccounts, "smb_accounts").accounts, setup.private_key, server.public_key)
+    sent = client.ask(Sent, "smb_send", asdict(SendParams(server.public_key, tuple(resealed))))
+    show(ctx, sent, _format_sent)
+
+
 @app.command("disable")
 def disable(ctx: typer.Context) -> None:
     """Undo `enable`, and delete the users' SMB passwords.
 
-    The files and the shares of `add` stay. After another `enable`, each user must sign out of the page and sign in again.
+    The files and the shares of `add` stay. Another `enable` needs `send-passwords`, or a new sign-in of each user.
 
     \b
     Example:
@@ -323,6 +370,13 @@ def _format_report(report: state.Report) -> RenderableType:
     for each in report.shares:
         table.add_row(*map(plain, (each.name, each.folder or "/", ", ".join(each.write), ", ".join(each.read))))
     return Group(*([table] if report.shares else []), *map(plain, report.notes))
+
+
+def _format_sent(sent: Sent) -> str:
+    lines = [f"Sent the SMB passwords of {join_words(sent.users) if sent.users else 'no user'} to {sent.machine}."]
+    if sent.missing:
+        lines.append(f"Neither machine has the password of {join_words(sent.missing)}. Each of them needs {SIGN_IN}.")
+    return "\n".join(map(clean, lines))
 
 
 def _status(share: Share) -> ShareStatus:

@@ -49,6 +49,34 @@ class SmbAccount:
 
 
 @dataclass(frozen=True, slots=True)
+class Server:
+    """Another machine that serves SMB. Any member of the pool can write these values too."""
+
+    name: str
+    public_key: str
+
+
+@dataclass(frozen=True, slots=True)
+class Servers:
+    servers: tuple[Server, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class SendParams:
+    public_key: str
+    accounts: tuple[SmbAccount, ...]
+    """The users, each with a hash that is sealed to `public_key`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Sent:
+    machine: str
+    users: tuple[str, ...]
+    missing: tuple[str, ...]
+    """The users whose password that machine still lacks."""
+
+
+@dataclass(frozen=True, slots=True)
 class PoolNames:
     """What the pool knows of the shares' names. Any member of the pool can write these values too."""
 

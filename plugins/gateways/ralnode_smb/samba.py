@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import pwd
 import re
+import shlex
 import shutil
 import signal
 import subprocess
@@ -14,12 +15,15 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+import typer
+
 from ralnode.api import ConfigError, LocalError, UnavailableError
 from ralnode.cliapi import process
 from ralnode_smb.options import LOOKUP_MODULE, VFS_MODULES
 
-INSTALL_COMMAND: Final = "sudo apt install samba fuse3 '^samba-vfs-(modules|glusterfs)$'"
+_PACKAGES: Final = ("samba", "fuse3", "^samba-vfs-(modules|glusterfs)$")
 """The pattern also matches the package into which Debian 13 has moved `LOOKUP_MODULE`."""
+INSTALL_COMMAND: Final = f"sudo apt install {shlex.join(_PACKAGES)}"
 _PROGRAM_SECONDS_MAX: Final = 8.0
 """The time after which a program counts as hung, so that the helper can still close the shares within ten seconds."""
 _EXIT_SECONDS_MAX: Final = 2.0
@@ -46,6 +50,30 @@ def check_installed(config: Path) -> None:
         raise _missing(f"Samba's module {missing[0]}")
     if not config.is_file():
         raise _missing(f"Samba's configuration {config}")
+
+
+def install(config: Path) -> None:
+    """Install Samba and FUSE with apt if a part is missing, or finish an interrupted installation. Raise LocalError."""
+    if not shutil.which("apt-get"):
+        return  # `check_installed` names what is missing
+    with suppress(UnavailableError):
+        check_installed(config)
+        program("fusermount3")
+        if "samba" not in process.run(["dpkg", "--audit"]).stdout:
+            return
+    options = ("--yes", "--no-install-recommends", "--no-remove", "-oDPkg::Lock::Timeout=300")
+    command = ("apt-get", "install", *options, *_PACKAGES)
+    typer.echo("installing Samba with apt", err=True)
+    if _run_packager(*command).returncode:  # the lists may be old, or an earlier run was interrupted
+        _run_packager("dpkg", "--configure", "--pending")
+        _run_packager("apt-get", "update")
+        if (done := _run_packager(*command)).returncode:
+            reason = " ".join(done.stderr.split())[-400:]
+            raise LocalError(f"apt cannot install Samba: {reason} Run `{INSTALL_COMMAND}`, and repeat this command")
+
+
+def _run_packager(*words: str) -> subprocess.CompletedProcess[str]:
+    return process.run(["env", "DEBIAN_FRONTEND=noninteractive", *words], stdin=subprocess.DEVNULL)
 
 
 def has_lookup_module() -> bool:

@@ -18,7 +18,7 @@ from ralnode_smb.share import OWNER, check_name, comparable, default_name
 
 _RENAME: Final = (
     "run `sudo ralnode smb disable && sudo ralnode smb enable` there, which changes its shares' names; "
-    "each user must then sign in on the page once more"
+    "then run the `smb send-passwords` that it prints"
 )
 
 

@@ -21,6 +21,8 @@ from ralnode_smb.messages import PoolNames, SmbAccount
 from ralnode_smb.share import OWNER, comparable, covers
 from ralnode_smb.share_names import find_conflict, find_unrecorded, name_shares
 
+SIGN_IN: Final = "a new sign-in on the page, or `sudo ralnode user set NAME --password`"
+"""The remedy for a user whose password no machine has."""
 # These bound root's work. They exceed a pool's own limits, because machines that were apart can each have reached those.
 _USERS_MAX: Final = 256
 _RIGHTS_MAX: Final = 4096
@@ -103,6 +105,8 @@ def make_plan(
     if len(users) > _USERS_MAX or right_count > _RIGHTS_MAX:
         raise PeerError("the node lists more users or rights than a pool can have")
     logins, user_notes = _plan_logins(users, private_key, other_users)
+    if not all(user.sealed_hash for user in users):
+        user_notes += _describe_remedy(private_key, is_only_server=is_only_server)
     folders, folder_notes = _shareable_folders(users)
     holders = {folder: _holders_of(folder, users) for folder in folders}
 
@@ -117,6 +121,15 @@ def make_plan(
     own_names = () if is_only_server else taken_names
     unrecorded = {} if conflict else find_unrecorded(shares, earlier_shares, pool_names, own_names=own_names)
     return SambaPlan(tuple(logins), shares, (*user_notes, *folder_notes), holders, conflict, unrecorded)
+
+
+def _describe_remedy(private_key: str, *, is_only_server: bool) -> list[str]:
+    """Say how this machine gets the passwords that it lacks. The fingerprint comes from root's key, not from the pool."""
+    if is_only_server:
+        return [f"Each user without a password here needs {SIGN_IN}."]
+    fingerprint = nt_hashes.fingerprint_of(nt_hashes.public_key_of(private_key))
+    command = f"  sudo ralnode smb send-passwords {fingerprint}"  # on a line of its own, which no terminal wraps
+    return ["To send the passwords here, run this on a machine that has them:", command]
 
 
 def _plan_logins(
@@ -183,7 +196,7 @@ def _login(user: SmbAccount, private_key: str, freeing_commands: Mapping[str, st
             f"`{freeing_commands[name]}`"
         )
     if not user.sealed_hash:
-        raise ValueError(f"they need a new sign-in on the page, or `sudo ralnode user set {user.name} --password`")
+        raise ValueError("this machine lacks their password")
     nt_hash = nt_hashes.unseal(private_key, user.sealed_hash, user.id, user.password_digest).hex().upper()
     return Login(user.name, account, (*user.read, *user.write), user.write, user.password_digest, nt_hash)
 

@@ -7,8 +7,12 @@ from waits import until
 
 from ralnode.access import nt_hashes, passwords
 from ralnode.access.smb_passwords import KEYS_OWNER, SmbPasswords, write_hashes
-from ralnode.api import RalnodeError, UsageError
+from ralnode.api import NotFoundError, RalnodeError, UsageError
 from ralnode.engine.cluster.features import FLOOR, SMB_USERS
+from ralnode.protocol.jsonable import from_jsonable, to_jsonable
+from ralnode_smb import sending
+from ralnode_smb.messages import SendParams, Server, SmbAccounts
+from ralnode_smb.node.accounts import COMMANDS
 
 PRIVATE_KEY = nt_hashes.new_private_key()
 PUBLIC_KEY = nt_hashes.public_key_of(PRIVATE_KEY)
@@ -108,6 +112,43 @@ async def test_bad_keys_and_those_of_unknown_machines_get_no_hash(tmp_path):
         )
         await house.add_user("teen", write=["own"])
         assert not await count_rows(house)
+
+
+def test_a_machine_cannot_pose_as_another_by_its_name_or_by_replacing_its_key():
+    other_key = nt_hashes.public_key_of(nt_hashes.new_private_key())
+    garage, fingerprint = Server("garage", PUBLIC_KEY), nt_hashes.fingerprint_of(PUBLIC_KEY)
+    posers = [Server(fingerprint, other_key), Server("garage", other_key)]
+    assert (
+        sending.find_recipient([*posers, garage], fingerprint) == sending.find_recipient([garage], "garage") == garage
+    )
+    with pytest.raises(NotFoundError):
+        sending.find_recipient(posers, fingerprint)
+    with pytest.raises(UsageError, match="2 machines"):
+        sending.find_recipient([*posers, garage], "garage")
+
+
+@pytest.mark.slow
+async def test_sending_brings_back_neither_a_removed_user_nor_an_old_password(tmp_path):
+    home, holder_key = Home(tmp_path), nt_hashes.new_private_key()
+    async with household(home) as attic, household(home, "desk") as desk:
+        await until(lambda: know_each_other(attic.node, desk.node))
+        await attic.run("user_add", name="early", password=PASSWORD, write=["own"])
+        await attic.run("smb_register", public_key=nt_hashes.public_key_of(holder_key))
+        for name in ("teen", "guest", "parent"):
+            await attic.run("user_add", name=name, password=PASSWORD, write=["own"])
+        accounts = from_jsonable(SmbAccounts, await attic.run("smb_accounts")).accounts
+        params = to_jsonable(SendParams(PUBLIC_KEY, tuple(sending.reseal(accounts, holder_key, PUBLIC_KEY))))
+        with pytest.raises(NotFoundError, match="no longer serves"):
+            await attic.run("smb_send", **params)
+        await attic.run("user_set", name="teen", password="another password")
+        await attic.run("user_remove", name="guest")
+        await attic.run("user_add", name="guest", password="a stranger's password", write=["own"])
+        await desk.run("smb_register", public_key=PUBLIC_KEY)
+        assert await attic.run("smb_servers") == {"servers": [{"name": "desk", "public_key": PUBLIC_KEY}]}
+        sent = await attic.run("smb_send", **params)
+        assert sent == {"machine": "desk", "users": ["parent"], "missing": ["early", "guest", "teen"]}
+        assert await until(lambda: hashes_of(desk)) == {"parent": HASH}
+        assert not any(command.from_peer or command.from_page for command in COMMANDS)
 
 
 @pytest.mark.slow

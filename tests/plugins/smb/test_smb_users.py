@@ -4,6 +4,7 @@ Samba's `[global]` is as permissive as an administrator could make it.
 """
 
 import json
+import re
 import signal
 from contextlib import contextmanager
 
@@ -55,7 +56,7 @@ def wait_for_end(session):
 @pytest.mark.release(reason="CI keeps the tests of who gets in")
 def test_enable_names_open_shares_and_users_who_must_sign_in_first(node, machine):
     assert "closed to the pool's users" not in machine.said_at_enable, "guests may enter all shares here"
-    assert "'early' cannot use SMB: they need a new sign-in" in machine.said_at_enable
+    assert "'early' cannot use SMB" in machine.said_at_enable and "needs a new sign-in" in machine.said_at_enable
     assert not can_write(machine, "early", "early") and not can_write(machine, "early", "otto", "otto's own")
     node.client.command("user_set", {"name": "early", "password": PASSWORD})
     assert can_write(machine, machine.wait_for_share("early", "early"), "early")
@@ -259,3 +260,20 @@ def test_a_client_that_became_a_guest_while_the_shares_were_closed_must_sign_in_
         machine.wait_for_share("eager", "eager")
         wait_for(lambda: "NT_STATUS" in stranded("echo 1 hello"), seconds=15)
         assert "NT_STATUS" not in guest("ls")
+
+
+def test_root_sends_the_passwords_only_to_a_confirmed_fingerprint():
+    with Pool() as pool:
+        nas, garage = pool.machine("nas").start(), pool.machine("garage").start()
+        with SmbMachine(nas.socket) as holder, SmbMachine(garage.socket) as standby:
+            assert "not enabled here" in holder.ralnode("smb", "send-passwords", "garage", check=False)
+            holder.ralnode("smb", "enable")
+            nas.client.command("user_add", {"name": "teen", "password": PASSWORD, "write": ["family"]})
+            wait_for(lambda: garage.client.command("smb_accounts")["accounts"])
+            printed = re.search(r"sudo ralnode (smb send-passwords \w+)", standby.ralnode("smb", "enable"))[1].split()
+            assert "confirm with --yes" in holder.ralnode(*printed, check=False)
+            assert "must give the fingerprint" in holder.ralnode(*printed[:2], "garage", "--yes", check=False)
+            assert not garage.client.command("smb_accounts")["accounts"][0]["sealed_hash"]
+            assert "passwords of teen to garage." in holder.ralnode(*printed, "--yes")
+            (standby.folder / "note").write_text("a note")
+            assert can_write(standby, standby.wait_for_share("family", "teen"), "teen")

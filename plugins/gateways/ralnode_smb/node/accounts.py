@@ -1,4 +1,4 @@
-"""Handles the control commands of `ralnode smb enable` and its root helper. Neither peers nor the page may send them."""
+"""Handles the control commands of `smb enable`, `smb send-passwords` and the root helper. Neither peers nor the page may send them."""
 
 from __future__ import annotations
 
@@ -7,14 +7,15 @@ from typing import Final
 
 from ralnode.access.nt_hashes import is_public_key
 from ralnode.access.passwords import record_digest
-from ralnode.access.smb_passwords import SmbPasswords, trusted_machines, write_public_key
-from ralnode.api import NodeCommand, UsageError
+from ralnode.access.smb_passwords import SmbPasswords, trusted_machines, write_public_key, write_sealed_hashes
+from ralnode.api import NodeCommand, NotFoundError, UsageError
 from ralnode.api.access import Right, User
 from ralnode.engine.cluster.features import SMB_USERS
 from ralnode.internal.extension import NodeAccess
 from ralnode.namespace.model.users import users_in
 from ralnode.namespace.query.queries import ReadTransaction
-from ralnode_smb.messages import PoolNames, RegisterParams, SmbAccount, SmbAccounts
+from ralnode.util.phrases import join_words
+from ralnode_smb.messages import PoolNames, RegisterParams, SendParams, Sent, Server, Servers, SmbAccount, SmbAccounts
 from ralnode_smb.node.pool_names import read_pool_names
 
 
@@ -53,12 +54,39 @@ async def list_accounts(node: NodeAccess, _params: object = None) -> SmbAccounts
         )
         for user in users.values()
     )
-    others = tuple(
-        name
+    others = tuple(server.name for server in _other_servers(node, stored))
+    return SmbAccounts(public_key, accounts, others, names)
+
+
+async def list_servers(node: NodeAccess, _params: object) -> Servers:
+    """Return the other machines that serve SMB, including one that has only just begun."""
+    await node.catch_up.pull_from_members()
+    servers = _other_servers(node, await node.namespace.read(SmbPasswords.read))
+    return Servers(tuple(each for each in servers if is_public_key(each.public_key)))
+
+
+async def send(node: NodeAccess, params: SendParams) -> Sent:
+    """Store the hashes that root has sealed to another machine's key."""
+    key = params.public_key
+    servers = _other_servers(node, await node.namespace.read(SmbPasswords.read))
+    recipient = next((each.name for each in servers if each.public_key == key), None)
+    if recipient is None:
+        raise NotFoundError("that machine no longer serves SMB with this key. Nothing was changed")
+    sealed = {(user.id, user.password_digest): user.sealed_hash for user in params.accounts}
+    sent = await node.namespace.change(partial(write_sealed_hashes, public_key=key, sealed=sealed))
+    if sent:
+        node.log_event("info", f"the SMB passwords of {join_words(sent)} were sent to {recipient}")
+    users, stored, _ = await node.namespace.read(_read_all)
+    missing = sorted(user.name for user in users.values() if not stored.sealed_hash(key, user))
+    return Sent(recipient, tuple(sent), tuple(missing))
+
+
+def _other_servers(node: NodeAccess, stored: SmbPasswords) -> list[Server]:
+    return [
+        Server(name, stored.public_keys[machine.hex()])
         for machine, name in trusted_machines(node.engine).items()
         if machine != node.identity.id and machine.hex() in stored.public_keys
-    )
-    return SmbAccounts(public_key, accounts, others, names)
+    ]
 
 
 def _read_all(txn: ReadTransaction) -> tuple[dict[str, User], SmbPasswords, PoolNames]:
@@ -71,4 +99,6 @@ COMMANDS: Final = (
     NodeCommand("smb_register", register, RegisterParams),
     NodeCommand("smb_withdraw", withdraw),
     NodeCommand("smb_accounts", list_accounts),
+    NodeCommand("smb_servers", list_servers),
+    NodeCommand("smb_send", send, SendParams),
 )
